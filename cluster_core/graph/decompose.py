@@ -13,7 +13,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, id_of, partition_of, partition_of_group
 from cluster_core.errors import InternalError, TooLarge
 from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.duplicate_edges import require_only
+from cluster_core.graph.duplicate_edges import require_no_duplicate
 from cluster_core.graph.key_ownership import changes_of_keys, keys_after, keys_of
 from cluster_core.graph.nonces import Creation, create
 from cluster_core.graph.operations import (
@@ -71,12 +71,12 @@ def decompose(
     partition_count: int,
     limits: LimitConfig,
     *,
-    among_others: bool = False,
+    in_transaction: bool = False,
 ) -> list[Placed]:
     """Return the parts of ``operation``. There is at least one, and the first yields the result.
 
-    ``view`` shows the home partition. ``nonce`` is required for a creation. ``among_others`` marks
-    an operation of a multi-operation transaction, which cannot delete edges in chunks.
+    ``view`` shows the home partition. ``nonce`` is required for a creation. ``in_transaction``
+    marks an operation of a multi-operation transaction, which cannot delete edges in chunks.
 
     Raises :class:`~cluster_core.errors.TooLarge` if a new block is too large, or if a vertex has
     too many edges to detach.
@@ -90,8 +90,8 @@ def decompose(
         case CreateEdge():
             made = _create_at(home, operation, nonce, partition_count)
             check_size(made.block, limits)
-            if operation.only and not among_others:
-                require_only(view, operation)  # fail before any participant prepares
+            if operation.only and not in_transaction:
+                require_no_duplicate(view, operation)  # fail before any participant prepares
             return _create_edge(operation, view, made, partition_count)
         case UpdateNode(digest, properties, labels, if_version, added):
             before = keys_of(view, digest)
@@ -107,7 +107,7 @@ def decompose(
             before = keys_of(view, digest)
             moves = tuple(sorted(before))
             if detach:
-                parts = _detach(view, operation, moves, partition_count, limits, among_others)
+                parts = _detach(view, operation, moves, partition_count, limits, in_transaction)
             else:
                 parts = [(home, DropVertex(digest, if_version, moves=moves))]
             return [*parts, *changes_of_keys(digest, before, set(), partition_count)]
@@ -174,13 +174,13 @@ def _detach(
     moves: tuple[UniqueKey, ...],
     partition_count: int,
     limits: LimitConfig,
-    among_others: bool,
+    in_transaction: bool,
 ) -> list[Placed]:
     digest, if_version = operation.digest, operation.if_version
     home = partition_of_group(view.group)
     name, bound = "detach_edges_max", limits.detach_edges_max
     step = min(bound, limits.detach_step_edges_max)
-    if among_others and limits.transaction_detach_edges_max < bound:
+    if in_transaction and limits.transaction_detach_edges_max < bound:
         name, bound = "transaction_detach_edges_max", limits.transaction_detach_edges_max
         step = bound
     out, into = read_adjacency(view, digest, step)

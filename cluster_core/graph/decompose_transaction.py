@@ -3,7 +3,7 @@
 Each operation sees the effects of the earlier ones. For example, the parts of a vertex deletion
 depend on the edges that the transaction itself creates or deletes. Decomposition runs on one
 server, in three steps: :func:`wanted` lists the state that it needs, each partition's leader
-returns that state with :func:`show`, and :func:`decompose_several` produces the parts.
+returns that state with :func:`show`, and :func:`decompose_transaction` produces the parts.
 """
 
 from __future__ import annotations
@@ -64,12 +64,12 @@ from cluster_core.graph.unique import (
 from cluster_core.storage import keys
 
 __all__ = [
+    "FetchedState",
     "PlacedOperation",
-    "Shown",
-    "Wanted",
+    "StateRequest",
+    "combine_parts",
     "decompose_each",
-    "decompose_several",
-    "parts_together",
+    "decompose_transaction",
     "show",
     "wanted",
 ]
@@ -91,7 +91,7 @@ class PlacedOperation(msgspec.Struct, array_like=True, frozen=True):
     amends: bool = False
 
 
-class Wanted(msgspec.Struct, array_like=True, frozen=True):
+class StateRequest(msgspec.Struct, array_like=True, frozen=True):
     """The state that decomposition needs from one partition.
 
     ``entities`` are edges to delete, vertices that may have unique keys, and creations that may be
@@ -103,7 +103,7 @@ class Wanted(msgspec.Struct, array_like=True, frozen=True):
     detached: list[Digest]
 
 
-class Shown(msgspec.Struct, array_like=True, frozen=True):
+class FetchedState(msgspec.Struct, array_like=True, frozen=True):
     """A leader's response: the newest version of each entity key, and adjacency keys.
 
     It may be stale immediately, in which case evaluation raises Conflict.
@@ -120,18 +120,18 @@ def wanted(
     indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
     *,
     again: bool = False,
-) -> list[Wanted]:
+) -> list[StateRequest]:
     """List the lookups needed to decompose ``operations``. Usually there are none.
 
     ``indexes`` are the unique indexes known locally. The first attempt assumes that creations
     without unique keys are new. ``again`` looks up everything, because that assumption may have
     been wrong, or another partition may know an index that this one does not.
     """
-    by_group: dict[GroupId, Wanted] = {}
+    by_group: dict[GroupId, StateRequest] = {}
 
-    def want(partition: int) -> Wanted:
+    def want(partition: int) -> StateRequest:
         group = group_of(partition)
-        return by_group.setdefault(group, Wanted(group, [], []))
+        return by_group.setdefault(group, StateRequest(group, [], []))
 
     for one in operations:
         match one.operation:
@@ -155,7 +155,7 @@ def _may_have_keys(creation: CreateNode | CreateEdge, indexes: UniqueIndexes) ->
     return not indexes.keys().isdisjoint(creation.labels)
 
 
-def show(want: Wanted, view: View, limits: LimitConfig) -> Shown:
+def show(want: StateRequest, view: View, limits: LimitConfig) -> FetchedState:
     """Read the requested state at the partition's leader."""
     records = [keys.entity(view.group, entity) for entity in want.entities]
     bound = min(limits.detach_edges_max, limits.transaction_detach_edges_max) + 1
@@ -164,13 +164,13 @@ def show(want: Wanted, view: View, limits: LimitConfig) -> Shown:
         adjacency += view.edges(keys.out_prefix(view.group, vertex), bound)
         adjacency += view.edges(keys.in_prefix(view.group, vertex), bound)
     indexes = dict(view.unique_indexes)
-    return Shown([(key, view.newest(key)) for key in records], adjacency, indexes)
+    return FetchedState([(key, view.newest(key)) for key in records], adjacency, indexes)
 
 
-class _Sight:
+class _FetchedView:
     """A View of the state fetched from one partition, overlaid with the transaction's changes."""
 
-    def __init__(self, group: GroupId, shown: Shown) -> None:
+    def __init__(self, group: GroupId, shown: FetchedState) -> None:
         self.group = group
         self.indexes = NO_INDEXES
         self.unique_indexes: UniqueIndexes = shown.unique_indexes
@@ -233,9 +233,9 @@ class _Sight:
         self._adjacency.get(key[: keys.ADJACENCY_PREFIX], {}).pop(key, None)
 
 
-def decompose_several(
+def decompose_transaction(
     operations: Iterable[PlacedOperation],
-    shown: dict[GroupId, Shown],
+    shown: dict[GroupId, FetchedState],
     partition_count: int,
     limits: LimitConfig,
 ) -> list[tuple[int, int, Part]]:
@@ -244,31 +244,31 @@ def decompose_several(
     ``shown`` holds the state that :func:`wanted` listed. Errors carry the operation's ``index``.
     """
     each = decompose_each(operations, shown, partition_count, limits)
-    return parts_together([part for parts in each for part in parts])
+    return combine_parts([part for parts in each for part in parts])
 
 
 def decompose_each(
     operations: Iterable[PlacedOperation],
-    shown: dict[GroupId, Shown],
+    shown: dict[GroupId, FetchedState],
     partition_count: int,
     limits: LimitConfig,
 ) -> Iterator[list[tuple[int, int, Part]]]:
     """Yield the parts one operation at a time, so that the caller can pause.
 
-    The caller must pass their concatenation to :func:`parts_together`.
+    The caller must pass their concatenation to :func:`combine_parts`.
     """
-    sights: dict[int, _Sight] = {}
+    views: dict[int, _FetchedView] = {}
 
-    def sight(partition: int) -> _Sight:
-        seen = sights.get(partition)
+    def view_of(partition: int) -> _FetchedView:
+        seen = views.get(partition)
         if seen is None:
             group = group_of(partition)
-            seen = sights[partition] = _Sight(group, shown.get(group, Shown()))
+            seen = views[partition] = _FetchedView(group, shown.get(group, FetchedState()))
         return seen
 
     for one in operations:
         parts: list[tuple[int, int, Part]] = []
-        view, nonce = sight(one.partition), one.nonce or None
+        view, nonce = view_of(one.partition), one.nonce or None
         try:
             placed = decompose(
                 one.operation,
@@ -276,7 +276,7 @@ def decompose_each(
                 nonce,
                 partition_count,
                 limits,
-                among_others=True,
+                in_transaction=True,
             )
         except KotobaError as error:
             error.extra["index"] = one.index
@@ -287,17 +287,17 @@ def decompose_each(
             home = partition_of_key(key, partition_count)
             parts.append((one.index, home, KeepKey(key, owner)))
         for partition, part in placed:
-            sight(partition).note(part)
+            view_of(partition).note(part)
             parts.append((one.index, partition, part))
         yield parts
 
 
-def parts_together(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
+def combine_parts(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
     """Combine the parts of the individual operations into those of the transaction."""
-    return _with_keys_as_left(parts)
+    return _net_key_changes(parts)
 
 
-def _with_keys_as_left(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
+def _net_key_changes(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
     """Reduce the key changes to one net ChangeKey for each unique key that changes owner.
 
     Two vertices may thus swap keys, and a key that is released and retaken does not change. Raises
@@ -322,9 +322,9 @@ def _with_keys_as_left(parts: list[tuple[int, int, Part]]) -> list[tuple[int, in
             taking[part.taker] = index
     for key, (index, partition) in homes.items():
         if len(takers[key]) > 1:
-            twin = max(takers[key].values())
+            duplicate = max(takers[key].values())
             sentence = "this transaction gives two nodes the same values of a unique key"
-            raise AlreadyExists(sentence, index=twin)
+            raise AlreadyExists(sentence, index=duplicate)
         if takers[key] or givers[key]:
             taker = next(iter(takers[key]), b"")
             others.append((index, partition, ChangeKey(key, tuple(givers[key]), taker)))

@@ -15,22 +15,22 @@ from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.operations import CreateEdge
 from cluster_core.graph.ordering import order_key
-from cluster_core.graph.parts import ALIKE_MAX, PutEdge, View
+from cluster_core.graph.parts import PARALLEL_EDGES_MAX, PutEdge, View
 from cluster_core.graph.records import record_created_at, record_entity, record_properties
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 
-__all__ = ["has_key", "key_values", "require_only"]
+__all__ = ["has_key", "key_values", "require_no_duplicate"]
 
 
-def require_only(view: View, edge: CreateEdge | PutEdge) -> None:
+def require_no_duplicate(view: View, edge: CreateEdge | PutEdge) -> None:
     """Raise AlreadyExists with the CID of the oldest duplicate of ``edge``, if there is one."""
     prefix = keys.between(view.group, edge.source, edge.label, edge.target)
     wanted = key_values(_properties(edge), edge.like)
     alike = []
-    keys_between = view.edges(prefix, ALIKE_MAX + 1)
-    if edge.like and len(keys_between) > ALIKE_MAX:
-        raise TooLarge(f"a merge can compare at most {ALIKE_MAX} edges between two nodes")
+    keys_between = view.edges(prefix, PARALLEL_EDGES_MAX + 1)
+    if edge.like and len(keys_between) > PARALLEL_EDGES_MAX:
+        raise TooLarge(f"a merge can compare at most {PARALLEL_EDGES_MAX} edges between two nodes")
     for key in keys_between:
         found = view.newest(keys.entity(view.group, key[-ID_BYTES:]))
         if found is None or not found[1]:

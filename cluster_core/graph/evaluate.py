@@ -35,7 +35,7 @@ from cluster_core.graph.blocks import (
 )
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.decompose import adjacency_digest, decompose, read_adjacency
-from cluster_core.graph.duplicate_edges import has_key, require_only
+from cluster_core.graph.duplicate_edges import has_key, require_no_duplicate
 from cluster_core.graph.indexes import (
     PRESENT,
     content_labels,
@@ -166,7 +166,7 @@ def _put_edge(part: PutEdge, view: View) -> Outcome:
         return _repeated(part, earlier)
     _require_vertex(view, part.source, "source")
     if part.only:
-        require_only(view, part)
+        require_no_duplicate(view, part)
     return Outcome(
         writes=[
             (key, first_record(EDGE, digest, part.block)),

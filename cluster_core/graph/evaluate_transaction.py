@@ -40,10 +40,10 @@ from cluster_core.graph.records import (
 )
 from cluster_core.storage import keys
 
-__all__ = ["Evaluated", "evaluate_apart", "evaluate_several", "locks_of_several"]
+__all__ = ["Evaluated", "evaluate_independent", "evaluate_transaction", "locks_of_parts"]
 
 
-def locks_of_several(parts: Iterable[Part]) -> list[Lock]:
+def locks_of_parts(parts: Iterable[Part]) -> list[Lock]:
     """Return the locks that ``parts`` need, keeping the strongest mode for each entity."""
     strongest: dict[EntityId, LockKind] = {}
     for part in parts:
@@ -65,7 +65,7 @@ class Evaluated:
     """Results, each with the index of its operation."""
 
 
-class _Layer:
+class _OverlayView:
     """A View of a partition, overlaid with the writes of the transaction's earlier parts."""
 
     def __init__(self, below: View) -> None:
@@ -117,7 +117,7 @@ class _Layer:
         return found is not None and bool(found[1])
 
 
-def evaluate_several(
+def evaluate_transaction(
     parts: Sequence[Part], view: View, limits: LimitConfig, operations: Sequence[int] = ()
 ) -> Evaluated:
     """Evaluate the ``parts`` of one transaction in order, in the partition that ``view`` shows.
@@ -128,7 +128,7 @@ def evaluate_several(
     """
     if len(parts) == 1 and not operations:
         return _evaluate_one(parts[0], view, limits)
-    layer = _Layer(view)
+    layer = _OverlayView(view)
     changes: dict[Digest, tuple[Change, list[tuple[bytes, bytes]]]] = {}
     answers: list[tuple[int, Answer]] = []
     alike: dict[int, AlreadyExists] = {}
@@ -159,7 +159,7 @@ def evaluate_several(
         if outcome.answer is not None:
             answers.append((index, outcome.answer))
     if alike:
-        raise _all_alike(alike)
+        raise _with_all_duplicates(alike)
     cancelled = layer.cancelled()
     final = [
         pair
@@ -174,7 +174,7 @@ def evaluate_several(
     )
 
 
-def evaluate_apart(
+def evaluate_independent(
     parts: Sequence[Part], view: View, limits: LimitConfig
 ) -> tuple[Evaluated, list[int]]:
     """Evaluate independent ``parts``, none of which reads or writes another's writes.
@@ -196,7 +196,7 @@ def evaluate_apart(
     return evaluated, failed
 
 
-def _all_alike(found: dict[int, AlreadyExists]) -> AlreadyExists:
+def _with_all_duplicates(found: dict[int, AlreadyExists]) -> AlreadyExists:
     """Return the first error with all duplicates attached, so that one retry can resolve them."""
     first = next(iter(found.values()))
     first.extra["alike"] = {index: error.extra["existing"] for index, error in found.items()}
@@ -238,7 +238,7 @@ def _size(outcome: Outcome) -> int:
     return sum(len(key) + len(value) for key, value in outcome.writes)
 
 
-def _final_answer(layer: _Layer, answer: Answer) -> Answer:
+def _final_answer(layer: _OverlayView, answer: Answer) -> Answer:
     """Set the result's version to the one that the transaction finally wrote or deleted."""
     key = keys.entity(layer.group, answer.digest)
     record = layer.writes.get(key)

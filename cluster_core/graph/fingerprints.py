@@ -36,12 +36,12 @@ __all__ = [
     "answer_name",
     "batch_name",
     "fingerprint",
-    "fingerprint_among",
     "fingerprint_of_batch",
-    "fingerprint_several",
+    "fingerprint_with_refs",
     "format1_batch_name",
     "key_hash",
     "request_name",
+    "transaction_fingerprint",
 ]
 
 OWNER_BYTES: Final = 4
@@ -60,7 +60,7 @@ def fingerprint(operation: Operation) -> bytes:
     return sha256(_content(operation)).digest()[:16]
 
 
-def fingerprint_among(one: BatchOperation) -> bytes:
+def fingerprint_with_refs(one: BatchOperation) -> bytes:
     """Fingerprint one operation of a batch or transaction, including its refs."""
     is_plain = one.ref is None and not one.refs
     names = _NO_NAMES if is_plain else encode_content([one.ref, dict(one.refs)])
@@ -70,7 +70,7 @@ def fingerprint_among(one: BatchOperation) -> bytes:
 _NO_NAMES: Final = encode_content([None, {}])
 
 
-def fingerprint_several(each: Iterable[bytes]) -> bytes:
+def transaction_fingerprint(each: Iterable[bytes]) -> bytes:
     """Combine the fingerprints of a transaction's operations into 16 bytes.
 
     The result differs from the fingerprint of any single operation.
@@ -118,12 +118,12 @@ def request_name(principal: str, idempotency_key: str) -> bytes:
 
     All names of one principal begin with the same ``OWNER_BYTES`` bytes.
     """
-    return _remembered_name(principal, idempotency_key, 0)
+    return _record_name(principal, idempotency_key, 0)
 
 
 def batch_name(principal: str, idempotency_key: str) -> bytes:
     """Like :func:`request_name`, for a batch."""
-    return _remembered_name(principal, idempotency_key, _BATCH)
+    return _record_name(principal, idempotency_key, _BATCH)
 
 
 def format1_batch_name(principal: str, idempotency_key: str) -> bytes:
@@ -137,7 +137,7 @@ def answer_name(batch: bytes, index: int) -> bytes:
     return batch + index.to_bytes(4, "big")
 
 
-def _remembered_name(principal: str, idempotency_key: str, index: int) -> bytes:
+def _record_name(principal: str, idempotency_key: str, index: int) -> bytes:
     of_request: bytes = key_hash(principal, idempotency_key, index).digest()
     return (_owner(principal) + of_request)[:NONCE_BYTES]
 

@@ -36,11 +36,11 @@ __all__ = [
     "MergeNode",
     "MergeResult",
     "NodeKey",
-    "check_finding",
+    "check_keyed_operation",
+    "dependency_groups",
     "edge_creation",
     "edge_update",
-    "fingerprint_of_finding",
-    "in_turns",
+    "keyed_operation_fingerprint",
     "node_creation",
     "node_update",
     "with_found",
@@ -122,7 +122,7 @@ class FindingOperation(msgspec.Struct, frozen=True):
         return own + [self.keys[field] for field in sorted(self.keys)]
 
 
-def fingerprint_of_finding(asked: FindingOperation) -> bytes:
+def keyed_operation_fingerprint(asked: FindingOperation) -> bytes:
     """Fingerprint the operation as submitted, since a retry may resolve its keys differently."""
     return sha256(b"finding" + encode_content(_plain(asked))).digest()
 
@@ -139,7 +139,7 @@ def _plain(value: Any) -> Any:
     return value
 
 
-def check_finding(asked: FindingOperation, limits: LimitConfig, where: str = "") -> None:
+def check_keyed_operation(asked: FindingOperation, limits: LimitConfig, where: str = "") -> None:
     """Validate a keyed operation before its keys are looked up. Raises InvalidRequest."""
     operation, problems = asked.operation, list[Problem]()
     for field, node_key in asked.keys.items():
@@ -208,7 +208,7 @@ def edge_update(merge: MergeEdge, found: Digest) -> UpdateEdge:
     return UpdateEdge(found, merge.properties, merge.source, having=merge.key)
 
 
-def in_turns(
+def dependency_groups(
     batch: Sequence[tuple[int, FindingOperation]],
 ) -> list[list[tuple[int, FindingOperation]]]:
     """Split (position, operation) pairs into at most two groups that run one after the other.

@@ -41,7 +41,7 @@ __all__ = [
 
 DIGEST_BYTES: Final = 32
 
-_Whole = Annotated[Digest, msgspec.Meta(min_length=32)]
+_RequiredDigest = Annotated[Digest, msgspec.Meta(min_length=32)]
 """A digest that must be present. Elsewhere an empty digest means none."""
 
 
@@ -51,10 +51,10 @@ class CreateNode(msgspec.Struct, array_like=True, frozen=True, tag=1):
 
 
 class UpdateNode(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    digest: _Whole
+    digest: _RequiredDigest
     properties: dict[str, Value] = {}
     labels: tuple[str, ...] | None = None
-    if_version: _Whole | None = None
+    if_version: _RequiredDigest | None = None
     added: tuple[str, ...] = ()
     """Labels to add to the existing ones, or to ``labels`` if that is given."""
 
@@ -62,9 +62,9 @@ class UpdateNode(msgspec.Struct, array_like=True, frozen=True, tag=2):
 class DeleteNode(msgspec.Struct, array_like=True, frozen=True, tag=3):
     """Delete a vertex. ``detach`` also deletes its edges; otherwise it must have none."""
 
-    digest: _Whole
+    digest: _RequiredDigest
     detach: bool = False
-    if_version: _Whole | None = None
+    if_version: _RequiredDigest | None = None
 
 
 class CreateEdge(msgspec.Struct, array_like=True, frozen=True, tag=4):
@@ -75,8 +75,8 @@ class CreateEdge(msgspec.Struct, array_like=True, frozen=True, tag=4):
     """
 
     label: str
-    source: _Whole
-    target: _Whole
+    source: _RequiredDigest
+    target: _RequiredDigest
     properties: dict[str, Value] = {}
     only: bool = False
     like: tuple[str, ...] = ()
@@ -85,10 +85,10 @@ class CreateEdge(msgspec.Struct, array_like=True, frozen=True, tag=4):
 class UpdateEdge(msgspec.Struct, array_like=True, frozen=True, tag=5):
     """Update an edge. ``source`` is a routing hint that identifies the edge's partition."""
 
-    digest: _Whole
+    digest: _RequiredDigest
     properties: dict[str, Value] = {}
-    source: _Whole | None = None
-    if_version: _Whole | None = None
+    source: _RequiredDigest | None = None
+    if_version: _RequiredDigest | None = None
     having: dict[str, Value] = {}
     """The values by which the edge was found, and which it must still have."""
 
@@ -96,9 +96,9 @@ class UpdateEdge(msgspec.Struct, array_like=True, frozen=True, tag=5):
 class DeleteEdge(msgspec.Struct, array_like=True, frozen=True, tag=6):
     """Delete an edge. ``source`` is a routing hint that identifies the edge's partition."""
 
-    digest: _Whole
-    source: _Whole | None = None
-    if_version: _Whole | None = None
+    digest: _RequiredDigest
+    source: _RequiredDigest | None = None
+    if_version: _RequiredDigest | None = None
 
 
 Operation = CreateNode | UpdateNode | DeleteNode | CreateEdge | UpdateEdge | DeleteEdge

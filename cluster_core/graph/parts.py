@@ -38,9 +38,9 @@ from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 
 __all__ = [
-    "ALIKE_MAX",
     "LARGE_DETACH",
     "NOT_YET",
+    "PARALLEL_EDGES_MAX",
     "Answer",
     "Change",
     "ChangeEdge",
@@ -83,7 +83,7 @@ _HOLDING: Final = b"\1"
 lock.
 """
 
-ALIKE_MAX: Final = 1_000
+PARALLEL_EDGES_MAX: Final = 1_000
 """Maximum number of parallel edges with one label that a merge compares."""
 
 
@@ -353,7 +353,7 @@ def guards_of(parts: Iterable[Part], view: View) -> list[Lock]:
             guards.append(part.target)
             if part.only and part.like:
                 between = keys.between(view.group, part.source, part.label, part.target)
-                compared += [key[-ID_BYTES:] for key in view.edges(between, ALIKE_MAX)]
+                compared += [key[-ID_BYTES:] for key in view.edges(between, PARALLEL_EDGES_MAX)]
         elif isinstance(part, PutEdgeIn):
             guards.append(part.source)
         elif isinstance(part, DropEdge) and part.target:

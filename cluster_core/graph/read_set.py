@@ -85,7 +85,7 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
             raise ValueError("a list is not an adjacency prefix")
 
     @property
-    def sifts_edges(self) -> bool:
+    def has_edge_predicate(self) -> bool:
         return any(sieve.kind == EDGE for sieve in self.sieves)
 
 
@@ -113,7 +113,7 @@ class Footprint:
             return True
         if not self.read_set.sieves or not keys.is_entity(user_key):
             return False
-        return self._is_sifted(value) or self._is_sifted(before(user_key))
+        return self._matches_predicate(value) or self._matches_predicate(before(user_key))
 
-    def _is_sifted(self, record: bytes) -> bool:
+    def _matches_predicate(self, record: bytes) -> bool:
         return any(sieve.passes(record) for sieve in self.read_set.sieves)

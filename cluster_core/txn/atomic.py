@@ -21,14 +21,14 @@ from cluster_core.common.ports import Random
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, RequestError
 from cluster_core.graph.decompose_transaction import (
-    Shown,
-    Wanted,
+    FetchedState,
+    StateRequest,
+    combine_parts,
     decompose_each,
-    decompose_several,
-    parts_together,
+    decompose_transaction,
     wanted,
 )
-from cluster_core.graph.evaluate_transaction import Evaluated, evaluate_several, locks_of_several
+from cluster_core.graph.evaluate_transaction import Evaluated, evaluate_transaction, locks_of_parts
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.parts import Part, encode_change, guards_of
 from cluster_core.graph.unique import UniqueIndexes
@@ -37,14 +37,14 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
-from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_memory
+from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_record_quota
 from cluster_core.txn.items import TransactionItem, result_of
-from cluster_core.txn.participant import PARTS_PER_TURN, LocksHeld, Participant, give_way
+from cluster_core.txn.participant import PARTS_PER_TURN, LocksHeld, Participant, wait_or_die_for
 from cluster_core.txn.read_validation import (
-    holder_against,
+    conflicting_reader,
+    conflicting_writer,
     read_set_among,
-    require_untouched,
-    writer_against,
+    validate_read_set,
 )
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
@@ -54,7 +54,7 @@ LOOKS_AT_ONCE: Final = 8
 """Partitions queried concurrently to decompose a large statement, at a few milliseconds each."""
 
 _encode_wanted = msgspec.msgpack.Encoder().encode
-_decode_shown = msgspec.msgpack.Decoder(Shown).decode
+_decode_shown = msgspec.msgpack.Decoder(FetchedState).decode
 
 Parts = list[tuple[int, int, Part]]
 """(operation index, partition, part) triples."""
@@ -121,7 +121,7 @@ class AtomicExecutor:
         return self._router.leading(group_of(item.partition))[1].unique_indexes
 
     async def _decompose(
-        self, item: TransactionItem, looks: list[Wanted], deadline: float
+        self, item: TransactionItem, looks: list[StateRequest], deadline: float
     ) -> Callable[[], Parts]:
         """Fetch remote state, and return a function that gives the parts or raises an error.
 
@@ -139,14 +139,14 @@ class AtomicExecutor:
             shown.update(
                 (one.group, self._participant.show(one)) for one in looks if one.group == home
             )
-            return decompose_several(item.operations, shown, count, self._limits)
+            return decompose_transaction(item.operations, shown, count, self._limits)
 
         return now
 
     async def _decompose_in_pauses(
-        self, item: TransactionItem, looks: list[Wanted], deadline: float
+        self, item: TransactionItem, looks: list[StateRequest], deadline: float
     ) -> Callable[[], Parts]:
-        shown: dict[GroupId, Shown] = {}
+        shown: dict[GroupId, FetchedState] = {}
         for at in range(0, len(looks), LOOKS_AT_ONCE):
             shown |= await self._look(looks[at : at + LOOKS_AT_ONCE], deadline)
         parts: Parts = []
@@ -159,14 +159,16 @@ class AtomicExecutor:
                     await asyncio.sleep(0)
         except RequestError as error:
             return partial(_raise, error)  # deferred: a stored response takes precedence
-        return partial(parts_together, parts)
+        return partial(combine_parts, parts)
 
-    async def _look(self, looks: list[Wanted], deadline: float) -> dict[GroupId, Shown]:
+    async def _look(
+        self, looks: list[StateRequest], deadline: float
+    ) -> dict[GroupId, FetchedState]:
         """Fetch the state that decomposition needs from the leaders of these groups."""
         found = await asyncio.gather(*(self._look_at(want, deadline) for want in looks))
         return {want.group: shown for want, shown in zip(looks, found, strict=True)}
 
-    async def _look_at(self, want: Wanted, deadline: float) -> Shown:
+    async def _look_at(self, want: StateRequest, deadline: float) -> FetchedState:
         async def ask(node: NodeId) -> bytes:
             if node == self._router.node_id:
                 return _encode_wanted(self._participant.show(want))
@@ -198,7 +200,7 @@ class AtomicExecutor:
                 return self._repeated(item, entry, evaluation, replica)
             if item.asks:
                 return _when_confirmed(replica, TransactionResult([], self._clock.now()))
-            require_memory(replica, item.dedupe)
+            require_record_quota(replica, item.dedupe)
         replica.require_open()
         if not item.operations:
             return self._remember(item, replica, draft, deadline)
@@ -252,17 +254,17 @@ class AtomicExecutor:
         """Commit a single-partition transaction as one log entry."""
         own = [part for _, _, part in parts]
         if (read_set := read_set_among(own)) is not None:
-            require_untouched(evaluation, read_set)
-            give_way(writer_against(evaluation, read_set))
+            validate_read_set(evaluation, read_set)
+            wait_or_die_for(conflicting_writer(evaluation, read_set))
         if evaluation.locks:
-            locks = locks_of_several(own) + guards_of(own, evaluation)
+            locks = locks_of_parts(own) + guards_of(own, evaluation)
             conflict = evaluation.locks.conflict(locks, b"")
             if conflict is not None:
                 raise LocksHeld(conflict[0])
         indexes = [index for index, _, _ in parts]
-        evaluated = evaluate_several(own, evaluation, self._limits, indexes)
+        evaluated = evaluate_transaction(own, evaluation, self._limits, indexes)
         if evaluation.held:
-            give_way(holder_against(evaluation, evaluated.writes))
+            wait_or_die_for(conflicting_reader(evaluation, evaluated.writes))
         timestamp = self._clock.now()
         answers = dict(evaluated.answers)
         results = [

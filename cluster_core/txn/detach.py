@@ -101,7 +101,7 @@ class EdgeDeletion:
         """Resume position by transaction and table. All edges up to it are deleted."""
         router.rpc.handle("txn.edges", self._serve_edges)
 
-    async def require_countable(self, home: GroupId, vertex: EntityId) -> None:
+    async def check_edge_count(self, home: GroupId, vertex: EntityId) -> None:
         """Raise TooLarge if the vertex has more than ``detach_edges_max`` edges during this
         call.
         """

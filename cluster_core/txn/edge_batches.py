@@ -79,7 +79,7 @@ class _Edge(msgspec.Struct, frozen=True, gc=False):
     """(position, partition, part) triples."""
 
 
-class _Company:
+class _EdgeDependencies:
     """The edges seen so far in a batch, for detecting dependencies between them.
 
     The parts of a bundle do not see each other, so an edge that depends on an earlier one is
@@ -126,7 +126,7 @@ class Bundles:
 
     async def _cut(self, items: Sequence[Item]) -> list[list[_Edge]]:
         bundles: list[list[_Edge]] = []
-        company, size = _Company(), 0
+        company, size = _EdgeDependencies(), 0
         for position, item in enumerate(items):
             if not isinstance(item.operation, CreateEdge):
                 continue

@@ -53,11 +53,11 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["MENDED", "EdgeRepair"]
+__all__ = ["REPAIRED", "EdgeRepair"]
 
 log = logging.getLogger("kotoba.mending")
 
-MENDED: Final = b"mended"
+REPAIRED: Final = b"mended"
 """Name of the state key that holds the cluster id for which a partition has been repaired."""
 
 LOOK_EVERY_S: Final = 0.5
@@ -83,7 +83,7 @@ class _Half(msgspec.Struct, array_like=True, frozen=True):
     seen: Timestamp
 
 
-class _Question(msgspec.Struct, array_like=True, frozen=True):
+class _Request(msgspec.Struct, array_like=True, frozen=True):
     """Request to the leader of ``group`` to check the counterparts of ``halves``."""
 
     group: GroupId
@@ -99,7 +99,7 @@ class _Found(IntEnum):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_question: Final = msgspec.msgpack.Decoder(_Question).decode
+_decode_question: Final = msgspec.msgpack.Decoder(_Request).decode
 _decode_answer: Final = msgspec.msgpack.Decoder(list[_Found]).decode
 
 
@@ -133,7 +133,7 @@ class EdgeRepair:
                 if group == META_GROUP or evaluation is None or self.is_done(replica):
                     continue
                 try:
-                    await self._mend(replica, evaluation)
+                    await self._repair(replica, evaluation)
                 except KotobaError as error:
                     log.debug("edge repair of group %d failed, will retry: %s", group, error.detail)
                 except Exception:
@@ -142,15 +142,15 @@ class EdgeRepair:
 
     def is_done(self, replica: Replica) -> bool:
         """Return True if the replica has applied the mark that its partition is repaired."""
-        return replica.state(MENDED) == self._mark
+        return replica.state(REPAIRED) == self._mark
 
-    async def _mend(self, replica: Replica, evaluation: Evaluation) -> None:
+    async def _repair(self, replica: Replica, evaluation: Evaluation) -> None:
         """Scan the partition once, and mark it repaired if no edge was locked."""
         await self._await_intents(replica)
         locked = [await self._walk(replica, evaluation, table) for table in (keys.OUT, keys.IN)]
         if not any(locked):
             draft = self._draft(replica, evaluation)
-            draft.put(keys.state(replica.group, MENDED), self._mark)
+            draft.put(keys.state(replica.group, REPAIRED), self._mark)
             await replica.propose(draft, self._deadline())
             log.debug("edge repair of group %d is complete", replica.group)
 
@@ -221,7 +221,7 @@ class EdgeRepair:
         for half in halves:
             far = half.target if table == keys.OUT else half.source
             asked.setdefault(self._group_of(far), []).append(half)
-        questions = [_Question(group, some) for group, some in sorted(asked.items())]
+        questions = [_Request(group, some) for group, some in sorted(asked.items())]
         answers = await asyncio.gather(*(self._ask(one, table) for one in questions))
         return {
             half: found
@@ -229,7 +229,7 @@ class EdgeRepair:
             for half, found in zip(question.halves, answer, strict=True)
         }
 
-    async def _ask(self, question: _Question, table: bytes) -> list[_Found]:
+    async def _ask(self, question: _Request, table: bytes) -> list[_Found]:
         is_edge = table == keys.OUT
         method = "mend.entries" if is_edge else "mend.edges"
         serve = self._serve_entries if is_edge else self._serve_edges

@@ -50,11 +50,11 @@ from cluster_core.txn.idempotency import (
     recall,
     remember,
     remember_batch,
-    require_memory,
+    require_record_quota,
 )
 from cluster_core.txn.items import Item, answer_of, result_of
-from cluster_core.txn.participant import LocksHeld, give_way
-from cluster_core.txn.read_validation import holder_against
+from cluster_core.txn.participant import LocksHeld, wait_or_die_for
+from cluster_core.txn.read_validation import conflicting_reader
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["Executor"]
@@ -313,9 +313,9 @@ class Executor:
                 return earlier
         if item.batch:
             if recall(evaluation, item.batch, item.fingerprint) is None:
-                require_memory(replica, item.batch)
+                require_record_quota(replica, item.batch)
         elif item.dedupe:
-            require_memory(replica, item.dedupe)
+            require_record_quota(replica, item.dedupe)
         if item.block and _is_keyless_creation(item.operation, evaluation):
             return self._create(job, replica, evaluation, draft)
         placed = decompose(
@@ -351,7 +351,7 @@ class Executor:
         _require_unlocked(evaluation, own)
         outcomes = [evaluate(part, evaluation, self._config.limits) for part in own]
         if evaluation.held:
-            _require_unheld(evaluation, outcomes)
+            _require_no_reader_conflict(evaluation, outcomes)
         return self._write(job, replica, draft, outcomes)
 
     def _create(self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
@@ -363,7 +363,7 @@ class Executor:
         _require_unlocked(evaluation, [part])
         outcome = evaluate(part, evaluation, self._config.limits)
         if evaluation.held:
-            _require_unheld(evaluation, [outcome])
+            _require_no_reader_conflict(evaluation, [outcome])
         return self._write(job, replica, draft, [outcome])
 
     def _repeated(self, job: _Job, evaluation: Evaluation) -> _Begun | None:
@@ -447,8 +447,10 @@ def _is_keyless_creation(operation: Operation, evaluation: Evaluation) -> bool:
     )
 
 
-def _require_unheld(evaluation: Evaluation, outcomes: list[Outcome]) -> None:
-    give_way(holder_against(evaluation, [write for one in outcomes for write in one.writes]))
+def _require_no_reader_conflict(evaluation: Evaluation, outcomes: list[Outcome]) -> None:
+    wait_or_die_for(
+        conflicting_reader(evaluation, [write for one in outcomes for write in one.writes])
+    )
 
 
 def _require_unlocked(evaluation: Evaluation, parts: list[Part]) -> None:

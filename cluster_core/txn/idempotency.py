@@ -45,7 +45,7 @@ __all__ = [
     "remember",
     "remember_batch",
     "remembered_key",
-    "require_memory",
+    "require_record_quota",
 ]
 
 
@@ -116,7 +116,7 @@ def owners_refused(held: Mapping[bytes, int], most: int) -> frozenset[bytes]:
     return frozenset(owner for owner, count in held.items() if count * len(held) >= most)
 
 
-def require_memory(replica: Replica, dedupe: bytes) -> None:
+def require_record_quota(replica: Replica, dedupe: bytes) -> None:
     """Raise Overloaded if the principal has used up its share of idempotency records."""
     if owner_of(dedupe) in replica.dedupe_refused:
         raise Overloaded(

@@ -91,12 +91,12 @@ class StoredResponse(TransactionResult, frozen=True):
     answer: bytes = b""
 
 
-_decode_recalled = msgspec.msgpack.Decoder(StoredResponse).decode
+_decode_stored_response = msgspec.msgpack.Decoder(StoredResponse).decode
 
 
 def decode_outcome(body: bytes) -> TransactionResult:
     """Decode the home's response to a :class:`TransactionItem`."""
-    found = _decode_recalled(body)
+    found = _decode_stored_response(body)
     return found if found.answer else TransactionResult(found.results, found.timestamp)
 
 

@@ -26,14 +26,14 @@ from cluster_core.replication.rpc import decoded
 __all__ = ["KeyOwners"]
 
 
-class _Question(msgspec.Struct, array_like=True, frozen=True):
+class _Request(msgspec.Struct, array_like=True, frozen=True):
     group: GroupId
     keys: list[UniqueKey]
     timeout_ms: Milliseconds
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_question: Final = msgspec.msgpack.Decoder(_Question).decode
+_decode_question: Final = msgspec.msgpack.Decoder(_Request).decode
 _decode_answer: Final = msgspec.msgpack.Decoder(list[Digest | None]).decode
 """An owner is None if the key's index was dropped."""
 
@@ -88,7 +88,7 @@ class KeyOwners:
         async def ask(node: NodeId) -> bytes:
             if node == self._router.node_id:
                 return _encode(await self._owners(group, keys, deadline))
-            body = _encode(_Question(group, keys, left_ms(deadline)))
+            body = _encode(_Request(group, keys, left_ms(deadline)))
             try:
                 return await self._router.rpc.request(node, "txn.owners", body, deadline=deadline)
             except OutcomeUnknown as error:

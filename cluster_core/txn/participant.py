@@ -22,11 +22,11 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
-from cluster_core.graph.decompose_transaction import Shown, Wanted, show
+from cluster_core.graph.decompose_transaction import FetchedState, StateRequest, show
 from cluster_core.graph.evaluate_transaction import (
-    evaluate_apart,
-    evaluate_several,
-    locks_of_several,
+    evaluate_independent,
+    evaluate_transaction,
+    locks_of_parts,
 )
 from cluster_core.graph.parts import (
     Answer,
@@ -46,10 +46,10 @@ from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
 from cluster_core.txn.read_validation import (
-    holder_against,
+    conflicting_reader,
+    conflicting_writer,
     read_set_among,
-    require_untouched,
-    writer_against,
+    validate_read_set,
 )
 from cluster_core.txn.records import (
     CheckRequest,
@@ -68,8 +68,8 @@ __all__ = [
     "PartsRefused",
     "begin_floor",
     "find_leaders",
-    "give_way",
     "make_intent",
+    "wait_or_die_for",
 ]
 
 log = logging.getLogger("kotoba.txn")
@@ -91,7 +91,7 @@ FIND_LEADER_S: Final = 0.5
 _encode = encode_message
 _decode_prepare = message_decoder(PrepareRequest)
 _decode_resolve = msgspec.msgpack.Decoder(ResolveRequest).decode
-_decode_wanted = msgspec.msgpack.Decoder(Wanted).decode
+_decode_wanted = msgspec.msgpack.Decoder(StateRequest).decode
 _decode_check = msgspec.msgpack.Decoder(CheckRequest).decode
 
 
@@ -149,24 +149,24 @@ def make_intent(
     read_set, priority = read_set_among(parts), (begin, transaction)
     detach = b"" if bundle else _detached(parts)
     if read_set is not None:
-        require_untouched(evaluation, read_set)
-        give_way(writer_against(evaluation, read_set), priority)
-    locks = locks_of_several(parts) + guards_of(parts, evaluation)
+        validate_read_set(evaluation, read_set)
+        wait_or_die_for(conflicting_writer(evaluation, read_set), priority)
+    locks = locks_of_parts(parts) + guards_of(parts, evaluation)
     conflict = evaluation.locks.conflict(locks, transaction)
     if bundle:
-        evaluated, failed = evaluate_apart(parts, evaluation, limits)
+        evaluated, failed = evaluate_independent(parts, evaluation, limits)
         if conflict is not None:
             failed += _locked(evaluation, parts, transaction)
-        if evaluation.held and holder_against(evaluation, evaluated.writes) is not None:
+        if evaluation.held and conflicting_reader(evaluation, evaluated.writes) is not None:
             failed += _held_against(evaluation, parts, limits)
         if failed:
             raise PartsRefused([operations[position] for position in failed])
     elif conflict is not None:
         _wait_or_die(*conflict, priority)
     else:
-        evaluated = evaluate_several(parts, evaluation, limits, operations)
+        evaluated = evaluate_transaction(parts, evaluation, limits, operations)
         if evaluation.held:
-            give_way(holder_against(evaluation, evaluated.writes, detach), priority)
+            wait_or_die_for(conflicting_reader(evaluation, evaluated.writes, detach), priority)
     intent = Intent(
         transaction=transaction,
         begin=begin,
@@ -182,7 +182,7 @@ def make_intent(
     return intent, evaluated.answers
 
 
-def give_way(other: Intent | None, priority: Priority = (0, b"")) -> None:
+def wait_or_die_for(other: Intent | None, priority: Priority = (0, b"")) -> None:
     """Apply wait-die against ``other``, if there is one.
 
     The default priority is for single-partition writes, which hold no locks and may always wait.
@@ -202,7 +202,9 @@ def _held_against(evaluation: Evaluation, parts: Sequence[Part], limits: LimitCo
     return [
         position
         for position, part in enumerate(parts)
-        if holder_against(evaluation, evaluate_apart([part], evaluation, limits)[0].writes)
+        if conflicting_reader(
+            evaluation, evaluate_independent([part], evaluation, limits)[0].writes
+        )
     ]
 
 
@@ -487,7 +489,7 @@ class Participant:
 
     # State for decomposition.
 
-    def show(self, want: Wanted) -> Shown:
+    def show(self, want: StateRequest) -> FetchedState:
         """Read the requested state. Raises NoLeader if this server does not lead the group."""
         _, evaluation = self._router.leading(want.group)
         return show(want, evaluation, self._config.limits)

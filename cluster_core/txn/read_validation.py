@@ -34,7 +34,7 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.storage import keys
 
-__all__ = ["holder_against", "read_set_among", "require_untouched", "writer_against"]
+__all__ = ["conflicting_reader", "conflicting_writer", "read_set_among", "validate_read_set"]
 
 WALKED_MAX: Final = 10_000
 """Maximum adjacency entries, and maximum changes, examined in a validation, at 1 to 10 µs each."""
@@ -49,7 +49,7 @@ def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
 # 1. Past writes.
 
 
-def require_untouched(evaluation: Evaluation, read_set: ReadSet) -> None:
+def validate_read_set(evaluation: Evaluation, read_set: ReadSet) -> None:
     """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
     if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
         raise Outdated("the history since the statement's snapshot is no longer retained")
@@ -128,7 +128,7 @@ def _differs(
 # 2. and 3. Pending and future writes.
 
 
-def writer_against(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
+def conflicting_writer(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
     """Return the oldest undecided intent whose writes would touch ``read_set``."""
     footprint = Footprint(read_set)
     return _oldest(
@@ -138,7 +138,9 @@ def writer_against(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
     )
 
 
-def holder_against(evaluation: Evaluation, writes: Writes, detach: EntityId = b"") -> Intent | None:
+def conflicting_reader(
+    evaluation: Evaluation, writes: Writes, detach: EntityId = b""
+) -> Intent | None:
     """Return the oldest undecided intent whose read set would be touched by ``writes``, or by
     deleting all edges of the vertex ``detach``.
     """
@@ -166,7 +168,7 @@ def _has_edge_of(evaluation: Evaluation, read_set: ReadSet, vertex: EntityId) ->
 
     The intents of a chunked deletion list no edges, so they count as writing all of them.
     """
-    if read_set.sifts_edges:
+    if read_set.has_edge_predicate:
         return True
     for prefix in read_set.lists:
         for user_key in evaluation.edges(prefix, WALKED_MAX):

@@ -106,7 +106,7 @@ class Recovery:
         """Transactions that this server is coordinating. Each future completes when it is done."""
         self._turns = asyncio.Semaphore(RECOVERIES_MAX)
         router.rpc.handle("txn.decide", self._serve_decide)
-        router.rpc.handle("txn.in_hand", self._serve_in_hand)
+        router.rpc.handle("txn.in_hand", self._serve_active)
 
     @contextmanager
     def coordinating(self, transactions: Sequence[bytes]) -> Iterator[None]:
@@ -270,13 +270,13 @@ class Recovery:
         silent = [
             intent
             for intent in replica.intents.seen_before(silent_since)
-            if not self._is_in_hand(intent.transaction)
+            if not self._is_active(intent.transaction)
         ]
         if silent:
             orphans = await self._orphans(replica, silent)
             await self._in_turn(partial(self._recover_intent, replica), orphans)
 
-    def _is_in_hand(self, transaction: bytes) -> bool:
+    def _is_active(self, transaction: bytes) -> bool:
         """Return True if this server is coordinating or finishing the transaction."""
         return transaction in self._coordinated or self._resolver.is_under_way(transaction)
 
@@ -320,9 +320,9 @@ class Recovery:
             replica.intents.heard_of(transaction, now)
         return [intent for intent in intents if intent.transaction not in in_hand]
 
-    async def _serve_in_hand(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_active(self, peer: NodeId, body: bytes) -> bytes:
         asked = _decode_transactions(body)
-        return msgspec.msgpack.encode([one for one in asked if self._is_in_hand(one)])
+        return msgspec.msgpack.encode([one for one in asked if self._is_active(one)])
 
     async def _led(self, groups: Sequence[GroupId]) -> set[GroupId]:
         """Return the ``groups`` that have a leader now or soon.
@@ -372,7 +372,7 @@ class Recovery:
         async with aclosing(walk_records(replica)) as records:
             async for key, value in records:
                 transaction, record = key[prefix:], decode_transaction(value)
-                if record.begin > old or self._is_in_hand(transaction):
+                if record.begin > old or self._is_active(transaction):
                     continue
                 if record.state is RecordState.STAGING:
                     if len(staged) < RECOVER_MAX:

@@ -69,7 +69,7 @@ from cluster_core.txn.resolution import IntentResolver
 
 __all__ = ["TwoPhaseCommit"]
 
-BUNDLE_PATIENCE: Final = 0.3
+BUNDLE_WAIT_FRACTION: Final = 0.3
 """The fraction of its remaining time that a bundle waits for participants to prepare, and again to
 release. If a partition is unresponsive, about half is left to execute the edges individually.
 """
@@ -134,7 +134,7 @@ class TwoPhaseCommit:
         """Run one attempt of each transaction."""
         fresh = [transaction for transaction in transactions if not transaction.resumed]
         resumed = [self._resume(one, deadline) for one in transactions if one.resumed]
-        await asyncio.gather(*(self._look_at_size(one) for one in fresh if one.request.detach))
+        await asyncio.gather(*(self._check_edge_count(one) for one in fresh if one.request.detach))
         fresh = [one for one in fresh if one.open]
         await asyncio.gather(self._run_fresh(fresh, deadline), *resumed)
         finishing = [one.finishing for one in fresh if one.finishing is not None]
@@ -150,7 +150,7 @@ class TwoPhaseCommit:
         the edges of other partitions undecided.
         """
         with self._recovery.coordinating([bundle.id]):
-            await self._prepare([bundle], within(_patience_s(deadline)))
+            await self._prepare([bundle], within(_bundle_wait_s(deadline)))
             await self._until_prepared(bundle)
             if bundle.open:
                 await _all(self._stage([bundle], deadline))
@@ -160,17 +160,17 @@ class TwoPhaseCommit:
                 self._finish_later(bundle)
             elif not bundle.commit and (released := self._abandon(bundle)) is not None:
                 # Wait for the release, or the next attempt would run into these locks.
-                await asyncio.wait([released], timeout=_patience_s(deadline))
+                await asyncio.wait([released], timeout=_bundle_wait_s(deadline))
 
     async def _until_prepared(self, bundle: Transaction) -> None:
         if bundle.open:
             await asyncio.wait(bundle.applied)  # each has its own deadline
             bundle.again = not _prepared(bundle)
 
-    async def _look_at_size(self, transaction: Transaction) -> None:
+    async def _check_edge_count(self, transaction: Transaction) -> None:
         try:
             vertex = transaction.request.detach
-            await self._deletion.require_countable(transaction.home, vertex)
+            await self._deletion.check_edge_count(transaction.home, vertex)
         except KotobaError as error:
             transaction.fail(error)
 
@@ -428,8 +428,8 @@ class TwoPhaseCommit:
             self._resolver.finish_later(committed)
 
 
-def _patience_s(deadline: float) -> float:
-    return BUNDLE_PATIENCE * left_ms(deadline) / 1000
+def _bundle_wait_s(deadline: float) -> float:
+    return BUNDLE_WAIT_FRACTION * left_ms(deadline) / 1000
 
 
 def _prepared(transaction: Transaction) -> bool:

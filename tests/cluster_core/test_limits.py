@@ -13,7 +13,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.write.assembly import fingerprint_in_pauses
 from cluster_core.errors import InvalidRequest, KotobaError, Overloaded, TooLarge
-from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several
+from cluster_core.graph.fingerprints import fingerprint_with_refs, transaction_fingerprint
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -181,4 +181,4 @@ async def test_more_queries_are_in_flight_than_may(cluster: KotobaCluster) -> No
 async def test_a_large_batch_with_a_key_is_told_from_others_in_pauses() -> None:
     large = BatchOperation(CreateNode((), {"a": [1] * 9_000}))
     print_ = await while_others_run(fingerprint_in_pauses([large] * 20), turns_min=20)
-    assert print_ == fingerprint_several([fingerprint_among(large)] * 20)
+    assert print_ == transaction_fingerprint([fingerprint_with_refs(large)] * 20)

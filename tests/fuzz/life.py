@@ -160,7 +160,7 @@ async def _mend(world: World, vertices: Sequence[Digest]) -> None:
 async def _mend_what_is_led(cluster: KotobaCluster) -> None:
     for group, replica in sorted(cluster.node.host.replicas.items()):
         if group != META_GROUP and replica.evaluation is not None:
-            await cluster.node.edge_repair._mend(replica, replica.evaluation)
+            await cluster.node.edge_repair._repair(replica, replica.evaluation)
 
 
 async def _use_the_graph(node: SimNode, vertices: Sequence[Digest]) -> None:

@@ -23,8 +23,12 @@ from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.write.vertex_placement import StickyPlacement
 from cluster_core.errors import KotobaError, TooLarge
 from cluster_core.graph.decompose_transaction import PlacedOperation
-from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several, request_name
-from cluster_core.graph.keyed_operations import FindingOperation, fingerprint_of_finding
+from cluster_core.graph.fingerprints import (
+    fingerprint_with_refs,
+    request_name,
+    transaction_fingerprint,
+)
+from cluster_core.graph.keyed_operations import FindingOperation, keyed_operation_fingerprint
 from cluster_core.graph.nonces import (
     Creation,
     create,
@@ -88,11 +92,11 @@ async def fingerprint_in_pauses(
     time_slice = TimeSlice(CHECKS_PER_TURN)
     for one in operations:
         if isinstance(one, FindingOperation):
-            each.append(fingerprint_of_finding(one))
+            each.append(keyed_operation_fingerprint(one))
         else:
-            each.append(fingerprint_among(one))
+            each.append(fingerprint_with_refs(one))
         await time_slice.spend(work_of(one.operation))
-    return fingerprint_several(each)
+    return transaction_fingerprint(each)
 
 
 class Assembler:

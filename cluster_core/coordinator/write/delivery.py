@@ -38,7 +38,7 @@ from cluster_core.txn.edge_batches import Bundles
 from cluster_core.txn.executor import Executor
 from cluster_core.txn.items import Item, TransactionItem, decode_outcome
 
-__all__ = ["Delivery", "Outcome", "as_told", "unknown"]
+__all__ = ["Delivery", "Outcome", "client_error", "unknown"]
 
 
 class _ExecuteRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -94,7 +94,7 @@ class Delivery:
                 return await self._executor.execute_one(item, deadline, durable_here=eventual)
             except (NameTaken, NoLeader, OutcomeUnknown, Unavailable) as error:
                 if not (_is_retriable(item, error) and self._router.may_try_again(deadline)):
-                    raise as_told(error) from error
+                    raise client_error(error) from error
                 item = self._as_tried_again(item, error)
                 unsure = isinstance(error, OutcomeUnknown)
         outcome = (await self.each([item], eventual, deadline, unsure={0} if unsure else ()))[0]
@@ -182,7 +182,7 @@ class Delivery:
             if isinstance(outcomes_by_position[position], RetryError | AlreadyExists | KeyMoved):
                 outcomes_by_position[position] = unknown()
         outcomes = [outcomes_by_position[position] for position in range(len(items))]
-        return [as_told(one) if isinstance(one, KotobaError) else one for one in outcomes]
+        return [client_error(one) if isinstance(one, KotobaError) else one for one in outcomes]
 
     def _as_tried_again(self, item: Item, outcome: Outcome) -> Item:
         if not isinstance(outcome, NameTaken):
@@ -289,7 +289,7 @@ class Delivery:
         )
 
 
-def as_told(error: KotobaError) -> KotobaError:
+def client_error(error: KotobaError) -> KotobaError:
     """Convert the internal NameTaken to the error that a client sees at the deadline.
 
     KeyMoved is internal too, but passes through so that ``merges.py`` can repeat its lookup.

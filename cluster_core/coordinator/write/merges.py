@@ -38,7 +38,7 @@ from cluster_core.graph.keyed_operations import (
     MergeEdge,
     MergeNode,
     NodeKey,
-    check_finding,
+    check_keyed_operation,
     edge_creation,
     edge_update,
     node_creation,
@@ -61,7 +61,7 @@ from cluster_core.graph.values import invalid
 from cluster_core.txn.items import Item
 from cluster_core.txn.key_owners import KeyOwners
 
-__all__ = ["LATE", "PAUSE_S", "Findings", "Merges"]
+__all__ = ["LATE", "PAUSE_S", "Merges", "TransactionLookups"]
 
 PAUSE_S = 0.005
 """Pause before a lookup is repeated."""
@@ -85,7 +85,7 @@ KEYS_PER_TURN: Final = 200
 
 
 @dataclass(slots=True)
-class _Try:
+class _MergeState:
     """The execution state of one keyed operation."""
 
     asked: FindingOperation
@@ -99,7 +99,7 @@ class _Try:
     """
     refusals: int = 0
     """The number of consecutive conflicts with that vertex."""
-    hindrance: KotobaError = field(default_factory=lambda: Conflict(LATE))
+    timeout_error: KotobaError = field(default_factory=lambda: Conflict(LATE))
     """The error to report at the deadline."""
     outcome: Outcome | None = None
 
@@ -127,19 +127,19 @@ class Merges:
         self, asked: Sequence[FindingOperation], eventual: bool, deadline: float
     ) -> list[Outcome]:
         """Execute the operations independently and return their outcomes in order."""
-        tries = [_Try(one) for one in asked]
+        tries = [_MergeState(one) for one in asked]
         for at in range(0, len(tries), AT_ONCE):
             portion = tries[at : at + AT_ONCE]
             if at and asyncio.get_running_loop().time() >= deadline:
                 for one in portion:
-                    one.hindrance = Overloaded(
+                    one.timeout_error = Overloaded(
                         "the operation did not start before the deadline; try again"
                     )
             else:
                 await self._try(portion, eventual, deadline)
-        return [one.outcome or one.hindrance for one in tries]
+        return [one.outcome or one.timeout_error for one in tries]
 
-    async def _try(self, tries: list[_Try], eventual: bool, deadline: float) -> None:
+    async def _try(self, tries: list[_MergeState], eventual: bool, deadline: float) -> None:
         await self._find_keys(tries, deadline)
         while left := [one for one in tries if one.outcome is None]:
             await self._round(left, eventual, deadline)
@@ -148,7 +148,7 @@ class Merges:
                     break
                 await asyncio.sleep(PAUSE_S)
 
-    async def _find_keys(self, tries: list[_Try], deadline: float) -> None:
+    async def _find_keys(self, tries: list[_MergeState], deadline: float) -> None:
         finder = self.finder()
         for number, one in enumerate(tries, 1):
             if number % KEYS_PER_TURN == 0:
@@ -161,18 +161,18 @@ class Merges:
     def finder(self) -> KeyResolver:
         return KeyResolver(self._indexes)
 
-    async def _round(self, tries: list[_Try], eventual: bool, deadline: float) -> None:
+    async def _round(self, tries: list[_MergeState], eventual: bool, deadline: float) -> None:
         soon = min(deadline, within(LOOK_S))
         owners = await self.owners.each([key for one in tries for key in one.keys], soon)
-        sent: list[tuple[_Try, Item]] = []
-        hindered: list[_Try] = []
+        sent: list[tuple[_MergeState, Item]] = []
+        hindered: list[_MergeState] = []
         for number, one in enumerate(tries, 1):
             if number % CREATIONS_PER_TURN == 0:
                 await asyncio.sleep(0)
             try:
                 sent.append((one, self._item(one, owners)))
             except RetryError as error:
-                one.hindrance = error
+                one.timeout_error = error
                 hindered.append(one)
             except KotobaError as error:
                 one.outcome = error
@@ -180,11 +180,11 @@ class Merges:
         for (one, item), outcome in zip(sent, outcomes, strict=True):
             if isinstance(outcome, OperationResult):
                 one.outcome = one.asked.answer(outcome)
-            elif not _is_overtaken(one, item.operation, outcome):
+            elif not _is_lookup_stale(one, item.operation, outcome):
                 one.outcome = outcome
         await self._find_keys(hindered, deadline)  # an index may have been recreated
 
-    def _item(self, one: _Try, owners: Mapping[UniqueKey, Digest | KotobaError]) -> Item:
+    def _item(self, one: _MergeState, owners: Mapping[UniqueKey, Digest | KotobaError]) -> Item:
         """Build the plain operation from the keys' owners.
 
         Raises a lookup's error, or NotFound if a key that is not being merged has no owner.
@@ -206,7 +206,7 @@ class Merges:
         fields = {}
         for field_name, (_, owner) in zip(sorted(asked.keys), found, strict=True):
             if not owner:
-                raise nothing_has(asked.keys[field_name], field_name)
+                raise key_not_found(asked.keys[field_name], field_name)
             fields[field_name] = owner
         return self._placed(_as_executed(with_found(merge, fields), one.edge), found)
 
@@ -232,7 +232,7 @@ _Merged = tuple[Between, bytes]
 """The label and ends of a merged edge, and its encoded key."""
 
 
-class Findings:
+class TransactionLookups:
     """Resolves the keyed operations of one transaction, keeping state across its retries."""
 
     def __init__(
@@ -240,7 +240,7 @@ class Findings:
     ) -> None:
         self._merges = merges
         self._operations = operations
-        self._tries: dict[int, _Try] = {}
+        self._tries: dict[int, _MergeState] = {}
         """The state of each node merge, by operation index."""
         self._merged: dict[int, _Merged] = {}
         """The identity of each edge merge, by operation index."""
@@ -286,7 +286,7 @@ class Findings:
         if not isinstance(one, FindingOperation):
             return []
         try:
-            check_finding(one, self._merges.limits, f"operations.{index}")
+            check_keyed_operation(one, self._merges.limits, f"operations.{index}")
             return await _keys_of(one, finder, deadline)
         except KotobaError as error:
             error.extra["index"] = index
@@ -322,7 +322,7 @@ class Findings:
                 fields[name] = owners[key]
                 found += ((key, owners[key]),)
             else:
-                raise nothing_has(asked.keys[name], name, index=index)
+                raise key_not_found(asked.keys[name], name, index=index)
         operation = with_found(merge, fields)
         if isinstance(operation, MergeEdge):
             return self._merged_edge(operation, asked.ref, refs, pending_writes, index), found
@@ -356,7 +356,7 @@ class Findings:
         ]
         return TransactionResult(results, result.timestamp)
 
-    def is_overtaken(self, error: KotobaError) -> bool:
+    def is_lookup_stale(self, error: KotobaError) -> bool:
         """Return True if ``error`` shows a stale lookup, so the operations must be resolved
         again.
         """
@@ -368,10 +368,10 @@ class Findings:
             return False
         executed = self._executed[index].operation
         if isinstance(asked.operation, MergeEdge):
-            return self._is_edge_overtaken(index, executed, error)
-        return _is_overtaken(self._tries.setdefault(index, _Try(asked)), executed, error)
+            return self._is_edge_lookup_stale(index, executed, error)
+        return _is_lookup_stale(self._tries.setdefault(index, _MergeState(asked)), executed, error)
 
-    def _is_edge_overtaken(self, index: int, executed: Operation, error: KotobaError) -> bool:
+    def _is_edge_lookup_stale(self, index: int, executed: Operation, error: KotobaError) -> bool:
         if isinstance(error, AlreadyExists):
             self._note_edges({at: parse_cid(cid) for at, cid in error.extra["alike"].items()})
             return True
@@ -415,7 +415,7 @@ def _as_executed(operation: Operation | MergeEdge, edge: Digest) -> Operation:
 LATE: Final = "concurrent writes kept changing the matched entities; try again"
 
 
-def _is_overtaken(one: _Try, executed: Operation, outcome: Outcome) -> bool:
+def _is_lookup_stale(one: _MergeState, executed: Operation, outcome: Outcome) -> bool:
     """Return True if ``outcome`` shows a stale lookup that must be repeated."""
     merge = one.asked.operation
     if isinstance(outcome, KeyMoved):
@@ -441,7 +441,7 @@ def _is_overtaken(one: _Try, executed: Operation, outcome: Outcome) -> bool:
     return False
 
 
-def nothing_has(node_key: NodeKey, where: str, **extra: Any) -> NotFound:
+def key_not_found(node_key: NodeKey, where: str, **extra: Any) -> NotFound:
     """Build the error for a key that has no owner."""
     detail = f"there is no {node_key.label} with {node_key.told()}"
     return NotFound(detail, where=where, **extra)

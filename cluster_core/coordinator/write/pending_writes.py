@@ -36,7 +36,7 @@ Between = tuple[str, Entity, Entity]
 Led = tuple[tuple[UniqueKey, Digest], ...]
 """Unique keys, each with the vertex that must have owned it before the transaction."""
 
-_NOBODY: Final = b""
+_NO_OWNER: Final = b""
 
 
 class PendingWrites:
@@ -79,7 +79,7 @@ class PendingWrites:
         if ref is not None:
             return self._names.get(ref, ref)
         given: Digest | None = getattr(one.operation, CID_FIELDS[field], None)
-        return given or _NOBODY
+        return given or _NO_OWNER
 
     def between(self, one: BatchOperation) -> Between:
         """Return the label and ends of the edge that ``one`` creates."""
@@ -137,8 +137,8 @@ class PendingWrites:
         if before == after:
             return
         self._held[holder].discard(before)
-        self._holders[before] = _NOBODY
-        if after is not None and self._holders.get(after) == _NOBODY:
+        self._holders[before] = _NO_OWNER
+        if after is not None and self._holders.get(after) == _NO_OWNER:
             self._held[holder].add(after)
             self._holders[after] = holder
             self._led[after] = self._led[before]
@@ -150,7 +150,7 @@ class PendingWrites:
             for label, index, names in self._indexes
             if label in labels
         }
-        return {key for key in found if key is not None and self._holders.get(key) == _NOBODY}
+        return {key for key in found if key is not None and self._holders.get(key) == _NO_OWNER}
 
     def _changed(self, one: BatchOperation, key: UniqueKey) -> UniqueKey | None:
         """Return the key that replaces ``key`` after the update, or None if it is removed."""

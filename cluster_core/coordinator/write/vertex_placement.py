@@ -36,7 +36,7 @@ RUN_MAX: Final = 256
 RUN_SHARE: Final = 16
 """A run is at most 1/RUN_SHARE of all earlier creations, so that small graphs are spread too."""
 
-MOMENT_S: Final = 0.05
+WINDOW_S: Final = 0.05
 """Duration of a window. Concurrent batches share its messages, and other groups stay quiescent."""
 
 PACKED_MIN: Final = 256
@@ -65,7 +65,7 @@ def packed_partitions(home: int, partition_count: int) -> frozenset[int]:
     return frozenset(range(home % _PACKED_STRIDE, partition_count, _PACKED_STRIDE))
 
 
-class _Moment:
+class _Window:
     """The partition order for batches during the current window. It rotates for each window."""
 
     __slots__ = ("_turn", "_until", "partitions")
@@ -80,7 +80,7 @@ class _Moment:
         now = asyncio.get_running_loop().time()
         if now < self._until:
             return False
-        self._until = now + MOMENT_S
+        self._until = now + WINDOW_S
         return True
 
     def begin(self, candidates: list[int]) -> None:
@@ -128,7 +128,7 @@ class StickyPlacement:
         self._partition_count = partition_count
         self._random = random
         self._here = _Run(router, random)
-        self._anywhere = _Moment(random)
+        self._anywhere = _Window(random)
 
     def place(self, operation: CreateNode) -> Creation | None:
         """Place a vertex in a partition that this server leads, or return None if it leads none."""

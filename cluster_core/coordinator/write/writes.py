@@ -20,9 +20,9 @@ from cluster_core.common.ports import Random
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, group_of, name_of, partition_of
 from cluster_core.coordinator.write.assembly import Assembler, created_once, fingerprint_in_pauses
-from cluster_core.coordinator.write.delivery import Delivery, Outcome, as_told, unknown
+from cluster_core.coordinator.write.delivery import Delivery, Outcome, client_error, unknown
 from cluster_core.coordinator.write.format1_requests import Format1Requests
-from cluster_core.coordinator.write.merges import LATE, PAUSE_S, Findings, Merges
+from cluster_core.coordinator.write.merges import LATE, PAUSE_S, Merges, TransactionLookups
 from cluster_core.coordinator.write.vertex_placement import (
     PACKED_MIN,
     StickyPlacement,
@@ -52,7 +52,12 @@ from cluster_core.graph.fingerprints import (
     fingerprint_of_batch,
     request_name,
 )
-from cluster_core.graph.keyed_operations import FindingOperation, check_finding, in_turns, with_refs
+from cluster_core.graph.keyed_operations import (
+    FindingOperation,
+    check_keyed_operation,
+    dependency_groups,
+    with_refs,
+)
 from cluster_core.graph.nonces import (
     Creation,
     entity_nonce,
@@ -86,7 +91,7 @@ _WATCHED: Final = ("conflict", "no_leader", "overloaded", "storage_full", "timeo
 increase.
 """
 
-FINDING_AT_ONCE: Final = 64
+KEYED_OPERATIONS_AT_ONCE: Final = 64
 """Concurrent keyed operations of a batch under an Idempotency-Key. Each is its own transaction."""
 
 
@@ -192,7 +197,7 @@ class Writes:
         deadline: float,
     ) -> OperationResult:
         """Execute one keyed operation. It is always forwarded, never redirected."""
-        check_finding(asked, self._limits)
+        check_keyed_operation(asked, self._limits)
         if idempotency_key is not None:
             try:
                 done = await self.transaction(
@@ -268,19 +273,21 @@ class Writes:
 
         If a release without packing began the batch, it stays unpacked.
         """
-        print_ = await fingerprint_in_pauses(operations)
-        origin = _Origin(principal, key, batch_name(principal, key), print_)
+        content_hash = await fingerprint_in_pauses(operations)
+        origin = _Origin(principal, key, batch_name(principal, key), content_hash)
         creations = sum(isinstance(one.operation, CreateNode) for one in operations)
         is_format1 = self._format1.may_exist and await self._format1.has_batch(
-            operations, principal, key, print_, deadline
+            operations, principal, key, content_hash, deadline
         )
         if creations >= PACKED_MIN and not is_format1:
-            asked = self._assembler.named(key, principal, fingerprint_of_batch(print_, packed=True))
+            asked = self._assembler.named(
+                key, principal, fingerprint_of_batch(content_hash, packed=True)
+            )
             with suppress(IdempotencyKeyReused):
                 await self._delivery.transaction(asked, deadline)
                 packed = packed_partitions(asked.partition, self._partition_count)
                 return origin._replace(packed=packed)
-        asked = self._assembler.named(key, principal, fingerprint_of_batch(print_))
+        asked = self._assembler.named(key, principal, fingerprint_of_batch(content_hash))
         await self._delivery.transaction(asked, deadline)
         return origin
 
@@ -336,34 +343,34 @@ class Writes:
         principal: str,
         deadline: float,
         *,
-        refuses_for_good: bool = True,
+        stores_errors: bool = True,
     ) -> TransactionResult:
-        findings = Findings(self.merges, operations)
+        lookups = TransactionLookups(self.merges, operations)
         if idempotency_key is None:
-            return await self._find_and_transact(findings, None, principal, b"", deadline)
+            return await self._find_and_transact(lookups, None, principal, b"", deadline)
         if self._format1.may_exist:
             first = await self._format1.transaction(
                 operations, principal, idempotency_key, deadline
             )
             if first is not None:
                 return first
-        print_ = await fingerprint_in_pauses(operations)
+        content_hash = await fingerprint_in_pauses(operations)
         try:
             return await self._find_and_transact(
-                findings, idempotency_key, principal, print_, deadline
+                lookups, idempotency_key, principal, content_hash, deadline
             )
         except RequestError as error:
             # A validation error raised before sending holds for every attempt, so it needs no
             # record. Keyed operations are the exception: an earlier attempt may have succeeded with
             # different indexes.
-            is_unsound = isinstance(error, InvalidRequest | TooLarge) and not findings.were_sent
-            if is_unsound and not findings.may_differ:
+            is_unsound = isinstance(error, InvalidRequest | TooLarge) and not lookups.were_sent
+            if is_unsound and not lookups.may_differ:
                 raise
-            asked = self._assembler.named(idempotency_key, principal, print_)
-            if is_unsound or not refuses_for_good:
+            asked = self._assembler.named(idempotency_key, principal, content_hash)
+            if is_unsound or not stores_errors:
                 asked = msgspec.structs.replace(asked, asks=True)
             earlier = await self._refused(asked, error, deadline)
-            return findings.answer(created_once(earlier))
+            return lookups.answer(created_once(earlier))
 
     async def _refused(
         self, asked: TransactionItem, error: RequestError, deadline: float
@@ -388,10 +395,10 @@ class Writes:
 
     async def _find_and_transact(
         self,
-        findings: Findings,
+        lookups: TransactionLookups,
         idempotency_key: str | None,
         principal: str,
-        print_: bytes,
+        content_hash: bytes,
         deadline: float,
     ) -> TransactionResult:
         """Resolve, assemble and execute a transaction.
@@ -402,11 +409,11 @@ class Writes:
         taken: Counter[int] = Counter()
         unsure = False
         while True:
-            resolved, found = await findings.resolve(deadline)
+            resolved, found = await lookups.resolve(deadline)
             item, workers = await self._assembler.assemble(
-                resolved, idempotency_key, principal, deadline, taken, found, print_
+                resolved, idempotency_key, principal, deadline, taken, found, content_hash
             )
-            findings.were_sent = True
+            lookups.were_sent = True
             try:
                 result = await self._delivery.transaction(item, deadline)
             except RequestError as error:
@@ -414,9 +421,9 @@ class Writes:
                 is_late = asyncio.get_running_loop().time() >= deadline
                 if isinstance(error, NameTaken) and not is_late:
                     taken[error.extra["index"]] += 1
-                elif not findings.is_overtaken(error):
+                elif not lookups.is_lookup_stale(error):
                     is_open = unsure and isinstance(error, AlreadyExists)
-                    told = unknown() if is_open else as_told(error)
+                    told = unknown() if is_open else client_error(error)
                     if told is error:
                         raise
                     raise told from error
@@ -425,7 +432,7 @@ class Writes:
                 else:
                     await asyncio.sleep(PAUSE_S)
             else:
-                return findings.answer(self._assembler.unfolded(resolved, item, workers, result))
+                return lookups.answer(self._assembler.unfolded(resolved, item, workers, result))
 
     # Shared steps.
 
@@ -464,7 +471,7 @@ class Writes:
             await time_slice.spend(work_of(one.operation))
             try:
                 if isinstance(one, FindingOperation):
-                    check_finding(one, self._limits)
+                    check_keyed_operation(one, self._limits)
                     finding.append((position, with_refs(one, known)))
                     continue
                 operation = resolve_refs(one, known)
@@ -491,7 +498,7 @@ class Writes:
         results = await self._delivery.each([item for _, item in items], eventual, deadline)
         for (position, _), result in zip(items, results, strict=True):
             outcomes[position] = result
-        for turn in in_turns(finding):
+        for turn in dependency_groups(finding):
             await self._find_all(turn, outcomes, eventual, origin, deadline)
         for position in wave:
             ref, outcome = operations[position].ref, outcomes[position]
@@ -514,14 +521,14 @@ class Writes:
         if origin.key is None:
             found = await self.merges.each([one for _, one in finding], eventual, deadline)
         else:
-            turns = asyncio.Semaphore(FINDING_AT_ONCE)
+            turns = asyncio.Semaphore(KEYED_OPERATIONS_AT_ONCE)
 
             async def alone(position: int, one: FindingOperation) -> Outcome:
                 key = f"{origin.key}\0{position}"
                 async with turns:
                     try:
                         done = await self._transact(
-                            [one], key, origin.principal, deadline, refuses_for_good=False
+                            [one], key, origin.principal, deadline, stores_errors=False
                         )
                     except KotobaError as error:
                         error.extra.pop("index", None)
@@ -574,8 +581,8 @@ class Writes:
         if key is not None:
             made = place_creation(operation, principal, key, 0, self._partition_count)
             check_size(made.block, self._limits)
-            name, print_ = request_name(principal, key), fingerprint(operation)
-            return Item(made.partition, operation, made.nonce, name, print_)
+            name, content_hash = request_name(principal, key), fingerprint(operation)
+            return Item(made.partition, operation, made.nonce, name, content_hash)
         created = self._created_here(operation) if nonce is None else None
         return created or self._item(operation, nonce)
 

@@ -1,4 +1,4 @@
-"""A graph in dictionaries: what the leader of every partition does, without the cluster."""
+"""An in-memory graph that decomposes and evaluates writes without a cluster."""
 
 from __future__ import annotations
 

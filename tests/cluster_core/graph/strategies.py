@@ -1,4 +1,4 @@
-"""What hypothesis draws: values, properties, operations."""
+"""Hypothesis strategies for values, properties and operations."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""Tests of CID parsing and formatting."""
+
 from __future__ import annotations
 
 from base64 import b32encode

@@ -1,3 +1,5 @@
+"""Tests of the decomposition of operations into parts."""
+
 from __future__ import annotations
 
 import pytest
@@ -165,11 +167,11 @@ def test_among_other_operations_all_edges_are_deleted_at_once_or_it_is_refused()
     view, operation = graph.view_of(vertex), DeleteNode(vertex, detach=True)
     for _ in range(2):
         graph.edge(vertex, "L", other)
-    parts = decompose(operation, view, None, graph.partition_count, limits, among_others=True)
+    parts = decompose(operation, view, None, graph.partition_count, limits, in_transaction=True)
     assert len(parts) == 5
     graph.edge(vertex, "L", other)
     with pytest.raises(TooLarge, match="transaction_detach_edges_max") as caught:
-        decompose(operation, view, None, graph.partition_count, limits, among_others=True)
+        decompose(operation, view, None, graph.partition_count, limits, in_transaction=True)
     assert caught.value.extra == {"limit": 2, "name": "transaction_detach_edges_max"}
 
 

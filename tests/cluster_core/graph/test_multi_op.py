@@ -1,4 +1,4 @@
-"""Several operations as one do what they do one after the other, or nothing."""
+"""Tests that a transaction has the effect of its operations in sequence, or no effect."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from cluster_core.common.types import Digest, GroupId, partition_of, partition_o
 from cluster_core.errors import HasEdges, InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.decompose_transaction import (
     PlacedOperation,
-    decompose_several,
+    decompose_transaction,
     show,
     wanted,
 )
 from cluster_core.graph.entities import Edge
-from cluster_core.graph.evaluate_transaction import evaluate_several, locks_of_several
-from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several
+from cluster_core.graph.evaluate_transaction import evaluate_transaction, locks_of_parts
+from cluster_core.graph.fingerprints import fingerprint_with_refs, transaction_fingerprint
 from cluster_core.graph.nonces import create
 from cluster_core.graph.operations import (
     BatchOperation,
@@ -52,14 +52,14 @@ class Several:
             want.group: show(want, graph.views[partition_of_group(want.group)], graph.limits)
             for want in wanted(operations, graph.partition_count)
         }
-        parts = decompose_several(operations, shown, graph.partition_count, graph.limits)
+        parts = decompose_transaction(operations, shown, graph.partition_count, graph.limits)
         by_partition: dict[int, list[tuple[int, Part]]] = {}
         for index, partition, part in parts:
             by_partition.setdefault(partition, []).append((index, part))
         evaluated, errors = {}, []
         for partition, own in by_partition.items():
             try:
-                evaluated[partition] = evaluate_several(
+                evaluated[partition] = evaluate_transaction(
                     [part for _, part in own],
                     graph.views[partition],
                     graph.limits,
@@ -201,12 +201,12 @@ def test_locks_are_the_strongest_of_all_parts(plan: list[tuple[str, int, int, in
     edges = [(graph.edge(vertices[0], "K", vertices[1]), vertices[0])]
     operations = operations_of(plan, vertices, edges, 1)
     shown = {want.group: show(want, graph.views[0], graph.limits) for want in wanted(operations, 1)}
-    parts = [part for _, _, part in decompose_several(operations, shown, 1, graph.limits)]
-    locks = locks_of_several(parts)
+    parts = [part for _, _, part in decompose_transaction(operations, shown, 1, graph.limits)]
+    locks = locks_of_parts(parts)
     assert len({digest for digest, _ in locks}) == len(locks)
     for part in parts:
         strongest = dict(locks)
-        assert all(strongest[digest] >= kind for digest, kind in locks_of_several([part]))
+        assert all(strongest[digest] >= kind for digest, kind in locks_of_parts([part]))
 
 
 def test_what_comes_and_goes_leaves_nothing_behind() -> None:
@@ -239,7 +239,7 @@ def test_what_changes_twice_is_told_as_it_was_before_both() -> None:
     changed, deleted = graph.node("A"), graph.node("A")
     parts: list[Part] = [ChangeVertex(each, {}, ("B",)) for each in (changed, deleted)]
     parts += [ChangeVertex(changed, {}, ("C",)), DropVertex(deleted)]
-    changes = evaluate_several(parts, graph.views[0], graph.limits).changes
+    changes = evaluate_transaction(parts, graph.views[0], graph.limits).changes
     assert [(one.op, one.labels, one.before) for one in changes] == [
         ("update_node", ("C",), ("A",)),
         ("delete_node", ("A",), ("A",)),
@@ -300,7 +300,7 @@ def test_fingerprints_tell_transactions_apart() -> None:
     a, b = BatchOperation(CreateNode(), "n"), BatchOperation(CreateNode(("L",)))
     edge = CreateEdge("K", b"", bytes(32))
     prints = [
-        fingerprint_several(map(fingerprint_among, one))
+        transaction_fingerprint(map(fingerprint_with_refs, one))
         for one in (
             [a],
             [b],

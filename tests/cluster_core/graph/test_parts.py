@@ -1,3 +1,5 @@
+"""Tests of parts and the locks that they take."""
+
 from __future__ import annotations
 
 import pytest

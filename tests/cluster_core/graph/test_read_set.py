@@ -1,4 +1,4 @@
-"""What touches premises, and which cannot be read."""
+"""Tests of read sets: the writes that touch them, and rejection of malformed ones."""
 
 from __future__ import annotations
 

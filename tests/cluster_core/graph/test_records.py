@@ -1,3 +1,5 @@
+"""Tests of the stored record format."""
+
 from __future__ import annotations
 
 import pytest

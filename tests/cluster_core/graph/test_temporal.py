@@ -1,4 +1,4 @@
-"""Dates, times and durations: their text, the calendar, zones."""
+"""Tests of temporal values: text forms, calendar arithmetic and time zones."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_other_ways_to_write_one(name: str, written: str, text: str) -> None:
         ("datetime", "2023-01-01T00[Mars/Olympus]", "is not a time zone"),
         ("datetime", "2023-01-01T00[../../etc/passwd]", "is not a valid datetime"),
         ("duration", "P", "is not a valid duration"),
-        ("duration", "P99999999999999999999Y", "fewer than"),
+        ("duration", "P99999999999999999999Y", "shorter than"),
     ],
 )
 def test_what_is_none_is_refused_with_the_reason(name: str, text: str, why: str) -> None:

@@ -1,4 +1,4 @@
-"""What makes a unique key, and what becomes of it."""
+"""Tests of unique keys and changes of their ownership."""
 
 from __future__ import annotations
 
@@ -8,15 +8,19 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import partition_of
 from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest, KeyMoved
 from cluster_core.graph.cid import cid_text
-from cluster_core.graph.decompose_transaction import PlacedOperation, Shown, decompose_several
+from cluster_core.graph.decompose_transaction import (
+    FetchedState,
+    PlacedOperation,
+    decompose_transaction,
+)
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.keyed_operations import (
     FindingOperation,
     MergeEdge,
     MergeNode,
     NodeKey,
-    check_finding,
-    fingerprint_of_finding,
+    check_keyed_operation,
+    keyed_operation_fingerprint,
     node_creation,
     node_update,
 )
@@ -111,12 +115,12 @@ def test_two_vertices_swap_their_keys_in_one_transaction() -> None:
         for index, (one, email) in enumerate([(ann, "b"), (bob, "a")])
     ]
     shown = {
-        view.group: Shown(
+        view.group: FetchedState(
             [(key, view.newest(key)) for key in view.versions], [], dict(view.unique_indexes)
         )
         for view in graph.views
     }
-    parts = decompose_several(swap, shown, graph.partition_count, LIMITS)
+    parts = decompose_transaction(swap, shown, graph.partition_count, LIMITS)
     changes = [part for _, _, part in parts if isinstance(part, ChangeKey)]
     assert {(change.givers, change.taker) for change in changes} == {((ann,), bob), ((bob,), ann)}
 
@@ -149,7 +153,7 @@ def test_what_a_merge_makes_and_what_it_changes() -> None:
 )
 def test_a_merge_that_contradicts_itself_is_refused(operation: MergeNode, where: str) -> None:
     with pytest.raises(InvalidRequest) as refused:
-        check_finding(FindingOperation(operation), LIMITS)
+        check_keyed_operation(FindingOperation(operation), LIMITS)
     assert where in [problem["where"] for problem in refused.value.extra["errors"]]
 
 
@@ -162,4 +166,4 @@ def test_requests_are_told_apart_as_they_were_typed() -> None:
         FindingOperation(UpdateNode(b"", {"n": 1}), {"cid": ann}),
         FindingOperation(UpdateNode(b"", {"n": True}), {"cid": ann}),
     ]
-    assert len(set(map(fingerprint_of_finding, asked))) == len(asked)
+    assert len(set(map(keyed_operation_fingerprint, asked))) == len(asked)

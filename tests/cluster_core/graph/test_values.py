@@ -1,3 +1,5 @@
+"""Tests of property values: validation, JSON form and wire encoding."""
+
 from __future__ import annotations
 
 from typing import Any
@@ -73,7 +75,7 @@ def test_properties_survive_their_json(drawn: dict[str, Value]) -> None:
         ({}, "dict"),
         ((1,), "tuple"),
         (bytearray(), "bytearray"),
-        (Link(b"no cid"), "no CID"),
+        (Link(b"no cid"), "not a CID"),
     ],
 )
 def test_anything_else_is_refused_with_its_place_and_reason(value: object, why: str) -> None:

@@ -1,4 +1,4 @@
-"""An attempt at a transaction: its parts, its failures, its answers and its record."""
+"""Tests of a transaction attempt: its parts, failures, results and record."""
 
 from __future__ import annotations
 

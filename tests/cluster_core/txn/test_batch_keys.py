@@ -1,4 +1,4 @@
-"""Batches under an Idempotency-Key: exactly once, and next to nothing to remember."""
+"""Tests that batches under an Idempotency-Key execute exactly once and store few records."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A vertex with more edges than go in one step, deleted on a node of its own."""
+"""Tests of the chunked deletion of a high-degree vertex, on a single server."""
 
 from __future__ import annotations
 
@@ -215,7 +215,7 @@ async def test_edges_that_were_deleted_before_hold_nobody_up(
 
     home = group_of(partition_of(hub, PARTITIONS))
     prefix = keys.out_prefix(home, hub)
-    await deletion.require_countable(home, hub)  # all is applied then
+    await deletion.check_edge_count(home, hub)  # all is applied then
     counting = asyncio.ensure_future(count_turns())
     page = await deletion._page(prefix, b"", 10)
     counting.cancel()
@@ -233,7 +233,7 @@ async def test_a_deletion_evaluates_behind_the_edges_that_were_deleted_before(
     edges = await execute(cluster, [CreateEdge("SPOKE", hub, others[n % 8]) for n in range(500)])
     await execute(cluster, [DeleteEdge(edge, hub) for edge in edges])
     home = group_of(partition_of(hub, PARTITIONS))
-    await deletion_of(cluster).require_countable(home, hub)  # all is applied then
+    await deletion_of(cluster).check_edge_count(home, hub)  # all is applied then
     evaluation = cluster.node.host.replicas[home].evaluation
     assert evaluation is not None
     look, portions = evaluation.pass_dead, 0

@@ -1,4 +1,4 @@
-"""The new edges of a batch share a transaction, and each keeps its own outcome."""
+"""Tests that the new edges of a batch share a transaction but keep individual outcomes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Edges of which one half is gone, in a cluster that was recovered."""
+"""Tests of the repair of half edges after quorum-loss recovery."""
 
 from __future__ import annotations
 

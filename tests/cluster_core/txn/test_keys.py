@@ -1,4 +1,4 @@
-"""How far an Idempotency-Key of a single operation, or of a transaction, reaches."""
+"""Tests of the scope of an Idempotency-Key for single operations and transactions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node that lost the connection to a leader tries again; its first try may come late."""
+"""Tests of retries after a lost connection, where the first attempt may arrive late."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a sweep recovers, on a node of its own: each group for itself, and not too much at once."""
+"""Tests that transaction recovery treats groups independently and bounds its concurrency."""
 
 from __future__ import annotations
 

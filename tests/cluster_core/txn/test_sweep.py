@@ -1,4 +1,4 @@
-"""What is forgotten of old requests and transactions, on a node of its own."""
+"""Tests of the expiry of idempotency and transaction records, on a single server."""
 
 from __future__ import annotations
 

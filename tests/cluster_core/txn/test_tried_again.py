@@ -1,4 +1,4 @@
-"""What an attempt failed with is forgotten when the operation is tried again."""
+"""Tests that a retry discards the error of the previous attempt."""
 
 from __future__ import annotations
 

@@ -7,12 +7,12 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.graph.evaluate_transaction import evaluate_apart
+from cluster_core.graph.evaluate_transaction import evaluate_independent
 from cluster_core.graph.operations import CreateEdge
 from cluster_core.graph.parts import PutEdge
 from cluster_core.txn import edge_batches, participant, two_phase_commit
 from cluster_core.txn.attempt import Transaction
-from cluster_core.txn.edge_batches import Bundled, _Company, _Edge
+from cluster_core.txn.edge_batches import Bundled, _Edge, _EdgeDependencies
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
@@ -31,7 +31,9 @@ WEAVING = Whole(Plan(seconds=2, clients=0, bank_clients=0, edge_batch_clients=4,
 
 def bundles_half_edges(patch: pytest.MonkeyPatch) -> None:
     """A participant prepares what it can, and is silent about the rest."""
-    patch.setattr(participant, "evaluate_apart", lambda *what: (evaluate_apart(*what)[0], []))
+    patch.setattr(
+        participant, "evaluate_independent", lambda *what: (evaluate_independent(*what)[0], [])
+    )
 
 
 def bundles_past_locks(patch: pytest.MonkeyPatch) -> None:
@@ -46,8 +48,10 @@ def bundles_namesakes(patch: pytest.MonkeyPatch) -> None:
 
 def bundles_twin_merges(patch: pytest.MonkeyPatch) -> None:
     """Two merges of one edge each find none."""
-    admits = _Company.admits
-    patch.setattr(_Company, "admits", lambda self, edge: admits(self, replace(edge, only=False)))
+    admits = _EdgeDependencies.admits
+    patch.setattr(
+        _EdgeDependencies, "admits", lambda self, edge: admits(self, replace(edge, only=False))
+    )
 
 
 def names_bundled_edges_otherwise(patch: pytest.MonkeyPatch) -> None:
@@ -67,7 +71,7 @@ def stages_bundles_at_once(patch: pytest.MonkeyPatch) -> None:
 
 def waits_for_a_bundle_to_the_end(patch: pytest.MonkeyPatch) -> None:
     """A partition that does not answer takes the time of all edges."""
-    patch.setattr(two_phase_commit, "BUNDLE_PATIENCE", 1.0)
+    patch.setattr(two_phase_commit, "BUNDLE_WAIT_FRACTION", 1.0)
 
 
 def forgets_staged_bundles(patch: pytest.MonkeyPatch) -> None:

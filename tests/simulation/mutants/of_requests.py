@@ -18,7 +18,7 @@ from cluster_core.coordinator.write.assembly import Assembler
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import RequestError
 from cluster_core.graph import decompose, evaluate
-from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several
+from cluster_core.graph.fingerprints import fingerprint_with_refs, transaction_fingerprint
 from cluster_core.graph.nonces import (
     Creation,
     create,
@@ -230,7 +230,7 @@ def resolves_before_it_remembers(patch: pytest.MonkeyPatch) -> None:
     async def resolved(
         self: Assembler, operations: Sequence[BatchOperation], *rest: Any
     ) -> tuple[TransactionItem, list[int]]:
-        print_ = fingerprint_several(map(fingerprint_among, operations))
+        print_ = transaction_fingerprint(map(fingerprint_with_refs, operations))
         return await assemble(self, operations, *(*rest[:-1], print_))
 
     patch.setattr(Assembler, "assemble", resolved)

@@ -81,33 +81,33 @@ def compares_what_is_applied(patch: pytest.MonkeyPatch) -> None:
 def compares_what_is_decided(patch: pytest.MonkeyPatch) -> None:
     """Premises are not compared with intents."""
     for module in (participant, atomic):
-        patch.setattr(module, "writer_against", _nothing)
+        patch.setattr(module, "conflicting_writer", _nothing)
 
 
 def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
     """A snapshot below the horizon is as good as any."""
-    require = read_validation.require_untouched
+    require = read_validation.validate_read_set
 
     def careless(view: Evaluation, given: ReadSet) -> None:
         require(view, msgspec.structs.replace(given, since=max(given.since, view.horizon)))
 
     for module in (participant, atomic):
-        patch.setattr(module, "require_untouched", careless)
+        patch.setattr(module, "validate_read_set", careless)
 
 
 def writes_past_premises(patch: pytest.MonkeyPatch) -> None:
     """A single operation does not ask what is held."""
-    patch.setattr(executor, "holder_against", _nothing)
+    patch.setattr(executor, "conflicting_reader", _nothing)
 
 
 def transacts_past_premises(patch: pytest.MonkeyPatch) -> None:
     """Nor do several in one partition."""
-    patch.setattr(atomic, "holder_against", _nothing)
+    patch.setattr(atomic, "conflicting_reader", _nothing)
 
 
 def prepares_past_premises(patch: pytest.MonkeyPatch) -> None:
     """Nor does a participant."""
-    patch.setattr(participant, "holder_against", _nothing)
+    patch.setattr(participant, "conflicting_reader", _nothing)
 
 
 def bundles_past_premises(patch: pytest.MonkeyPatch) -> None:

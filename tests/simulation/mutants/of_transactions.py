@@ -13,7 +13,7 @@ from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.graph import evaluate as evaluation
-from cluster_core.graph.evaluate_transaction import locks_of_several
+from cluster_core.graph.evaluate_transaction import locks_of_parts
 from cluster_core.graph.parts import ChangeVertex, Lock, LockKind, Part, locks_of
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.intents import IntentIndex
@@ -71,11 +71,11 @@ def locks_no_reads(patch: pytest.MonkeyPatch) -> None:
     """What a transaction reads and does not change may change before it is decided."""
 
     def writes_only(parts: Iterable[Part]) -> list[Lock]:
-        return locks_of_several(
+        return locks_of_parts(
             part for part in parts if not (isinstance(part, ChangeVertex) and not part.properties)
         )
 
-    patch.setattr(participant, "locks_of_several", writes_only)
+    patch.setattr(participant, "locks_of_parts", writes_only)
 
 
 def drops_shared_locks(patch: pytest.MonkeyPatch) -> None:
@@ -84,7 +84,7 @@ def drops_shared_locks(patch: pytest.MonkeyPatch) -> None:
     def own(locks: list[Lock]) -> list[Lock]:
         return [lock for lock in locks if lock[1] is not LockKind.SHARED]
 
-    patch.setattr(participant, "locks_of_several", lambda parts: own(locks_of_several(parts)))
+    patch.setattr(participant, "locks_of_parts", lambda parts: own(locks_of_parts(parts)))
     patch.setattr(executor, "locks_of", lambda part: own(locks_of(part)))
 
 

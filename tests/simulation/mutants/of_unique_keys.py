@@ -14,7 +14,7 @@ from cluster_core.common.types import GroupId, id_of
 from cluster_core.coordinator.write import delivery, merges
 from cluster_core.errors import OutcomeUnknown, RetryError
 from cluster_core.graph import decompose_transaction, evaluate, key_ownership, parts, unique
-from cluster_core.graph.decompose_transaction import PlacedOperation, Wanted
+from cluster_core.graph.decompose_transaction import PlacedOperation, StateRequest
 from cluster_core.graph.indexes import value_key
 from cluster_core.graph.parts import (
     ChangeKey,
@@ -116,7 +116,7 @@ def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
         indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
         *,
         again: bool = False,
-    ) -> list[Wanted]:
+    ) -> list[StateRequest]:
         return wanted(operations, partition_count, indexes)
 
     patch.setattr(atomic, "wanted", incurious)
@@ -150,12 +150,12 @@ def keys_what_was_made_before(patch: pytest.MonkeyPatch) -> None:
 
 def merges_again(patch: pytest.MonkeyPatch) -> None:
     """A merge is repeated when nobody knows what became of it."""
-    is_overtaken = merges._is_overtaken
+    is_lookup_stale = merges._is_lookup_stale
 
     def stubborn(one: Any, executed: Any, outcome: Any) -> bool:
-        return isinstance(outcome, OutcomeUnknown) or is_overtaken(one, executed, outcome)
+        return isinstance(outcome, OutcomeUnknown) or is_lookup_stale(one, executed, outcome)
 
-    patch.setattr(merges, "_is_overtaken", stubborn)
+    patch.setattr(merges, "_is_lookup_stale", stubborn)
 
 
 def refuses_what_still_waits(patch: pytest.MonkeyPatch) -> None:
@@ -165,7 +165,7 @@ def refuses_what_still_waits(patch: pytest.MonkeyPatch) -> None:
 
 def checks_keys_in_between(patch: pytest.MonkeyPatch) -> None:
     """Each operation of a transaction has to find its keys free."""
-    patch.setattr(decompose_transaction, "_with_keys_as_left", lambda parts: parts)
+    patch.setattr(decompose_transaction, "_net_key_changes", lambda parts: parts)
 
 
 def links_again(patch: pytest.MonkeyPatch) -> None:
@@ -180,7 +180,7 @@ def merges_edges_unseen(patch: pytest.MonkeyPatch) -> None:
 
 def compares_edges_unheld(patch: pytest.MonkeyPatch) -> None:
     """Who merges an edge by its values compares others that are just being changed."""
-    patch.setattr(parts, "ALIKE_MAX", 0)
+    patch.setattr(parts, "PARALLEL_EDGES_MAX", 0)
 
 
 def frees_keys_last(patch: pytest.MonkeyPatch) -> None:

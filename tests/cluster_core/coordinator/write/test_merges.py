@@ -1,4 +1,4 @@
-"""Merges and operations that name vertices by unique keys, at one node."""
+"""Tests of merges and other keyed operations, on a single server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A transaction with merges leaves what its operations would, one after the other."""
+"""Model test: a transaction with merges has the effect of its operations in sequence."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where creations without a key go."""
+"""Tests of the placement of new vertices that have no Idempotency-Key."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import pytest
 
 from cluster_core.common.types import GroupId, group_of
 from cluster_core.coordinator.write.vertex_placement import (
-    MOMENT_S,
     RUN_MAX,
+    WINDOW_S,
     StickyPlacement,
     window_of,
 )
@@ -65,7 +65,7 @@ def placed_over(
         for _ in range(moments):
             made = [place(VERTEX) for _ in range(times)]
             seen.append([one.partition for one in made if one is not None])
-            await asyncio.sleep(MOMENT_S)
+            await asyncio.sleep(WINDOW_S)
         return seen
 
     return loop.run_until_complete(run())

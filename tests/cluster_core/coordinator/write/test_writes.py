@@ -1,4 +1,4 @@
-"""Writes at the node that is asked, a cluster of one."""
+"""Tests of the write path's entry point, on a single server."""
 
 from __future__ import annotations
 
