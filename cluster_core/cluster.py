@@ -82,7 +82,7 @@ class KotobaCluster(
         surroundings: Callable[[], Surroundings] = Surroundings,
     ) -> None:
         if not re.match(NODE_ID_PATTERN, node_id):
-            raise InvalidRequest(f"{node_id!r} is no name for a node")
+            raise InvalidRequest(f"{node_id!r} is not a valid server name")
         self.node_id = node_id
         self.config = config or ClusterConfig()
         check_zone(self.config.zone)

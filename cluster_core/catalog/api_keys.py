@@ -200,7 +200,7 @@ class ApiKeys:
     def _require_current(self) -> None:
         if not self._is_current():
             raise Unavailable(
-                "this node is cut off from the others, and cannot know which API keys were revoked"
+                "this server is cut off from the others and cannot know which API keys were revoked"
             )
 
     def _refresh(self) -> None:
@@ -234,7 +234,7 @@ class ApiKeys:
             await self._ask_for_table(within(ASK_TIMEOUT_S))
             self._current_at = now
         except KotobaError as error:
-            log.debug("the API keys, from others than the leader: %s", error.detail)
+            log.debug("asking peers for the API keys, because the leader failed: %s", error.detail)
             soon = within(ASK_TIMEOUT_S)
             for answer in await self._meta.ask_peers("keys.known", self._known(), soon):
                 self._take(answer)
@@ -366,14 +366,14 @@ def _by_id(table: _Table) -> dict[bytes, ApiKey]:
 def _with(table: _Table, new: _New, now: Timestamp) -> tuple[ApiKey, tuple[ApiKey, ...]]:
     key = ApiKey(id_of(new.digest), new.name, new.role, new.digest, now, new.expires_at)
     if key.expires_at is not None and key.expires_at <= now:
-        raise _invalid("expires_at", "is over already")
+        raise _invalid("expires_at", "is in the past")
     if not table.keys and not key.keeps_the_door:
-        why = "must be admin, and not expire: from this key on everybody needs one"
+        why = "must be admin, and the key must not expire: it turns authentication on"
         raise _invalid("role", f"of the first key {why}")
     if len(table.keys) >= KEYS_MAX:
-        raise TooLarge(f"there may be {KEYS_MAX} API keys; revoke some", limit=KEYS_MAX)
+        raise TooLarge(f"at most {KEYS_MAX} API keys are allowed; revoke some", limit=KEYS_MAX)
     if any(other.id == key.id for other in table.keys):
-        raise AlreadyExists(f"there is an API key {key.id}")
+        raise AlreadyExists(f"the API key {key.id} already exists")
     return key, (*table.keys, key)
 
 

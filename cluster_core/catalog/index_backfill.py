@@ -141,7 +141,9 @@ class IndexBackfill:
                 if is_done:
                     self._done[replica.group] = (evaluation, wanted)
             except KotobaError as error:
-                log.debug("indexes of group %d, next time: %s", replica.group, error.detail)
+                log.debug(
+                    "index backfill of group %d will be retried: %s", replica.group, error.detail
+                )
 
     # Building.
 
@@ -346,4 +348,4 @@ def missing_entry(
 
 def _require_leading(replica: Replica, evaluation: Evaluation) -> None:
     if replica.evaluation is not evaluation:
-        raise NoLeader("leadership was lost; the next leader goes on")
+        raise NoLeader("leadership was lost; the next leader continues")

@@ -242,7 +242,7 @@ class IndexTable:
             return _encode(_Changed(before, False))
         if before is None and len(evaluation.definitions) >= INDEXES_MAX:
             await confirm(replica)
-            raise TooLarge(f"there may be {INDEXES_MAX} indexes", limit=INDEXES_MAX)
+            raise TooLarge(f"at most {INDEXES_MAX} indexes are allowed", limit=INDEXES_MAX)
         draft = self._meta.draft(replica)
         if before is None:
             index = _next_id(draft, evaluation)
@@ -276,7 +276,7 @@ class IndexTable:
             try:
                 await self._advance()
             except KotobaError as error:
-                log.debug("the index table, next time: %s", error.detail)
+                log.debug("advancing the indexes failed and will be retried: %s", error.detail)
 
     async def _advance(self) -> None:
         """Poll the partitions and advance finished indexes. Applied state is permanent, so the
@@ -421,7 +421,7 @@ def _named(label: str, names: Collection[str], unique: bool) -> _Change:
     """Build the change for an index on ``names``. Raises InvalidRequest."""
     ordered = tuple(sorted(set(names)))
     if not ordered or len(ordered) < len(names):
-        raise invalid([{"where": "properties", "why": "must be one or several, each once"}])
+        raise invalid([{"where": "properties", "why": "must be distinct and not empty"}])
     if len(ordered) > 1 and not unique:
         why = "an index is on one property, unless it is unique"
         raise invalid([{"where": "properties", "why": why}])

@@ -28,7 +28,7 @@ class KeyResolver:
         duplicates, and Unavailable while it is being built.
         """
         if not named.key:
-            raise invalid([{"where": "key", "why": "needs a property, or several"}])
+            raise invalid([{"where": "key", "why": "needs at least one property"}])
         names = sorted(named.key)
         path = (named.label, *names)
         if path not in self._found:

@@ -139,7 +139,7 @@ class MemberDirectory:
         if place is not None:
             return place
         member = self.members.find(node)
-        assert member is not None, f"nobody has heard of {node}"
+        assert member is not None, f"{node} is not a known member"
         return Endpoints(0, member.profile.address, member.profile.peer_address)
 
     def address_of(self, node: NodeId) -> str:
@@ -209,7 +209,7 @@ class MemberDirectory:
         if theirs.cluster_id == ours.cluster_id and (knows_more or is_told):
             self._ask_soon(place.for_peers)
         if member is None and knows_more and theirs.cluster_id == ours.cluster_id:
-            raise Unavailable(f"{self.own} has yet to hear that {theirs.node_id} is a member")
+            raise Unavailable(f"{self.own} has not yet learned that {theirs.node_id} is a member")
         if member is not None and not is_member:
             raise Refused(f"{theirs.node_id} was removed from this cluster")
         store_id = None if member is None else member.store_id
@@ -297,7 +297,7 @@ class MemberDirectory:
             answer = await self._transport.call(address, ACQUAINT, body, timeout=ASK_TIMEOUT_S)
             told = _decode(answer)
         except (KotobaError, *UNREADABLE) as error:
-            log.debug("%s tells nothing of the members: %s", address, error)
+            log.debug("no member list from %s: %s", address, error)
             return
         self._take(told)
         if told.version < self.members.version:

@@ -199,8 +199,8 @@ class Members:
             missing = [node for node in missing if node not in theirs]
             if missing:
                 raise Unavailable(
-                    f"{peer} has no connection with {', '.join(missing)}, and members need one "
-                    "with each other"
+                    f"{peer} has no connection with {', '.join(missing)}, and all members must be "
+                    f"connected"
                 )
             return members.activate(peer)
 
@@ -233,7 +233,7 @@ class Members:
         until = within(MISSED_WITHIN_S)
         while not self._is_missed(node):
             if node in (*self._heard, self._member_directory.own) or within(0) >= until:
-                why = f"{name} is well: remove it without force, or stop it first"
+                why = f"{name} is healthy: remove it without force, or stop it first"
                 raise InvalidRequest(why, errors=[{"where": field, "why": why}])
             await asyncio.sleep(MISSED_LOOK_S)
 

@@ -76,10 +76,10 @@ class MetaGroup:
         except TimeoutError:
             if may_decide:
                 raise OutcomeUnknown(
-                    "the leader of the cluster did not answer in time, and may have decided it"
+                    "the cluster's leader did not respond in time; the change may be committed"
                 ) from None
             raise NoLeader(
-                "the cluster has no leader, which takes a majority of the nodes"
+                "the cluster has no leader; electing one needs a majority of the servers"
             ) from None
 
     async def ask_peers(self, method: str, body: bytes, deadline: float) -> list[bytes]:

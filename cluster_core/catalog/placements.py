@@ -55,7 +55,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
 
     def __post_init__(self) -> None:
         if len(self.nodes) != {"move": 2, "prefer": 1}.get(self.kind, len(self.nodes)):
-            raise ValueError(f"{len(self.nodes)} nodes are not what {self.kind} needs")
+            raise ValueError(f"{len(self.nodes)} is the wrong number of servers for {self.kind}")
 
 
 class _Sight(msgspec.Struct, array_like=True, frozen=True):
@@ -141,7 +141,7 @@ class Placements:
         answer = await self._meta.ask("placement.index", b"", deadline)
         meta = self._meta.replica
         if meta is None:
-            raise NoLeader("the partition table is not here at the moment; ask again")
+            raise NoLeader("the partition table is not available on this server yet; try again")
         try:
             async with asyncio.timeout_at(deadline):
                 await meta.reached(int.from_bytes(answer, "big"))
@@ -262,7 +262,7 @@ class Placements:
     def _placed(self, table: GroupTable, nodes: list[NodeId], members: MemberList) -> GroupTable:
         fewest = min(self._replication_factor, len(table.voters))
         if len(set(nodes)) != len(nodes):
-            raise _invalid("replicas", "a node can have one replica of a partition")
+            raise _invalid("replicas", "must not name a server twice")
         if len(nodes) < fewest:
             raise _invalid("replicas", f"must be at least {fewest}")
         for node in nodes:
@@ -288,13 +288,13 @@ def _moved(table: GroupTable, source: NodeId, target: NodeId, members: MemberLis
 
 def _require_may_vote(members: MemberList, node: NodeId) -> None:
     if _require_place(members, node).role == "witness":
-        raise _invalid("node_id", f"{name_of(node)} is a witness, and votes nowhere")
+        raise _invalid("node_id", f"{name_of(node)} is a witness and cannot vote")
 
 
 def _require_place(members: MemberList, node: NodeId) -> Member:
     member = members.find(node)
     if member is None or member.state != "active":
-        raise NotFound(f"there is no node {name_of(node)} that may have replicas")
+        raise NotFound(f"there is no active server {name_of(node)}")
     return member
 
 

@@ -121,4 +121,4 @@ def _require_time(deadline: float, tried: list[tuple[_Heir, Transaction]]) -> No
     if asyncio.get_running_loop().time() < deadline:
         return
     errors = [one.error for _, one in tried if one.error is not None]
-    raise errors[0] if errors else Conflict("other transactions hold what is to be entered")
+    raise errors[0] if errors else Conflict("other transactions lock the nodes to be indexed")

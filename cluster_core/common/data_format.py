@@ -139,7 +139,7 @@ def _write(path: Path, number: int) -> None:
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise StorageFull(
-                "no space is left on the disk of this node to open the store", private=str(path)
+                "no space is left on this server's disk to open the store", private=str(path)
             ) from error
         why = f"{path}: {error.strerror}"
         raise StorageFailed("the store cannot be opened", private=why) from error
@@ -157,8 +157,8 @@ def _read(path: Path) -> _Format:
         return _FIRST
     except (OSError, *UNREADABLE) as error:
         raise StorageFailed(
-            "the file FORMAT of the data folder cannot be read; copy it from the folder of another "
-            "node of this cluster",
+            "the file FORMAT of the data folder cannot be read; copy it from the folder of "
+            "another server of this cluster",
             private=f"{path}: {error}",
         ) from error
 

@@ -131,9 +131,9 @@ class HybridClock:
         if timestamp > self._ceiling:
             why = "waits for its ceiling to be on disk"
             if timestamp > TIMESTAMP_MAX:
-                why = "has come to the end of time, where a faulty peer took it: it writes no more"
+                why = "was advanced to its maximum by a faulty peer, so it cannot write"
             ceiling = format_timestamp(self._ceiling)
-            raise ClockCeiling(f"this node's clock {why}", ceiling=ceiling)
+            raise ClockCeiling(f"this server's clock {why}", ceiling=ceiling)
         self.latest = timestamp
         return timestamp
 
@@ -184,7 +184,7 @@ class HybridClock:
             return
         if not wall:
             raise ClockCeiling(
-                "this node does not know the time yet", ceiling=format_timestamp(self._ceiling)
+                "this server does not know the time yet", ceiling=format_timestamp(self._ceiling)
             )
         why = "is in the future"
         raise InvalidRequest(f"{where} {why}", errors=[{"where": where, "why": why}])
@@ -222,7 +222,7 @@ class HybridClock:
         now = self._clock.steady_s()
         if now >= self._quiet_until:
             log.warning(
-                "%s says that it is %s: that is too far ahead, and refused (%d times so far)",
+                "refused a timestamp from %s: %s is too far ahead (%d times so far)",
                 sender,
                 rfc3339(timestamp),
                 self._refused,

@@ -258,7 +258,7 @@ class TopologyApi(FacadeBase):
         zones = {member.zone for member in self.node.member_directory.members if member.zone}
         if not any(is_within(zone, place) for zone in zones):
             known = ", ".join(sorted(zones)) or "none"
-            why = f"there is no node in the zone {place}; zones with nodes: {known}"
+            why = f"there is no server in the zone {place}; zones with servers: {known}"
             raise InvalidRequest(why, errors=[{"where": "leader_zones", "why": why}])
 
 
@@ -274,4 +274,4 @@ def _decided() -> Iterator[None]:
     try:
         yield
     except RetryError as error:
-        raise OutcomeUnknown(f"it was decided, but not heard here: {error.detail}") from None
+        raise OutcomeUnknown(f"committed, but not yet applied here: {error.detail}") from None

@@ -84,7 +84,7 @@ async def enter(
         admission = await _ask(found, applicant, transport, on_problem)
         if admission is not None:
             member = admission.known.members.of_store(own.store_id)
-            assert member is not None, "who lets us in knows us"
+            assert member is not None, "the admitting member lists this store"
             raise_format(admission.known.members.cluster_version)
             await identity.enter(
                 admission.initial_cluster, admission.known, newcomer_records(member.number)
@@ -107,7 +107,7 @@ async def _ask(
             on_problem(error)
             return None
         except UNREADABLE:
-            on_problem(f"the answer of {address} cannot be read: its program is another version")
+            on_problem(f"cannot read the response of {address}: it runs another version")
     return None
 
 

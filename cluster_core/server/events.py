@@ -23,8 +23,8 @@ __all__ = ["EventReporter", "MemberEvent", "member_events"]
 log = logging.getLogger("kotoba.node")
 
 _DECIDED: Final[dict[State, str]] = {
-    "active": "it stays",
-    "draining": "it is to leave, when all that it has is elsewhere",
+    "active": "its removal was cancelled",
+    "draining": "it is draining and leaves once its replicas have moved",
     "lost": "it was forced out; others replace it",
 }
 
@@ -92,11 +92,11 @@ class EventReporter:
         self.publish(type_, node, partition=partition)
 
     def restore_changed(self, job: Job) -> None:
-        log.info("the state of the restore: %s", job.state)
+        log.info("restore state: %s", job.state)
         self.publish(EventType.RESTORE_CHANGED, self._node_id, detail=job.state)
 
     def standby_changed(self, state: str) -> None:
-        log.info("towards the other cluster, this one is %s", state)
+        log.info("standby replication state: %s", state)
         self.publish(EventType.FOLLOW_CHANGED, self._node_id, detail=state)
 
 
@@ -131,7 +131,7 @@ def _change(before: Member, after: Member) -> str:
     if after.state != before.state:
         return _DECIDED[after.state]
     if after.given_up != before.given_up:
-        return "it was given up; others replace it" if after.given_up else "it is there after all"
+        return "it was declared dead; others replace it" if after.given_up else "it is back"
     if after.virtual_nodes != before.virtual_nodes:
         return f"it counts as {after.virtual_nodes} virtual nodes"
     return f"it is a {after.role} in {f'zone {after.zone}' if after.zone else 'no zone'}"

@@ -317,7 +317,7 @@ def health_of(cluster: ServerView) -> HealthStatus:
     """
     status = status_of(cluster)
     if cluster.founded is None:
-        reason = cluster.trouble or "this node has not joined a cluster yet"
+        reason = cluster.trouble or "this server has not joined a cluster yet"
         return HealthStatus(
             is_healthy=False, failed_nodes_count=0, reasons=[reason], can_serve=False
         )
@@ -335,13 +335,13 @@ def health_of(cluster: ServerView) -> HealthStatus:
         if liveness.state(member.node_id) == "active" and not liveness.is_heard(member.node_id)
     ]
     if not status.membership.has_quorum:
-        reasons.append("fewer than half of the nodes are reachable")
+        reasons.append("fewer than half of the servers are reachable")
     if status.partitions.without_leader:
         reasons.append(f"{status.partitions.without_leader} partitions have no leader")
     elif status.leader is None:
         reasons.append("the meta group has no leader")
     if status.mode == "restoring":
-        reasons.append("the cluster is being restored, and answers no queries")
+        reasons.append("the cluster is being restored and serves no queries")
     reasons += [
         f"the disk of {name_of(name)} {'is full' if state == 'full' else 'failed'}"
         for name, state in cluster.founded.storage.states().items()
@@ -354,11 +354,11 @@ def health_of(cluster: ServerView) -> HealthStatus:
     if strayed_ms := cluster.founded.clocks.strayed_ms:
         reasons.append(
             f"the timestamps of {cluster.node_id} are {strayed_ms / 1000:.0f} s ahead of "
-            "the nodes' clocks"
+            "the servers' clocks"
         )
     reasons += [
-        f"the replica of {title_of(group)} at {name_of(name)} differs from the others, and is made "
-        "anew"
+        f"the replica of {title_of(group)} at {name_of(name)} differs from the others and is "
+        f"being rebuilt"
         for name, groups in cluster.founded.comparison.distrusted().items()
         for group in sorted(groups)
     ]
@@ -403,18 +403,18 @@ def readiness_of(cluster: ServerView) -> ReadyStatus:
             storage_ok=storage_ok,
             partitions_with_leader=0,
             partition_count=cluster.config.partition_count,
-            missing=[cluster.trouble or "waiting for the other founding nodes"],
+            missing=[cluster.trouble or "waiting for the other initial servers"],
         )
     count = node.initial_cluster.partition_count
     reachable = sum(_is_reachable(node, leader) for leader in leaders_of(node).values())
     missing = cluster.fatal_failures
     if not missing and not cluster.has_replicas:
         state = cluster.storage_state
-        missing.append(f"the disk of this node {'is full' if state == 'full' else 'failed'}")
+        missing.append(f"the disk of this server {'is full' if state == 'full' else 'failed'}")
     if ahead_ms := node.clocks.own_ahead_ms:
-        missing.append(f"the clock of this node is {ahead_ms / 1000:.1f} s ahead of its peers'")
+        missing.append(f"the clock of this server is {ahead_ms / 1000:.1f} s ahead of its peers'")
     if not node.api_keys.is_current:
-        missing.append("the others have not told yet which API keys there are")
+        missing.append("this server has not received the current API keys yet")
     if reachable * 10 < count * 9:
         missing.append(f"{count - reachable} of {count} partitions have no leader within reach")
     return ReadyStatus(
@@ -435,7 +435,7 @@ def cautions_of(cluster: ServerView) -> list[str]:
     groups = (group for group in node.tables if group != META_GROUP)
     if all(node.placements.voters_at_least(group) > 1 for group in groups):
         return []
-    return ["what is acknowledged may be on one disk only, until three nodes vote"]
+    return ["acknowledged writes may be on one disk only, until three servers vote"]
 
 
 def _is_reachable(node: Server, leader: NodeId | None) -> bool:

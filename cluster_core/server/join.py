@@ -38,7 +38,7 @@ class JoinProgress:
         self._members = members
         self._clocks = clocks
         self._wall = wall
-        self._trouble = "this node joins its cluster, and waits to hear of it"
+        self._trouble = "this server is joining and waits for the member list"
 
     @property
     def trouble(self) -> str | None:
@@ -59,16 +59,16 @@ class JoinProgress:
         """Try to become active, and return the current obstacle."""
         self._members.refresh()
         if self._members.own is None:
-            return "this node joins its cluster, and waits to hear of it"
+            return "this server is joining and waits for the member list"
         if ahead_ms := self._clocks.own_ahead_ms:
             return (
-                f"the clock of this node is {ahead_ms / 1000:.1f} s ahead of the members': set it "
-                "right, and this node joins"
+                f"the clock of this server is {ahead_ms / 1000:.1f} s ahead of the members'; "
+                f"correct it to let the server join"
             )
         if not self._wall.is_believed:
-            return "this node joins its cluster, and waits for the clocks of most members"
+            return "this server is joining and waits for the clocks of most members"
         try:
             await self._members.arrive(within(ASK_TIMEOUT_S))
         except KotobaError as error:
-            return f"this node joins its cluster: {error.detail}"
-        return "this node joins its cluster, and is about to serve"
+            return f"this server is joining: {error.detail}"
+        return "this server is joining and is about to serve"

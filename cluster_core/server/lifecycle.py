@@ -79,9 +79,10 @@ log = logging.getLogger("kotoba.cluster")
 T = TypeVar("T")
 
 REMOVED: Final = (
-    "this node was removed from its cluster, and serves nothing more; to let it join anew, start "
-    "it with an empty data folder and --peers of any member"
+    "this node was removed from its cluster and no longer serves; to rejoin, start it with an "
+    "empty data folder and --peers of any member"
 )
+"""The command line of every release recognizes this error by its first seven words."""
 
 
 class Lifecycle:
@@ -397,7 +398,7 @@ class Lifecycle:
             return
         except KotobaError as error:
             self._note_trouble(error)
-            log.error("this node cannot join its cluster: %s", error)
+            log.error("this server cannot join its cluster: %s", error)
             return
         self._trouble = None
         self._begin(initial_cluster)
@@ -463,11 +464,11 @@ class Lifecycle:
         given = self.config.keys.admin
         if given and not initial_cluster.admin_key:
             log.warning(
-                "this cluster was founded without an admin key, and the one given now is ignored; "
+                "this cluster was created without an admin key, and the one given now is ignored; "
                 "make the first with: kotoba keys create NAME --role admin"
             )
         elif given and given != initial_cluster.admin_key:
-            log.warning("this cluster was founded with another admin key; the one given is ignored")
+            log.warning("this cluster was created with another admin key; the one given is ignored")
 
     def _above_earlier_numbers(self, clock: HybridClock) -> int:
         """Return a number above all request, table and heartbeat numbers of earlier compositions
@@ -489,7 +490,7 @@ class Lifecycle:
                 self._repair.on_search(hello.peer_address or hello.address)
                 if self._bootstrap is not None:
                     self._bootstrap.on_search(hello.peer_address or hello.address)
-            raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
+            raise Unavailable(self._trouble or "this server is not (yet) a member of a cluster")
         return self._node.member_directory.on_hello(hello, certified)
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
@@ -525,7 +526,7 @@ class Lifecycle:
                 member_directory=node.member_directory,
             )
         if self._node is None:
-            raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
+            raise Unavailable(self._trouble or "this server is not (yet) a member of a cluster")
         if method == SNAPSHOT:
             return await self._node.incoming.serve(body, certified=certified)
         if method == REPLACE:
@@ -551,7 +552,7 @@ class Lifecycle:
             return key
         if digest is None:
             return None
-        raise Unavailable(self._trouble or "this node has not joined a cluster yet")
+        raise Unavailable(self._trouble or "this server has not joined a cluster yet")
 
     def bus(self) -> EventBus:
         """Return the event bus. Raises Unavailable once this server has been removed."""
@@ -567,8 +568,8 @@ class Lifecycle:
             raise Unavailable(damage.describe())
         if self._node is None:
             if self.observed.waits_for_room:
-                raise StorageFull(self._trouble or "the disk of this node is full")
-            raise Unavailable(self._trouble or "this node has not joined a cluster yet")
+                raise StorageFull(self._trouble or "the disk of this server is full")
+            raise Unavailable(self._trouble or "this server has not joined a cluster yet")
         if (trouble := self._node.join_progress.trouble) is not None:
             raise Unavailable(trouble)
         return self._node

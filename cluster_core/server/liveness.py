@@ -108,9 +108,9 @@ class Liveness:
             self._ears.heard(peer, now)
         for seen in self._ears.tick(now):
             if seen.after == "active":
-                log.debug("this node hears %s again", seen.node)
+                log.debug("this server hears %s again", seen.node)
             elif seen.before == "active":
-                log.debug("this node does not hear %s", seen.node)
+                log.debug("this server does not hear %s", seen.node)
         output = self._gossip.tick(now)
         self._send(output)
         for change in output.changes:

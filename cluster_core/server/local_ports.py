@@ -31,13 +31,13 @@ class NoTransport:
         return None
 
     def set_peers(self, peers: dict[NodeId, Peer]) -> None:
-        assert not peers, "a node with peers needs a transport"
+        assert not peers, "a server with peers needs a transport"
 
     def send(self, peer: NodeId, frame: bytes) -> None:
         return None
 
     async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
-        raise Unreachable(f"this node has no transport; it cannot reach {address}")
+        raise Unreachable(f"this server has no transport; it cannot reach {address}")
 
     async def drain(self) -> None:
         return None
@@ -52,4 +52,4 @@ class NoOtherCluster:
     addresses = ()
 
     async def ask(self, address: str, question: bytes) -> bytes:
-        raise Unreachable(f"this node knows no way to {address}")
+        raise Unreachable(f"this server has no connection to {address}")

@@ -13,7 +13,7 @@ would have decided before. Of each replica:
 it gets the same bytes as one that applied it before the migration. A pair is converted by itself,
 except for two that need the preceding version of a key: an adjacency tombstone (for the far end of
 the edge) and a change record (for the labels before an update). Every replica has that version if
-the pair is above the history horizon, and replicas need not agree below it.
+the pair is above the GC threshold, and replicas need not agree below it.
 
 The new store is built in the subfolder ``migration``; the old one is only read. Replacing the file
 ``CURRENT`` with a marker is the commit point. Before it, the old release can still use the folder

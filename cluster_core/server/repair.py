@@ -172,7 +172,7 @@ class StoreRepair:
         """The profile and the peers with which an empty store looks for its cluster.
 
         After a quarantine it inherits what operators have set for its predecessor, and knows the
-        members' addresses: started without peers, it must not found a cluster of its own.
+        members' addresses: started without peers, it must not bootstrap a new cluster.
         """
         has_quarantine = self._volume is not None and self._volume.has_quarantine
         before = self._copied_identity() if has_quarantine else None

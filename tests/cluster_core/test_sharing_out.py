@@ -39,7 +39,7 @@ async def test_what_cannot_be_is_said() -> None:
             await cluster.add_node("node2")
         with pytest.raises(NotFound, match="no node node2"):
             await cluster.is_node_responsible("node2", KEY)
-        with pytest.raises(InvalidRequest, match="node1 is well"):
+        with pytest.raises(InvalidRequest, match="node1 is healthy"):
             await cluster.handle_node_failure("node1")
 
 

@@ -53,10 +53,10 @@ BEYOND_SCHEMAS: Final = (
     " would be left: start ",  # a node leaves, and there are too few others
     "there is no unique index on ",
     "can be asked as of ",  # such an index, by a key of the past
-    "is well: remove it without force",
-    "there is no node in the zone ",
+    "is healthy: remove it without force",
+    "there is no server in the zone ",
     "--backup-targets",
-    "is over already",
+    "is in the past",
     "is in the future",
     "not a cursor of this database",
     "the cursor of another query",

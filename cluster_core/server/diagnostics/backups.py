@@ -28,17 +28,17 @@ def restore(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="restore_waits",
             severity="critical",
-            summary=f"the cluster answers nobody, and its restore does not go on ({restore.state})",
-            action="See what is in its way; mend that, insist, or give it up",
+            summary=f"the cluster serves no requests, and its restore is blocked ({restore.state})",
+            action="See what blocks it; then fix that, force the restore, or abort it",
             command="kotoba restore",
         )
     else:
-        what = "first load" if restore.initial else "restore"
+        what = "bulk load" if restore.initial else "restore"
         yield Issue(
             code="restoring",
             severity="warning",
-            summary=f"the cluster answers nobody until its {what} is done ({restore.state})",
-            action="Wait; where kotoba import --bulk was interrupted, give that command again",
+            summary=f"the cluster serves no requests until its {what} is done ({restore.state})",
+            action="Wait; if kotoba import --bulk was interrupted, run it again",
             command="kotoba restore --watch",
         )
 
@@ -46,22 +46,22 @@ def restore(facts: Facts) -> Iterator[Issue]:
 def backups(facts: Facts) -> Iterator[Issue]:
     now_s = facts.reports[facts.own].wall_ms / 1000
     for job in facts.backups:
-        saved = "nothing is saved there"
+        saved = "its target has no backup"
         if job.age_s is not None:
-            saved = f"what is saved there is {duration(job.age_s)} old"
+            saved = f"the newest backup is {duration(job.age_s)} old"
         if job.has_failed:
             yield Issue(
                 code="backup_failed",
                 severity="warning",
                 summary=f"the last backup of the job {job.id} failed; {saved}",
-                action="See why; mend its target, or stop the job",
+                action="See why; fix its target, or stop the job",
                 command="kotoba backups",
             )
         elif job.every_s and job.unsaved_s(now_s) > LATE_INTERVALS * job.every_s + LATE_S:
             yield Issue(
                 code="backup_late",
                 severity="warning",
-                summary=f"the job {job.id} does not keep to its schedule; {saved}",
+                summary=f"the job {job.id} is behind schedule; {saved}",
                 action="See what it waits for; if it is only slow, give it a larger --share",
                 command="kotoba backups",
             )
@@ -69,8 +69,8 @@ def backups(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="backups_differ",
                 severity="warning",
-                summary=f"of the job {job.id}, {job.doubt}",
-                action="Rely on the full one and what follows it; check the others before any use",
+                summary=f"job {job.id}: {job.doubt}",
+                action="Rely on the full backup and later ones; verify earlier ones before use",
                 command="kotoba verify TARGET --as-of TIME",
             )
 
@@ -82,6 +82,7 @@ def pin_old(facts: Facts) -> Iterator[Issue]:
                 code="pin_old",
                 severity="notice",
                 summary=f"the pin {pin.name} keeps {duration(pin.age_s)} of history on the disks",
-                action=f"Let its owner go on, or remove it; else it ends at {pin.ends_at}",
+                action=f"Let its owner advance it, or remove it; otherwise it expires at "
+                f"{pin.ends_at}",
                 command="kotoba backups",
             )

@@ -40,13 +40,13 @@ def clock_wrong(facts: Facts) -> Iterator[Issue]:
         if off_ms > facts.clock_offset_ms_max:
             is_ahead = least > right
             side = "ahead of" if is_ahead else "behind"
-            then = ": it leads nothing until it is set right" if is_ahead else ""
+            then = ": it leads no partition until that is corrected" if is_ahead else ""
             yield Issue(
                 code="clock_wrong",
                 severity="warning",
                 summary=f"the clock of {name_of(node)} is {off_ms / 1000:.1f} s {side} the "
                 f"others{then}",
-                action="Let that machine take its time from the network",
+                action="Enable network time synchronization on that machine",
                 command="timedatectl set-ntp true",
                 nodes=[name_of(node)],
             )
@@ -59,9 +59,9 @@ def timestamps_ahead(facts: Facts) -> Iterator[Issue]:
                 code="timestamps_ahead",
                 severity="warning",
                 summary=f"the timestamps of {name_of(node)} are "
-                f"{duration(report.strayed_ms / 1000)} ahead of all clocks, by a clock that was "
-                "wrong: nodes that are not as far refuse them until then",
-                action="Set all clocks right, and wait until they are as far",
+                f"{duration(report.strayed_ms / 1000)} ahead of all clocks, because a clock was "
+                f"wrong: other servers refuse them until their clocks catch up",
+                action="Correct all clocks, and wait until they catch up",
                 command="timedatectl set-ntp true",
                 nodes=[name_of(node)],
             )
@@ -74,8 +74,8 @@ def disk_failed(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="disk_failed",
                 severity="critical",
-                summary=f"the disk of {name} failed: it only passes on what clients ask",
-                action="Replace the disk, and start the node with an empty folder after this",
+                summary=f"the disk of {name} failed: it only forwards client requests",
+                action="Replace the disk; run this, then start the server with an empty folder",
                 command=f"kotoba members remove {name} --force",
                 nodes=[name],
             )
@@ -87,9 +87,9 @@ def disk_full(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="disk_full",
             severity="critical",
-            summary=f"the disk of {listed(full)} is full: where a majority has no room, writes are "
-            "refused",
-            action="Make room there, or let other nodes have more of the data",
+            summary=f"the disk of {listed(full)} is full: writes are refused where a majority of "
+            f"replicas has no room",
+            action="Free disk space there, or move data to other servers",
             command=less_at(facts, full[0]),
             nodes=full,
         )
@@ -107,7 +107,7 @@ def disk_nearly_full(facts: Facts) -> Iterator[Issue]:
                 code="disk_nearly_full",
                 severity="warning",
                 summary=f"the disk of {name} has {free / (1 << 30):.1f} GiB left",
-                action="Make room there, or let other nodes have more of the data",
+                action="Free disk space there, or move data to other servers",
                 command=less_at(facts, name),
                 nodes=[name],
             )
@@ -121,7 +121,7 @@ def disk_slow(facts: Facts) -> Iterator[Issue]:
                 severity="warning",
                 summary=f"the disk of {name_of(node)} takes {report.sync_ms:.0f} ms to sync, and "
                 "writes wait for it",
-                action="Give the node a faster disk, or one that it shares with nobody",
+                action="Give the server a faster or dedicated disk",
                 command="kotoba status",
                 nodes=[name_of(node)],
             )

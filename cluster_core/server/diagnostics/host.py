@@ -26,7 +26,7 @@ def insecure(facts: Facts) -> Iterator[Issue]:
             code="insecure",
             severity="warning",
             summary=f"other machines reach {listed(nodes)} without {lack}",
-            action="Start with these options, and without --insecure; certificates come from",
+            action="Start with these options, and without --insecure; create certificates with",
             command=f"kotoba-cluster certs --out certs --node {nodes[0]}=HOST",
             nodes=nodes,
         )
@@ -42,8 +42,8 @@ def keys_bypassed(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="keys_bypassed",
             severity="warning",
-            summary=f"whoever reaches {listed(open_ones)} can pose as a node, and needs no API key",
-            action="Start all nodes with the same KOTOBA_CLUSTER_SECRET; a new one comes from",
+            summary=f"any client of {listed(open_ones)} can pose as a peer and needs no API key",
+            action="Start all servers with the same KOTOBA_CLUSTER_SECRET; generate one with",
             command="openssl rand -hex 32",
             nodes=open_ones,
         )
@@ -59,9 +59,8 @@ def certificates(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="certificate_refused",
                 severity="warning",
-                summary=f"{name} was given a certificate that is no good, and goes on with the old "
-                "one",
-                action="Read in its log what is wrong with it, and make another",
+                summary=f"{name} cannot use its new certificate and keeps the old one",
+                action="See its log for the reason, and create another certificate",
                 command=renew,
                 nodes=[name],
             )
@@ -72,7 +71,7 @@ def certificates(facts: Facts) -> Iterator[Issue]:
                 code="certificate_expired" if has_ended else "certificate_expires",
                 severity="critical" if has_ended else "warning",
                 summary=f"the certificate of {name} {when}",
-                action="Put a new one into the place of its files; no node has to restart",
+                action="Replace its files with a new certificate; no restart is needed",
                 command=renew,
                 nodes=[name],
             )
@@ -87,8 +86,8 @@ def versions_differ(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="versions_differ",
             severity="notice",
-            summary=f"the nodes run different versions: {who}",
-            action="Bring all to the newest, one after the other",
+            summary=f"the servers run different versions: {who}",
+            action="Upgrade all of them to the newest version, one at a time",
             command="kotoba-cluster --version",
             nodes=sorted(name for at in by_version.values() for name in at),
         )

@@ -22,8 +22,8 @@ def no_cluster_leader(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="no_cluster_leader",
             severity="critical",
-            summary="the cluster has no leader: members, indexes and keys stay as they are",
-            action="Start the nodes that are missing; if most are lost for good, recover the rest",
+            summary="the cluster has no leader: members, indexes and keys cannot be changed",
+            action="Start the missing servers; if most are permanently lost, recover the rest",
             command="kotoba-cluster recover --help",
             nodes=[one.node_id for one in facts.serving if one.heard != "active"],
         )
@@ -36,9 +36,8 @@ def partition_without_leader(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="partition_without_leader",
             severity="critical",
-            summary=f"{counted(lost)} without a leader: what is there can be neither read nor "
-            "written",
-            action="Start the nodes that are missing; with a majority of the copies it goes on",
+            summary=f"{counted(lost)} without a leader: that data cannot be read or written",
+            action="Start the missing servers; a partition needs a majority of its replicas",
             command="kotoba partitions",
             nodes=sorted(map(name_of, missing)),
             partitions=[one.partition for one in lost],
@@ -52,7 +51,7 @@ def member_silent(facts: Facts) -> Iterator[Issue]:
                 code="member_silent",
                 severity="warning",
                 summary=f"{one.node_id} has not answered for {duration(one.silent_s)}",
-                action="Start it again; only if its machine or disk is gone for good, replace it",
+                action="Restart it; replace it only if its machine or disk is permanently lost",
                 command=f"kotoba members remove {one.node_id} --force",
                 nodes=[one.node_id],
             )
@@ -61,7 +60,7 @@ def member_silent(facts: Facts) -> Iterator[Issue]:
                 code="member_silent",
                 severity="warning",
                 summary=f"{one.node_id} has just stopped answering",
-                action="Start it again unless it comes back; this shows whether it does",
+                action="Restart it unless it comes back by itself; to watch it",
                 command="kotoba members --watch",
                 nodes=[one.node_id],
             )
@@ -78,8 +77,8 @@ def member_mute(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="member_mute",
             severity="warning",
-            summary=f"{listed(mute)} did not tell {own} in time how it is there",
-            action="Look at the load of the machine, and at the network between the two",
+            summary=f"{listed(mute)} did not send {own} a status report in time",
+            action="Check the load of that machine and the network between the two",
             command="kotoba members",
             nodes=mute,
         )
@@ -94,7 +93,7 @@ def connection_missing(facts: Facts) -> Iterator[Issue]:
                 code="connection_missing",
                 severity="warning",
                 summary=f"{name_of(node)} does not hear {listed(cut_off)}, though others do",
-                action="Let each reach the address of the other: look at firewalls and --advertise",
+                action="Make sure that they can reach each other: check firewalls and --advertise",
                 command="kotoba members",
                 nodes=[name_of(node), *cut_off],
             )

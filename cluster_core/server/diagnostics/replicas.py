@@ -42,10 +42,10 @@ def copy_missing(facts: Facts) -> Iterator[Issue]:
     yield Issue(
         code="copy_missing",
         severity="warning",
-        summary=f"{counted(lacking)} without one of the copies{more}",
+        summary=f"{counted(lacking)} missing a replica{more}",
         action="Do not stop a server during the repair; see how far it is"
         if damaged.issuperset(map(name_of, missing))
-        else "Start the nodes that are missing; or see how far others have replaced them",
+        else "Start the missing servers, or watch the re-replication",
         command="kotoba rebalance",
         nodes=sorted(map(name_of, missing)),
         partitions=[one.partition for one in lacking],
@@ -85,8 +85,8 @@ def copy_differs(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="copy_differs",
                 severity="warning",
-                summary=f"the copy of {where} at {name_of(node)} differs from the others, and is "
-                "made anew",
+                summary=f"the replica of {where} at {name_of(node)} differs from the others and "
+                f"is being rebuilt",
                 action="Wait for it; if it happens again, replace the disk or the memory there",
                 command="kotoba partitions --watch",
                 nodes=[name_of(node)],
@@ -104,8 +104,8 @@ def copy_behind(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="copy_behind",
                 severity="warning",
-                summary=f"a copy at {name_of(node)} is {duration(lag_ms / 1000)} behind",
-                action="Look at the load, the disk and the network of that machine",
+                summary=f"a replica at {name_of(node)} is {duration(lag_ms / 1000)} behind",
+                action="Check the load, the disk and the network of that machine",
                 command="kotoba status",
                 nodes=[name_of(node)],
             )
@@ -125,9 +125,9 @@ def nothing_may_fail(facts: Facts) -> Iterator[Issue]:
     yield Issue(
         code="nothing_may_fail",
         severity="notice" if facts.replication_factor == 1 else "warning",
-        summary=f"without {listed(decisive, 'or')} nobody can write{all_of_them}, and what was "
-        "written last may be there only",
-        action="Have three nodes or more: another one joins by itself",
+        summary=f"without {listed(decisive, 'or')} no client can write{all_of_them}, and the "
+        f"latest writes may exist only there",
+        action="Run at least three servers; a new one joins by itself",
         command=another_node(facts),
         nodes=decisive,
         partitions=[one.partition for one in weak],
@@ -141,10 +141,10 @@ def removal_waits(facts: Facts) -> Iterator[Issue]:
         return
     names = [one.node_id for one in leaving]
     if known.paused:
-        why, action, command = "rebalancing is paused", "Let it go on", "kotoba rebalance --resume"
+        why, action, command = "rebalancing is paused", "Resume it", "kotoba rebalance --resume"
     elif known.stranded:
-        why = "no other node has a place for what is there"
-        action, command = "Start another node, which joins by itself", another_node(facts)
+        why = "no other server can take the replicas"
+        action, command = "Start another server, which joins by itself", another_node(facts)
     else:
         return
     yield Issue(
@@ -162,8 +162,9 @@ def rebalancing_paused(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="rebalancing_paused",
             severity="notice",
-            summary="rebalancing is paused: new nodes get nothing, and nobody replaces a dead one",
-            action="Let it go on when you are done",
+            summary="rebalancing is paused: new servers get no data, and dead ones are not "
+            "replaced",
+            action="Resume it when you are done",
             command="kotoba rebalance --resume",
         )
 
@@ -177,8 +178,8 @@ def index_conflicted(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="index_conflicted",
                 severity="warning",
-                summary=f"{name} is to be unique, and some nodes of the graph have the same value",
-                action="Change or delete one of each pair; then the index gets ready by itself",
+                summary=f"{name} must be unique, but some nodes have the same value",
+                action="Change or delete one of each pair; the index then becomes ready by itself",
                 command="kotoba indexes list",
                 indexes=[name],
             )

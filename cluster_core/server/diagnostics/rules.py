@@ -67,8 +67,8 @@ def _not_joined(own: NodeId, trouble: str) -> Issue:
     return Issue(
         code="not_joined",
         severity="critical",
-        summary=f"{name_of(own)} serves nothing: {trouble}",
-        action="Start the nodes that it waits for, or do what it says",
+        summary=f"{name_of(own)} is not serving: {trouble}",
+        action="Start the servers that it waits for, or follow the advice in the message",
         command="kotoba-cluster --help",
         nodes=[name_of(own)],
     )

@@ -26,8 +26,8 @@ def standby_state(facts: Facts) -> Iterator[Issue]:
             code="two_clusters_write",
             severity="critical",
             summary=f"this cluster was promoted, and has not reached the cluster {follow.cluster}: "
-            "if that runs, it takes writes too, which are not here",
-            action="Keep clients away from it; only if it is gone for good, give up fencing it",
+            "if that one is running, it accepts writes that are missing here",
+            action="Keep clients away from it; stop fencing it only if it is permanently lost",
             command="kotoba standby stop",
         )
     elif follow.state == "fenced":
@@ -36,26 +36,28 @@ def standby_state(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="follower_stopped",
             severity="notice",
-            summary=f"this cluster follows no more, and is read-only, {_age(follow)} behind",
-            action="Promote it, or empty it and let it follow anew",
+            summary=f"this standby is stopped and read-only, {_age(follow)} behind",
+            action="Promote it, or empty it and make it a standby again",
             command="kotoba standby status",
         )
     elif follow.problem:
-        behind = "" if follow.lag_ms is None else f", {_age(follow)} behind its source"
+        behind = "" if follow.lag_ms is None else f", {_age(follow)} behind its primary"
         yield Issue(
             code="follow_waits",
             severity="warning",
-            summary=f"this cluster is {follow.state.replace('_', ' ')} and does not get on{behind}",
-            action="See what is in its way; if its source is gone for good, promote it",
+            summary=f"this cluster is {follow.state.replace('_', ' ')} but makes no "
+            f"progress{behind}",
+            action="See what blocks it; if the primary is permanently lost, promote this cluster",
             command="kotoba standby status",
         )
     elif (follow.lag_ms or 0) >= BEHIND_MS:
         yield Issue(
             code="follower_behind",
             severity="warning",
-            summary=f"this cluster is {_age(follow)} behind its source: a promotion loses so much",
-            action="Wait while it builds an index; else let the source write less, or look whether "
-            "all its partitions have a leader",
+            summary=f"this cluster is {_age(follow)} behind its primary: a promotion would lose "
+            f"that much",
+            action="Wait while it builds an index; otherwise reduce writes on the primary, or "
+            "check that all its partitions have a leader",
             command="kotoba standby status",
         )
 
@@ -67,15 +69,15 @@ def _fenced(follow: FollowStatus) -> Issue:
             severity="critical",
             summary=f"this cluster takes no writes: the cluster {follow.cluster} was promoted in "
             "its place",
-            action="Send clients there; save what only this one has, by the time that the other "
-            "names, then empty it and let it follow",
+            action="Send clients there; back up this cluster's changes after the time that the "
+            "other reports, then empty it and make it a standby",
             command="kotoba backup TARGET --after TIME",
         )
     return Issue(
         code="fenced",
         severity="critical",
-        summary=f"this cluster takes no writes, for a switch to the cluster {follow.cluster}",
-        action="Wait some seconds; if the other one is gone, take the switch back",
+        summary=f"this cluster takes no writes during a switchover to the cluster {follow.cluster}",
+        action="Wait a few seconds; if the other cluster is gone, cancel the switchover",
         command="kotoba standby stop",
     )
 
@@ -93,8 +95,8 @@ def follower_silent(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="follower_silent",
                 severity="warning",
-                summary=f"the cluster {pin.name.removeprefix(OF_FOLLOWERS)}, which follows this "
-                f"one, has not confirmed the last {duration(pin.age_s)}",
-                action="Ask there whether it still copies, is held up, or was promoted",
+                summary=f"the standby {pin.name.removeprefix(OF_FOLLOWERS)} has not confirmed the "
+                f"last {duration(pin.age_s)}",
+                action="Check there whether it is still copying, is blocked, or was promoted",
                 command="kotoba standby status",
             )

@@ -78,7 +78,7 @@ async def test_the_last_admin_key_that_does_not_expire_stays() -> None:
 
 async def test_a_key_expires() -> None:
     async with single_node(SHUT) as node:
-        with pytest.raises(InvalidRequest, match="is over"):
+        with pytest.raises(InvalidRequest, match="is in the past"):
             await node.create_key("shop", "reader", SHOP, expires_at=first_of_ms(1))
         soon = node.now() + first_of_ms(30_000)
         made = await node.create_key("shop", "reader", SHOP, expires_at=soon)

@@ -15,5 +15,5 @@ async def test_who_has_a_newer_list_may_be_a_member_that_we_have_not_heard_of() 
         stranger = replace(ours, node_id="node2", store_id="another", address="node2:1")
         with pytest.raises(Refused, match="node2 is no member of this cluster"):
             cluster.lifecycle.on_hello(stranger)
-        with pytest.raises(Unavailable, match="node1 has yet to hear that node2 is a member"):
+        with pytest.raises(Unavailable, match="node1 has not yet learned that node2 is a member"):
             cluster.lifecycle.on_hello(replace(stranger, members=ours.members + 1))

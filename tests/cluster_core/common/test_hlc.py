@@ -119,7 +119,7 @@ def test_the_end_of_time_is_refused_and_not_wrapped() -> None:
     clock.merge(hlc.TIMESTAMP_MAX)
     persist(clock)
     assert clock.is_covered(hlc.TIMESTAMP_MAX)
-    with pytest.raises(ClockCeiling, match="end of time"):
+    with pytest.raises(ClockCeiling, match="advanced to its maximum"):
         clock.now()
     assert clock.wanted_ceiling() is None
 

@@ -150,7 +150,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (WELL, []),
     (
         Facts(own="node1", trouble="waiting for node2:8080"),
-        [("critical", "not_joined", "node1 serves nothing: waiting for node2:8080")],
+        [("critical", "not_joined", "node1 is not serving: waiting for node2:8080")],
     ),
     (
         replace(WELL, leader=None),
@@ -167,7 +167,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
             (
                 "warning",
                 "copy_missing",
-                "3 partitions are without one of the copies; the loss of one more stops them",
+                "3 partitions are missing a replica; the loss of one more stops them",
             ),
         ],
     ),
@@ -175,12 +175,12 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         with_member("node3", heard="suspected"),
         [
             ("warning", "member_silent", "node3 has just stopped answering"),
-            ("warning", "copy_missing", "3 partitions are without"),
+            ("warning", "copy_missing", "3 partitions are missing a replica"),
         ],
     ),
     (
         replace(WELL, reports={name: report() for name in ("node1", "node2")}),
-        [("warning", "member_mute", "node3 did not tell node1 in time how it is there")],
+        [("warning", "member_mute", "node3 did not send node1 a status report in time")],
     ),
     (
         with_report("node2", unheard=["node3"]),
@@ -188,21 +188,21 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         replace(WELL, differing={"node2": {0, 3}}),
-        [("warning", "copy_differs", "the copy of the meta group, partition 2 at node2 differs")],
+        [("warning", "copy_differs", "the replica of the meta group, partition 2 at node2 differs")],
     ),
     (
         with_report("node1", lag_ms={"node2": 40_000.0, "node3": 20.0}),
-        [("warning", "copy_behind", "a copy at node2 is 40 s behind")],
+        [("warning", "copy_behind", "a replica at node2 is 40 s behind")],
     ),
     (
         voted_by("node1"),
-        [("warning", "nothing_may_fail", "without node1 nobody can write, and what was written")],
+        [("warning", "nothing_may_fail", "without node1 no client can write, and the latest")],
     ),
     (
         voted_by("node1", "node2"),
-        [("warning", "nothing_may_fail", "without node1 or node2 nobody can write")],
+        [("warning", "nothing_may_fail", "without node1 or node2 no client can write")],
     ),
-    (voted_by("node1", factor=1), [("notice", "nothing_may_fail", "without node1 nobody")]),
+    (voted_by("node1", factor=1), [("notice", "nothing_may_fail", "without node1 no client")]),
     (
         replace(WELL, members=DRAINING, rebalancing=rebalancing(paused=True)),
         [
@@ -212,7 +212,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         replace(WELL, members=DRAINING, rebalancing=rebalancing(stranded=3)),
-        [("warning", "removal_waits", "node3 cannot leave: no other node has a place")],
+        [("warning", "removal_waits", "node3 cannot leave: no other server can take")],
     ),
     (replace(WELL, members=DRAINING, rebalancing=rebalancing(replicas_left=3)), []),
     (replace(WELL, members=DRAINING, rebalancing=None), []),
@@ -240,7 +240,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         replace(WELL, disks={**WELL.disks, "node2": "failed"}),
         [
             ("critical", "disk_failed", "the disk of node2 failed"),
-            ("warning", "copy_missing", "3 partitions are without one of the copies"),
+            ("warning", "copy_missing", "3 partitions are missing a replica"),
         ],
     ),
     (
@@ -274,7 +274,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         with_member("node3", state="lost"),
-        [("warning", "copy_missing", "3 partitions are without one of the copies")],
+        [("warning", "copy_missing", "3 partitions are missing a replica")],
     ),
     (
         with_report("node2", sync_ms=140.0),
@@ -282,25 +282,25 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         replace(WELL, indexes=[*WELL.indexes, TWINS]),
-        [("warning", "index_conflicted", "Person.(country, number) is to be unique")],
+        [("warning", "index_conflicted", "Person.(country, number) must be unique")],
     ),
     (replace(WELL, restore=Job(1, state="done", problem="it differed").status()), []),
     (
         replace(WELL, restore=Job(1, initial="mine", state="loading").status()),
-        [("warning", "restoring", "the cluster answers nobody until its first load is done")],
+        [("warning", "restoring", "the cluster serves no requests until its bulk load is done")],
     ),
     (
         replace(WELL, restore=Job(1, state="damaged", problem="a page is missing").status()),
-        [("critical", "restore_waits", "the cluster answers nobody, and its restore does not")],
+        [("critical", "restore_waits", "the cluster serves no requests, and its restore is blocked")],
     ),
     (replace(WELL, backups=[BACKUP_JOB], pins=[PIN]), []),
     (
         with_job(backups=[changed(BACKUP_JOB.backups[0], state="failed")]),
         [("warning", "backup_failed", "the last backup of the job 5f0c9a1e failed")],
     ),
-    (with_job(age_s=7_200), [("warning", "backup_late", "the job 5f0c9a1e does not keep to")]),
+    (with_job(age_s=7_200), [("warning", "backup_late", "the job 5f0c9a1e is behind schedule")]),
     (with_job(age_s=7_200, every_s=None), []),
-    (with_job(doubt="some differ"), [("warning", "backups_differ", "of the job 5f0c9a1e, some")]),
+    (with_job(doubt="some differ"), [("warning", "backups_differ", "job 5f0c9a1e: some")]),
     (
         replace(WELL, pins=[changed(PIN, age_s=3 * 86_400)]),
         [("notice", "pin_old", "the pin audit keeps 3 days of history")],
@@ -309,25 +309,25 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (follows("open", problem="the old cluster was not fenced"), []),
     (
         follows("following", lag_ms=180_000),
-        [("warning", "follower_behind", "this cluster is 3 minutes behind its source")],
+        [("warning", "follower_behind", "this cluster is 3 minutes behind its primary")],
     ),
     (
         follows("following", lag_ms=4_000, problem="https://east: it cannot be reached"),
-        [("warning", "follow_waits", "this cluster is following and does not get on, 4 s behind")],
+        [("warning", "follow_waits", "this cluster is following but makes no progress, 4 s behind")],
     ),
-    (follows("stopped"), [("notice", "follower_stopped", "this cluster follows no more")]),
+    (follows("stopped"), [("notice", "follower_stopped", "this standby is stopped")]),
     (
         follows("promoted", problem="https://east: it cannot be reached"),
         [("critical", "two_clusters_write", "this cluster was promoted, and has not reached")],
     ),
-    (follows("fenced"), [("critical", "fenced", "this cluster takes no writes, for a switch")]),
+    (follows("fenced"), [("critical", "fenced", "this cluster takes no writes during a switchover")]),
     (
         replace(follows("fenced", unplanned=True), pins=[FORSAKEN]),
         [("critical", "fenced", "this cluster takes no writes: the cluster c1 was promoted")],
     ),
     (
         replace(WELL, pins=[FORSAKEN]),
-        [("warning", "follower_silent", "the cluster c1, which follows this one, has not")],
+        [("warning", "follower_silent", "the standby c1 has not")],
     ),
     (
         around("node1", ["TLS", "keys"]),
@@ -335,7 +335,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         around("node1", [], True),
-        [("warning", "keys_bypassed", "whoever reaches node1 can pose as a node")],
+        [("warning", "keys_bypassed", "any client of node1 can pose as a peer")],
     ),
     (around("node1", [], False, Certificate(90 * 86_400)), []),
     (
@@ -346,7 +346,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         around("node1", [], False, Certificate(-60, True)),
         [
             ("critical", "certificate_expired", "the certificate of node1 has expired"),
-            ("warning", "certificate_refused", "node1 was given a certificate that is no good"),
+            ("warning", "certificate_refused", "node1 cannot use its new certificate"),
         ],
     ),
     (
@@ -355,7 +355,7 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
             (
                 "notice",
                 "versions_differ",
-                "the nodes run different versions: 1.0.0 at node1 and node2",
+                "the servers run different versions: 1.0.0 at node1 and node2",
             )
         ],
     ),

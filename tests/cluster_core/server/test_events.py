@@ -45,8 +45,8 @@ def test_who_leaves_is_told_of_when_it_is_decided_and_when_it_is_gone() -> None:
     drained = MEMBERS.drain("node2")
     ((type_, node, detail),) = news(MEMBERS, drained)
     assert (type_, node) == ("ConfigChanged", "node2")
-    assert detail == "it is to leave, when all that it has is elsewhere"
-    assert news(drained, drained.keep("node2")) == [("ConfigChanged", "node2", "it stays")]
+    assert detail == "it is draining and leaves once its replicas have moved"
+    assert news(drained, drained.keep("node2")) == [("ConfigChanged", "node2", "its removal was cancelled")]
     assert news(drained, drained.remove(["node2"])) == [("NodeLeft", "node2", None)]
 
 
@@ -67,10 +67,10 @@ def test_where_a_node_stands_is_told() -> None:
 def test_who_is_given_up_or_counts_as_another_number_is_told() -> None:
     known = MEMBERS.describe("node1", zone=None, role="voter", given_up=True)
     assert news(MEMBERS, known) == [
-        ("ConfigChanged", "node1", "it was given up; others replace it")
+        ("ConfigChanged", "node1", "it was declared dead; others replace it")
     ]
     assert news(known, known.hear(["node1", "node2"])) == [
-        ("ConfigChanged", "node1", "it is there after all")
+        ("ConfigChanged", "node1", "it is back")
     ]
     larger = MEMBERS.describe("node1", zone=None, role="voter", virtual_nodes=200)
     assert news(MEMBERS, larger) == [("ConfigChanged", "node1", "it counts as 200 virtual nodes")]

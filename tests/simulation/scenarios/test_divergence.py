@@ -44,7 +44,7 @@ def test_a_follower_that_differs_is_quarantined_and_made_anew(what: Damage) -> N
         await world.until(lambda: distrusted(world) == {victim.name}, 5, "all know")
         health = await leader.ask(lambda cluster: cluster.check_health())
         assert health.reasons == [
-            f"the replica of partition 0 at {victim.name} differs from the others, and is made "
+            f"the replica of partition 0 at {victim.name} differs from the others and is being "
             "anew",
             f"1 of {world.config.partition_count} partitions are under-replicated",
         ]

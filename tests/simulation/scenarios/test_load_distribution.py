@@ -50,7 +50,7 @@ def test_a_node_that_was_given_up_is_replaced_at_once_and_may_come_back() -> Non
         await settle(world, 2)
         node, dead = world.nodes[0], world.nodes[3]
         await until_settled(world, node)
-        with pytest.raises(InvalidRequest, match="node4 is well"):
+        with pytest.raises(InvalidRequest, match="node4 is healthy"):
             await node.ask(lambda cluster: cluster.handle_node_failure("node4"))
         with pytest.raises(NotFound):
             await node.ask(lambda cluster: cluster.handle_node_failure("node9"))

@@ -113,12 +113,12 @@ def test_what_cannot_be_is_refused_in_a_sentence_and_changes_nothing() -> None:
             await node.ask(lambda cluster: cluster.remove_member("node2"))
         with pytest.raises(InvalidRequest, match="and 2 would be left: start 1 more first"):
             await node.ask(lambda cluster: cluster.change_member("node2", role="witness"))
-        with pytest.raises(InvalidRequest, match="node2 is well"):
+        with pytest.raises(InvalidRequest, match="node2 is healthy"):
             await node.ask(lambda cluster: cluster.remove_member("node2", force=True))
         with pytest.raises(NotFound, match="there is no node node9"):
             await node.ask(lambda cluster: cluster.remove_member("node9"))
         with pytest.raises(
-            InvalidRequest, match="no node in the zone mars; zones with nodes: none"
+            InvalidRequest, match="no server in the zone mars; zones with servers: none"
         ):
             await node.ask(lambda cluster: cluster.change_rebalancing(leader_zones=["mars"]))
         after = await node.ask(lambda cluster: cluster.members())
@@ -172,7 +172,7 @@ def test_what_was_decided_is_not_said_to_be_undone_where_nobody_hears_of_it(
 
         with monkeypatch.context() as broken:
             broken.setattr(first.cluster.node.placements, "bring_up_to_date", hear_nothing)
-            with pytest.raises(OutcomeUnknown, match="it was decided"):
+            with pytest.raises(OutcomeUnknown, match="committed, but not yet applied"):
                 await first.ask(lambda cluster: cluster.change_member("node2", zone="eu"))
         changed = await second.ask(lambda cluster: cluster.change_member("node2"))
         assert changed.zone == "eu"

@@ -87,7 +87,7 @@ def test_who_may_not_leave_stays_and_is_told_why() -> None:
         one, other, _ = world.nodes
         with pytest.raises(InvalidRequest, match="start 1 more first"):
             await let_go(one, other)
-        well = re.escape(f"{other.name} is well: remove it without force")
+        well = re.escape(f"{other.name} is healthy: remove it without force")
         with pytest.raises(InvalidRequest, match=well):
             await one.ask(
                 lambda cluster: cluster.node.members.leave(other.name, force=True, deadline=9)

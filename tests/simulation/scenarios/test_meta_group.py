@@ -93,7 +93,7 @@ def test_without_a_majority_it_is_certain_that_nothing_was_decided() -> None:
         async def declare(cluster: KotobaCluster) -> None:
             await cluster.declare_index("Person", "name", timeout_ms=500)
 
-        with pytest.raises(NoLeader, match="takes a majority of the nodes"):
+        with pytest.raises(NoLeader, match="needs a majority of the servers"):
             await left.ask(declare)
 
     play(1, scenario)

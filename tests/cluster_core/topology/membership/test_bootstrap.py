@@ -484,7 +484,7 @@ def test_the_admin_key_is_part_of_what_is_founded() -> None:
 
 @pytest.mark.parametrize("name", ["..", "a/b", ".hidden", "-x", "", "a\n", "a" * 65])
 def test_a_name_that_is_no_plain_one_is_refused_wherever_it_comes_from(name: str) -> None:
-    with pytest.raises(InvalidRequest, match="no name for a node"):
+    with pytest.raises(InvalidRequest, match="not a valid server name"):
         KotobaCluster(name)
     report = Bootstrap(member(name), [], CONFIG, None).report()
     with pytest.raises(ValidationError):
