@@ -89,7 +89,7 @@ class ApiKey(msgspec.Struct, array_like=True, frozen=True):
     expires_at: Timestamp | None = None
 
     @property
-    def keeps_the_door(self) -> bool:
+    def is_permanent_admin(self) -> bool:
         """True for an admin key that does not expire, and so can always create other keys."""
         return self.role == "admin" and self.expires_at is None
 
@@ -314,7 +314,7 @@ class ApiKeys:
         """Add the keys of another cluster to the table, as part of ``draft``."""
         before = self._newest(evaluation)
         after = {key.id: key for key in (*others, *before.keys)}
-        if len(after) > len(before.keys) and any(key.keeps_the_door for key in after.values()):
+        if len(after) > len(before.keys) and any(key.is_permanent_admin for key in after.values()):
             table = _Table(before.version + 1, tuple(after.values()))
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
 
@@ -330,7 +330,7 @@ class ApiKeys:
         after = {
             key.id: key for key in (*(one for one in before.keys if one.id not in gone), *others)
         }
-        if any(key.keeps_the_door for key in after.values()):
+        if any(key.is_permanent_admin for key in after.values()):
             table = _Table(before.version + 1, tuple(after.values()))
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
             draft.put(_BORROWED_KEY, ids)
@@ -367,7 +367,7 @@ def _with(table: _Table, new: _New, now: Timestamp) -> tuple[ApiKey, tuple[ApiKe
     key = ApiKey(id_of(new.digest), new.name, new.role, new.digest, now, new.expires_at)
     if key.expires_at is not None and key.expires_at <= now:
         raise _invalid("expires_at", "is in the past")
-    if not table.keys and not key.keeps_the_door:
+    if not table.keys and not key.is_permanent_admin:
         why = "must be admin, and the key must not expire: it turns authentication on"
         raise _invalid("role", f"of the first key {why}")
     if len(table.keys) >= KEYS_MAX:
@@ -382,7 +382,7 @@ def _without(table: _Table, id: str) -> tuple[ApiKey, tuple[ApiKey, ...]]:
     if key is None:
         raise NotFound(f"there is no API key {id[:64]}")
     rest = tuple(one for one in table.keys if one is not key)
-    if not any(one.keeps_the_door for one in rest):
+    if not any(one.is_permanent_admin for one in rest):
         raise _invalid("id", "is the last admin key that does not expire; make another one first")
     return key, rest
 

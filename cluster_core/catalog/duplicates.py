@@ -12,17 +12,23 @@ import msgspec
 from cluster_core.common.types import Digest, GroupId
 from cluster_core.storage import keys
 
-__all__ = ["TWINS_MAX", "Twin", "decode_twins", "encode_twins", "twins_key"]
+__all__ = [
+    "DUPLICATES_MAX",
+    "Duplicate",
+    "decode_duplicates",
+    "duplicates_key",
+    "encode_duplicates",
+]
 
-TWINS_MAX: Final = 10
+DUPLICATES_MAX: Final = 10
 """The most pairs that a partition stores."""
 
-Twin = tuple[Digest, Digest]
+Duplicate = tuple[Digest, Digest]
 """A vertex that could not get its unique key, and the vertex that owns the key."""
 
-encode_twins: Final = msgspec.msgpack.Encoder().encode
-decode_twins: Final = msgspec.msgpack.Decoder(list[Twin]).decode
+encode_duplicates: Final = msgspec.msgpack.Encoder().encode
+decode_duplicates: Final = msgspec.msgpack.Decoder(list[Duplicate]).decode
 
 
-def twins_key(group: GroupId, index: int) -> bytes:
+def duplicates_key(group: GroupId, index: int) -> bytes:
     return keys.state(group, b"twins-" + index.to_bytes(4, "big"))

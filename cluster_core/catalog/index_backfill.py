@@ -24,7 +24,13 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.duplicates import TWINS_MAX, Twin, decode_twins, encode_twins, twins_key
+from cluster_core.catalog.duplicates import (
+    DUPLICATES_MAX,
+    Duplicate,
+    decode_duplicates,
+    duplicates_key,
+    encode_duplicates,
+)
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
@@ -70,7 +76,7 @@ CLEAR_MAX: Final = 1_000
 GROUPS_MAX: Final = 4
 """Partitions that one server backfills concurrently, to leave capacity for clients."""
 
-TWINS_PAUSE_S: Final = 2.0
+DUPLICATES_PAUSE_S: Final = 2.0
 """Pause after a pass that found duplicates, which a user has to resolve first."""
 
 LOCK_WAIT_S: Final = 0.05
@@ -99,7 +105,7 @@ class IndexBackfill:
         self._timeout_s = config.limits.timeout_ms / 1000
         self._done: dict[GroupId, tuple[Evaluation, tuple[IndexDefinition, ...]]] = {}
         """The leadership and catalog state for which each group has no work left."""
-        self._rests: dict[tuple[GroupId, int], float] = {}
+        self._paused_until: dict[tuple[GroupId, int], float] = {}
         """When to resume a unique index that has duplicates, by group and index."""
 
     async def run(self) -> None:
@@ -180,33 +186,37 @@ class IndexBackfill:
         since, and still have no entry.
         """
         now, group = asyncio.get_running_loop().time(), replica.group
-        if now < self._rests.get((group, definition.id), 0.0):
+        if now < self._paused_until.get((group, definition.id), 0.0):
             return False
-        twins: list[Twin] = []
+        duplicates: list[Duplicate] = []
         after = b""
         while vertices := self._labelled(group, VERTEX, definition.label, after):
             after = vertices[-1]
-            twins += await self._unique.enter(evaluation, definition, vertices, self._deadline())
-        await self._note_twins(replica, evaluation, definition, twins[:TWINS_MAX])
-        if twins:
-            self._rests[group, definition.id] = asyncio.get_running_loop().time() + TWINS_PAUSE_S
-        return not twins
+            duplicates += await self._unique.enter(
+                evaluation, definition, vertices, self._deadline()
+            )
+        await self._note_duplicates(replica, evaluation, definition, duplicates[:DUPLICATES_MAX])
+        if duplicates:
+            self._paused_until[group, definition.id] = (
+                asyncio.get_running_loop().time() + DUPLICATES_PAUSE_S
+            )
+        return not duplicates
 
-    async def _note_twins(
+    async def _note_duplicates(
         self,
         replica: Replica,
         evaluation: Evaluation,
         definition: IndexDefinition,
-        twins: list[Twin],
+        duplicates: list[Duplicate],
     ) -> None:
-        key = twins_key(replica.group, definition.id)
+        key = duplicates_key(replica.group, definition.id)
         before = evaluation.plain(key)
-        if (decode_twins(before) if before else []) == twins:
+        if (decode_duplicates(before) if before else []) == duplicates:
             return
         _require_leading(replica, evaluation)
         draft = replica.draft()
         draft.advance(self._clock.now())
-        draft.put(key, encode_twins(twins))
+        draft.put(key, encode_duplicates(duplicates))
         await replica.propose(draft, self._deadline())
 
     async def _put(

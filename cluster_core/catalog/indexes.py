@@ -16,7 +16,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from cluster_core.catalog.duplicates import Twin, decode_twins, twins_key
+from cluster_core.catalog.duplicates import Duplicate, decode_duplicates, duplicates_key
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import Ticker, within
@@ -79,7 +79,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_change: Final = msgspec.msgpack.Decoder(_Change).decode
 _decode_changed: Final = msgspec.msgpack.Decoder(_Changed).decode
 _decode_table: Final = msgspec.msgpack.Decoder(list[IndexDefinition]).decode
-_decode_all_twins: Final = msgspec.msgpack.Decoder(list[tuple[int, Twin]]).decode
+_decode_all_duplicates: Final = msgspec.msgpack.Decoder(list[tuple[int, Duplicate]]).decode
 _decode_progress: Final = msgspec.msgpack.Decoder(Progress).decode
 
 
@@ -98,7 +98,7 @@ class IndexTable:
         meta.serve("index.change", self._serve_change)
         meta.serve("index.table", self._serve_table)
         router.rpc.handle("index.progress", self._serve_progress)
-        router.rpc.handle("index.twins", self._serve_twins)
+        router.rpc.handle("index.twins", self._serve_duplicates)
 
     # Local state.
 
@@ -183,11 +183,11 @@ class IndexTable:
         """The definitions as the leader of the meta group has them."""
         return _decode_table(await self._meta.ask("index.table", b"", deadline))
 
-    async def require_no_twins(self, index: IndexDefinition) -> None:
+    async def require_no_duplicates(self, index: IndexDefinition) -> None:
         """Raise InvalidRequest, with examples, if the index has duplicates."""
-        twins = (await self._twins([index])).get(index.id)
-        if twins:
-            pairs = "; ".join(" and ".join(map(cid_text, pair)) for pair in twins[:3])
+        duplicates = (await self._duplicates([index])).get(index.id)
+        if duplicates:
+            pairs = "; ".join(" and ".join(map(cid_text, pair)) for pair in duplicates[:3])
             why = f"nodes have the same {' and '.join(index.unique)}, and the index is not ready: "
             raise invalid([{"where": "key", "why": why + pairs}])
 
@@ -197,18 +197,20 @@ class IndexTable:
     async def _statuses(self, definitions: list[IndexDefinition]) -> list[IndexStatus]:
         moving = any(one.state is not IndexState.READY for one in definitions)
         progress = await self._progress() if moving else {}
-        twins = await self._twins([one for one in definitions if _may_have_twins(one)])
-        return [self._status(one, progress, twins.get(one.id, [])) for one in definitions]
+        duplicates = await self._duplicates(
+            [one for one in definitions if _may_have_duplicates(one)]
+        )
+        return [self._status(one, progress, duplicates.get(one.id, [])) for one in definitions]
 
     def _status(
-        self, definition: IndexDefinition, progress: Progress, twins: list[Twin]
+        self, definition: IndexDefinition, progress: Progress, duplicates: list[Duplicate]
     ) -> IndexStatus:
         goal = IndexState.GONE if definition.state is IndexState.DROPPING else IndexState.READY
         ready = definition.state is IndexState.READY
         return IndexStatus(
             label=definition.label,
             property=definition.property,
-            state="conflicted" if twins else _STATE_NAMES[definition.state],
+            state="conflicted" if duplicates else _STATE_NAMES[definition.state],
             partitions_done=len(self._groups)
             if ready
             else len(self._at_goal(definition.id, goal, progress)),
@@ -216,7 +218,7 @@ class IndexTable:
             since=definition.since if ready else None,
             unique=bool(definition.unique),
             properties=definition.unique,
-            twins=twins,
+            twins=duplicates,
         )
 
     def _at_goal(
@@ -342,41 +344,41 @@ class IndexTable:
     async def _serve_progress(self, peer: NodeId, body: bytes) -> bytes:
         return _encode(self._progress_here())
 
-    async def _twins(self, definitions: list[IndexDefinition]) -> dict[int, list[Twin]]:
+    async def _duplicates(self, definitions: list[IndexDefinition]) -> dict[int, list[Duplicate]]:
         """Collect the duplicates that partition leaders have stored for these unique indexes."""
-        found: dict[int, list[Twin]] = {}
+        found: dict[int, list[Duplicate]] = {}
         if not definitions:
             return found
         rpc, soon = self._router.rpc, within(ASK_TIMEOUT_S)
         asked = [rpc.request(peer, "index.twins", b"", deadline=soon) for peer in sorted(rpc.peers)]
         answers = await asyncio.gather(*asked, return_exceptions=True)
-        for answer in [self._twins_here(), *answers]:
+        for answer in [self._duplicates_here(), *answers]:
             if isinstance(answer, bytes):
                 with suppress(*UNREADABLE):
-                    for index, twin in _decode_all_twins(answer):
-                        found.setdefault(index, []).append(twin)
+                    for index, pair in _decode_all_duplicates(answer):
+                        found.setdefault(index, []).append(pair)
             elif not isinstance(answer, KotobaError):
                 raise answer
         return found
 
-    def _twins_here(self) -> bytes:
-        building = [one for one in self.known() if _may_have_twins(one)]
+    def _duplicates_here(self) -> bytes:
+        building = [one for one in self.known() if _may_have_duplicates(one)]
         return _encode(
             [
-                (one.id, twin)
+                (one.id, pair)
                 for group in self._router.led_here()
                 for one in building
-                for twin in self._twins_of(group, one.id)
+                for pair in self._duplicates_of(group, one.id)
             ]
         )
 
-    def _twins_of(self, group: GroupId, index: int) -> list[Twin]:
+    def _duplicates_of(self, group: GroupId, index: int) -> list[Duplicate]:
         _, evaluation = self._router.leading(group)
-        value = evaluation.plain(twins_key(group, index))
-        return decode_twins(value) if value else []
+        value = evaluation.plain(duplicates_key(group, index))
+        return decode_duplicates(value) if value else []
 
-    async def _serve_twins(self, peer: NodeId, body: bytes) -> bytes:
-        return self._twins_here()
+    async def _serve_duplicates(self, peer: NodeId, body: bytes) -> bytes:
+        return self._duplicates_here()
 
 
 def declare_in(
@@ -413,7 +415,7 @@ def _unique_among(
     return next((one for one in alive if (one.label, one.unique) == wanted), None)
 
 
-def _may_have_twins(definition: IndexDefinition) -> bool:
+def _may_have_duplicates(definition: IndexDefinition) -> bool:
     return bool(definition.unique) and definition.state is IndexState.BUILDING
 
 

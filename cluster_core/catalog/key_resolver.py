@@ -49,7 +49,7 @@ class KeyResolver:
         if index is None:
             raise _undeclared(label, names)
         if index.state is not IndexState.READY:
-            await self._indexes.require_no_twins(index)
+            await self._indexes.require_no_duplicates(index)
             raise Unavailable(f"the unique index on {path_of(index)} is still being built")
         return index
 

@@ -37,11 +37,11 @@ from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.membership.handshake import judge
 from cluster_core.topology.membership.members import MemberList
 
-__all__ = ["ACQUAINT", "Endpoints", "KnownMembers", "MemberDirectory"]
+__all__ = ["EXCHANGE_MEMBERS", "Endpoints", "KnownMembers", "MemberDirectory"]
 
 log = logging.getLogger("kotoba.members")
 
-ACQUAINT: Final = "acquaint"
+EXCHANGE_MEMBERS: Final = "acquaint"
 """The RPC method that exchanges member directories."""
 
 ASK_EVERY_S: Final = 1.0
@@ -294,7 +294,9 @@ class MemberDirectory:
         """Exchange directories with the server at ``address``."""
         body = _encode(self._introduction(self.members.version))
         try:
-            answer = await self._transport.call(address, ACQUAINT, body, timeout=ASK_TIMEOUT_S)
+            answer = await self._transport.call(
+                address, EXCHANGE_MEMBERS, body, timeout=ASK_TIMEOUT_S
+            )
             told = _decode(answer)
         except (KotobaError, *UNREADABLE) as error:
             log.debug("no member list from %s: %s", address, error)
@@ -302,7 +304,9 @@ class MemberDirectory:
         self._take(told)
         if told.version < self.members.version:
             body = _encode(self._introduction(told.version))
-            with_members = self._transport.call(address, ACQUAINT, body, timeout=ASK_TIMEOUT_S)
+            with_members = self._transport.call(
+                address, EXCHANGE_MEMBERS, body, timeout=ASK_TIMEOUT_S
+            )
             await asyncio.gather(with_members, return_exceptions=True)
 
     def serve(self, body: bytes) -> bytes:

@@ -58,7 +58,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
             raise ValueError(f"{len(self.nodes)} is the wrong number of servers for {self.kind}")
 
 
-class _Sight(msgspec.Struct, array_like=True, frozen=True):
+class _Observation(msgspec.Struct, array_like=True, frozen=True):
     """The Raft configuration that a group's leader observed under this version of the table."""
 
     group: GroupId
@@ -69,7 +69,7 @@ class _Sight(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_change: Final = msgspec.msgpack.Decoder(_Change).decode
-_decode_sight: Final = msgspec.msgpack.Decoder(_Sight).decode
+_decode_observation: Final = msgspec.msgpack.Decoder(_Observation).decode
 _decode_table: Final = msgspec.msgpack.Decoder(GroupTable).decode
 
 
@@ -99,7 +99,7 @@ class Placements:
         self._seen = -1
         """The meta group's applied index that ``tables`` reflects."""
         meta.serve("placement.change", self._serve_change)
-        meta.serve("placement.sight", self._serve_sight)
+        meta.serve("placement.sight", self._serve_observation)
         meta.serve("placement.index", self._serve_index)
 
     # Local state.
@@ -181,8 +181,8 @@ class Placements:
         deadline: float,
     ) -> None:
         """Report what the confirmed leader of ``group`` observed under table ``version``."""
-        sight = _Sight(group, version, encode_configuration(configuration), highest)
-        await self._meta.ask("placement.sight", _encode(sight), deadline)
+        observation = _Observation(group, version, encode_configuration(configuration), highest)
+        await self._meta.ask("placement.sight", _encode(observation), deadline)
 
     async def _change(self, change: _Change, deadline: float) -> GroupTable:
         if change.group not in self.tables or change.group == META_GROUP:
@@ -217,14 +217,14 @@ class Placements:
                 draft.put(keys.placement(META_GROUP, wanted.group), _encode(after))
         await self._meta.propose(replica, draft)
 
-    async def _serve_sight(self, peer: NodeId, body: bytes) -> bytes:
-        sight = _decode_sight(body)
+    async def _serve_observation(self, peer: NodeId, body: bytes) -> bytes:
+        observation = _decode_observation(body)
         replica, evaluation = self._meta.leading()
-        before = self._table(evaluation, sight.group)
-        if before.version == sight.version:
-            configuration = decode_configuration(sight.configuration)
-            after = observed(before, configuration, sight.highest)
-            await self._put(replica, sight.group, before, after)
+        before = self._table(evaluation, observation.group)
+        if before.version == observation.version:
+            configuration = decode_configuration(observation.configuration)
+            after = observed(before, configuration, observation.highest)
+            await self._put(replica, observation.group, before, after)
         return b""
 
     def _table(self, evaluation: Evaluation, group: GroupId) -> GroupTable:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.duplicates import Twin
+from cluster_core.catalog.duplicates import Duplicate
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import Digest, EntityId, GroupId, id_of, partition_of_group
 from cluster_core.errors import AlreadyExists, Conflict
@@ -38,7 +38,7 @@ PAUSE_S: Final = 0.02
 """Pause before retrying a claim that a lock or an election blocked."""
 
 
-class _Heir(NamedTuple):
+class _Claim(NamedTuple):
     """A vertex, and the key that it should own."""
 
     key: UniqueKey
@@ -67,41 +67,47 @@ class UniqueBackfill:
         definition: IndexDefinition,
         vertices: list[EntityId],
         deadline: float,
-    ) -> list[Twin]:
+    ) -> list[Duplicate]:
         """Claim the keys of ``vertices``, whose partition is led here, and return the duplicates.
 
         Raises the blocking error if the claims are not all decided by ``deadline``.
         """
-        twins: list[Twin] = []
-        while heirs := [
-            heir for one in vertices if (heir := _heir(evaluation, definition, one)) is not None
+        duplicates: list[Duplicate] = []
+        while claims := [
+            claim
+            for one in vertices
+            if (claim := _claim_of(evaluation, definition, one)) is not None
         ]:
-            owners = await self._owners.find([heir.key for heir in heirs], deadline)
-            lacking = [heir for heir in heirs if owners[heir.key] != heir.vertex]
-            tried = [(heir, self._begin(evaluation.group, heir)) for heir in lacking]
+            owners = await self._owners.find([claim.key for claim in claims], deadline)
+            lacking = [claim for claim in claims if owners[claim.key] != claim.vertex]
+            tried = [(claim, self._begin(evaluation.group, claim)) for claim in lacking]
             await self._transactions.run([one for _, one in tried], deadline)
             vertices = []
-            for heir, transaction in tried:
+            for claim, transaction in tried:
                 if isinstance(transaction.error, AlreadyExists):
-                    twins.append((heir.vertex, parse_cid(transaction.error.extra["existing"])))
+                    duplicates.append(
+                        (claim.vertex, parse_cid(transaction.error.extra["existing"]))
+                    )
                 elif transaction.error is not None or transaction.again:
-                    vertices.append(id_of(heir.vertex))
+                    vertices.append(id_of(claim.vertex))
             if vertices:
                 _require_time(deadline, tried)
                 await asyncio.sleep(PAUSE_S)
-        return twins
+        return duplicates
 
-    def _begin(self, group: GroupId, heir: _Heir) -> Transaction:
+    def _begin(self, group: GroupId, claim: _Claim) -> Transaction:
         home = partition_of_group(group)
-        there = partition_of_key(heir.key, self._partition_count)
+        there = partition_of_key(claim.key, self._partition_count)
         parts: list[tuple[int, int, Part]] = [
-            (0, home, KeepVertex(heir.vertex, heir.version)),
-            (0, there, ChangeKey(heir.key, (), heir.vertex)),
+            (0, home, KeepVertex(claim.vertex, claim.version)),
+            (0, there, ChangeKey(claim.key, (), claim.vertex)),
         ]
         return self._transactions.begin(Request(home, []), parts, self._clock.now())
 
 
-def _heir(evaluation: Evaluation, definition: IndexDefinition, vertex: EntityId) -> _Heir | None:
+def _claim_of(
+    evaluation: Evaluation, definition: IndexDefinition, vertex: EntityId
+) -> _Claim | None:
     """Return the claim of ``vertex``, or None if it is deleted or has no key."""
     found = evaluation.newest(keys.entity(evaluation.group, vertex))
     if found is None or not found[1] or record_kind(found[1]) != VERTEX:
@@ -113,10 +119,10 @@ def _heir(evaluation: Evaluation, definition: IndexDefinition, vertex: EntityId)
     key = unique_key(definition.id, [properties.get(name) for name in definition.unique])
     if key is None:
         return None
-    return _Heir(key, record_entity(vertex, record), record_version(vertex, record))
+    return _Claim(key, record_entity(vertex, record), record_version(vertex, record))
 
 
-def _require_time(deadline: float, tried: list[tuple[_Heir, Transaction]]) -> None:
+def _require_time(deadline: float, tried: list[tuple[_Claim, Transaction]]) -> None:
     """Raise the blocking error if there is no time left for a retry."""
     if asyncio.get_running_loop().time() < deadline:
         return

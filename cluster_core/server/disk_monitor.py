@@ -27,17 +27,17 @@ from cluster_core.replication.rpc import PeerRpc
 __all__ = ["DiskMonitor"]
 
 
-TELL_AGAIN: Final = 25
+RESEND_EVERY: Final = 25
 """The state is sent again after this many checks, which is five seconds."""
 
 
-class _Told(msgspec.Struct, array_like=True, frozen=True):
+class _DiskReport(msgspec.Struct, array_like=True, frozen=True):
     state: StorageState
     has_replicas: bool
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(_Told).decode
+_decode = msgspec.msgpack.Decoder(_DiskReport).decode
 
 
 class DiskMonitor:
@@ -60,12 +60,12 @@ class DiskMonitor:
         self._host = host
         self._rpc = rpc
         self._publish = publish
-        self._peers: dict[NodeId, _Told] = {}
+        self._peers: dict[NodeId, _DiskReport] = {}
         self._broken: dict[NodeId, float] = {}
         """The event-loop time since which each peer has had no replicas. The entry stays if the
         peer stops.
         """
-        self._told: dict[NodeId, bytes] = {}
+        self._sent: dict[NodeId, bytes] = {}
         """The last message sent to each peer."""
         self._looks = 0
         self._reported = {host.node_id} if was_full else set()
@@ -106,20 +106,20 @@ class DiskMonitor:
         if self._host.storage_error is None:
             self._engine.has_room()
         self._looks += 1
-        if self._looks % TELL_AGAIN == 0:
-            self._told.clear()
-        word = _encode(_Told(self.state, self._host.storage_error is None))
+        if self._looks % RESEND_EVERY == 0:
+            self._sent.clear()
+        message = _encode(_DiskReport(self.state, self._host.storage_error is None))
         for peer in sorted(self._rpc.peers):
-            if self._told.get(peer) != word:
-                self._told[peer] = word
-                self._rpc.tell(peer, "storage", word)
+            if self._sent.get(peer) != message:
+                self._sent[peer] = message
+                self._rpc.tell(peer, "storage", message)
         self._note(self._host.node_id, self.state)
         self._host.set_full(self.without_room)
 
     def on_peer_down(self, peer: NodeId) -> None:
         """Forget the state of a disconnected peer, which accepts no writes anyway."""
         self._peers.pop(peer, None)
-        self._told.pop(peer, None)
+        self._sent.pop(peer, None)
 
     async def _serve(self, peer: NodeId, body: bytes) -> bytes:
         told, before = _decode(body), self._peers.get(peer)

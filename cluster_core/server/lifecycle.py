@@ -18,7 +18,7 @@ from typing import Final, TypeVar
 
 from cluster_core.catalog.api_keys import ANYBODY, ApiKey, ApiKeys, initial_keys
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import ACQUAINT, Endpoints
+from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, Endpoints
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format
 from cluster_core.common.hlc import HybridClock, first_of_ms
@@ -531,7 +531,7 @@ class Lifecycle:
             return await self._node.incoming.serve(body, certified=certified)
         if method == REPLACE:
             return await self._node.replacements.serve(body, certified)
-        if method == ACQUAINT:
+        if method == EXCHANGE_MEMBERS:
             return self._node.member_directory.serve(body)
         raise InvalidRequest(f"no such call: {method}", errors=[])
 

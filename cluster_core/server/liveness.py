@@ -63,21 +63,21 @@ class Liveness:
         self._time = asyncio.get_running_loop().time
         now = self._time()
         self._awake = AwakeTime(now, 2 * LOOK_EVERY_S)
-        self._ears = FailureDetector(config, [], now)
-        self._gossip = Gossip(rpc.node_id, self._ears, config, random)
+        self._detector = FailureDetector(config, [], now)
+        self._gossip = Gossip(rpc.node_id, self._detector, config, random)
         rpc.handle_at_once(_GOSSIP, self._serve, timeless=True)
 
     def set_members(self, others: Collection[NodeId]) -> None:
-        self._ears.set_members(others, self._now())
+        self._detector.set_members(others, self._now())
         self._gossip.set_members(others)
 
     # Transport callbacks.
 
     def heard(self, peer: NodeId) -> None:
-        self._ears.heard(peer, self._now())
+        self._detector.heard(peer, self._now())
 
     def lost(self, peer: NodeId) -> None:
-        self._ears.lost(peer, self._now())
+        self._detector.lost(peer, self._now())
 
     # Queries.
 
@@ -87,15 +87,15 @@ class Liveness:
 
     def is_heard(self, node: NodeId) -> bool:
         """Return whether this server hears ``node``, regardless of gossip. It hears itself."""
-        return self._ears.state(node) == "active"
+        return self._detector.state(node) == "active"
 
     def is_confirmed(self, node: NodeId) -> bool:
         """As :meth:`is_heard`, but False for a peer that has not been heard since the start."""
-        return self.is_heard(node) and (node == self._rpc.node_id or self._ears.knows(node))
+        return self.is_heard(node) and (node == self._rpc.node_id or self._detector.knows(node))
 
     def unheard_s(self, node: NodeId) -> float:
         """Return how long this server has not heard ``node``."""
-        return self._ears.silent_s(node, self._now())
+        return self._detector.silent_s(node, self._now())
 
     def silent_s(self, node: NodeId) -> float:
         """Return how long neither this server nor a majority of present members has heard it."""
@@ -105,8 +105,8 @@ class Liveness:
         """Advance the detector and gossip. Call it every ``LOOK_EVERY_S``."""
         now = self._awake.look(self._time())
         for peer in sorted(self._up):
-            self._ears.heard(peer, now)
-        for seen in self._ears.tick(now):
+            self._detector.heard(peer, now)
+        for seen in self._detector.tick(now):
             if seen.after == "active":
                 log.debug("this server hears %s again", seen.node)
             elif seen.before == "active":

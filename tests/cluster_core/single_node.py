@@ -1,4 +1,4 @@
-"""A whole node that is a cluster of one, in memory."""
+"""Fixtures for an in-memory cluster of one server."""
 
 from __future__ import annotations
 

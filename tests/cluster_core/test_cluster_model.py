@@ -1,4 +1,6 @@
-"""Random operations on a whole node, and every kind of query of now and of the past, against plain
+"""Model-based test of one server against a plain Python graph.
+
+Random operations on a whole node, and every kind of query of now and of the past, against plain
 Python over the whole graph: single operations, batches and transactions, deletions with all edges
 in one step and in chunks.
 """

@@ -1,4 +1,4 @@
-"""Every limit of size has an error that names it, and a line in the documentation."""
+"""Tests that every size limit has an error that names it and is documented."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a member sends and cannot be true is refused by the decoder, before anybody acts on it."""
+"""Tests that the decoders reject peer messages with impossible values."""
 
 from __future__ import annotations
 

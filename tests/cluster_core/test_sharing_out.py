@@ -1,4 +1,4 @@
-"""Who has what, asked of a whole node. What becomes of replicas that move is simulated."""
+"""Tests of the placement API on one server. Replica moves are tested in the simulator."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from cluster_core.common.types import name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
-from cluster_core.server.diagnostics.wording import duration, less_at, listed
+from cluster_core.server.diagnostics.wording import duration, listed, shed_data_command
 
 __all__ = [
     "clock_wrong",
@@ -90,7 +90,7 @@ def disk_full(facts: Facts) -> Iterator[Issue]:
             summary=f"the disk of {listed(full)} is full: writes are refused where a majority of "
             f"replicas has no room",
             action="Free disk space there, or move data to other servers",
-            command=less_at(facts, full[0]),
+            command=shed_data_command(facts, full[0]),
             nodes=full,
         )
 
@@ -108,7 +108,7 @@ def disk_nearly_full(facts: Facts) -> Iterator[Issue]:
                 severity="warning",
                 summary=f"the disk of {name} has {free / (1 << 30):.1f} GiB left",
                 action="Free disk space there, or move data to other servers",
-                command=less_at(facts, name),
+                command=shed_data_command(facts, name),
                 nodes=[name],
             )
 

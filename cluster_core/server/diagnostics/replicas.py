@@ -8,7 +8,7 @@ from typing import Final
 
 from cluster_core.common.types import NodeId, name_of, title_of
 from cluster_core.server.diagnostics.facts import Facts, Issue, PartitionFacts
-from cluster_core.server.diagnostics.wording import another_node, counted, duration, listed
+from cluster_core.server.diagnostics.wording import add_server_command, counted, duration, listed
 
 __all__ = [
     "copy_behind",
@@ -128,7 +128,7 @@ def nothing_may_fail(facts: Facts) -> Iterator[Issue]:
         summary=f"without {listed(decisive, 'or')} no client can write{all_of_them}, and the "
         f"latest writes may exist only there",
         action="Run at least three servers; a new one joins by itself",
-        command=another_node(facts),
+        command=add_server_command(facts),
         nodes=decisive,
         partitions=[one.partition for one in weak],
     )
@@ -144,7 +144,7 @@ def removal_waits(facts: Facts) -> Iterator[Issue]:
         why, action, command = "rebalancing is paused", "Resume it", "kotoba rebalance --resume"
     elif known.stranded:
         why = "no other server can take the replicas"
-        action, command = "Start another server, which joins by itself", another_node(facts)
+        action, command = "Start another server, which joins by itself", add_server_command(facts)
     else:
         return
     yield Issue(

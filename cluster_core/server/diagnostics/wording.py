@@ -7,15 +7,15 @@ from collections.abc import Sequence
 from cluster_core.common.types import NodeName
 from cluster_core.server.diagnostics.facts import Facts, PartitionFacts
 
-__all__ = ["another_node", "counted", "duration", "less_at", "listed"]
+__all__ = ["add_server_command", "counted", "duration", "listed", "shed_data_command"]
 
 
-def another_node(facts: Facts) -> str:
+def add_server_command(facts: Facts) -> str:
     """Return the command that starts another server and joins it to the cluster."""
     return f"kotoba-cluster --node-id=NAME --address=HOST:PORT --peers={facts.entrance}"
 
 
-def less_at(facts: Facts, name: NodeName) -> str:
+def shed_data_command(facts: Facts, name: NodeName) -> str:
     """Return a command that moves data off a server. If there are no more voters than replicas,
     each holds all data, and only another server helps.
     """
@@ -23,7 +23,7 @@ def less_at(facts: Facts, name: NodeName) -> str:
     if name not in shares:  # a witness holds all data, and a lost member has no share
         return "kotoba members"
     if len(shares) <= facts.replication_factor:
-        return another_node(facts)
+        return add_server_command(facts)
     return f"kotoba members set {name} --virtual-nodes {max(1, shares[name] // 2)}"
 
 

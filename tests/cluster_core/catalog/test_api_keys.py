@@ -1,4 +1,4 @@
-"""The API keys of a cluster of one: who is let in, and who must not be thrown out."""
+"""Tests of API key authentication and lockout protection on one server."""
 
 from __future__ import annotations
 

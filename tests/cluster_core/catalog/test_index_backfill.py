@@ -1,4 +1,4 @@
-"""Declaring, building and dropping indexes on a node of its own."""
+"""Tests of creating, backfilling and dropping indexes on one server."""
 
 from __future__ import annotations
 

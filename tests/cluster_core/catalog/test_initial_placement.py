@@ -1,4 +1,4 @@
-"""The partition table of a founded cluster."""
+"""Tests of the initial partition table of a new cluster."""
 
 from __future__ import annotations
 

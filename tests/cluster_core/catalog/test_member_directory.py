@@ -1,3 +1,5 @@
+"""Tests of the member directory and its handshake checks."""
+
 from __future__ import annotations
 
 import pytest

@@ -1,4 +1,4 @@
-"""A folder of another format is refused in one sentence, before anything in it is touched."""
+"""Tests that a data folder of an unsupported format is refused untouched."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Moments at which a node looks after things, under virtual time."""
+"""Tests of periodic timers, in virtual time."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""Tests of the hybrid logical clock and of timestamp formats."""
+
 from __future__ import annotations
 
 import pytest

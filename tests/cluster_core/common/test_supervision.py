@@ -1,4 +1,4 @@
-"""The supervisor restarts and records crashed tasks, and no server code bypasses it."""
+"""Tests that the supervisor restarts and records crashed tasks, and that no code bypasses it."""
 
 from __future__ import annotations
 
@@ -196,5 +196,5 @@ def test_server_code_creates_no_unsupervised_task():
     paths = [path for root in roots for path in ([root] if root.is_file() else root.rglob("*.py"))]
     found = {str(path.relative_to(ROOT)): count for path in paths if (count := bare_tasks(path))}
     assert found == AWAITED_BY_THEIR_CREATOR, (
-        "use cluster_core.common.supervision or a TaskGroup; list only tasks whose result is awaited"
+        "use common.supervision or a TaskGroup; list only tasks whose result is awaited"
     )

@@ -1,4 +1,4 @@
-"""Who may ask a member to be let in, and what else is asked before a stream stands."""
+"""Tests of the join request and the other calls that precede a peer stream."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog.member_directory import ACQUAINT, KnownMembers
+from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, KnownMembers
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import InvalidRequest, Refused, Unavailable
@@ -74,19 +74,19 @@ async def test_an_address_says_nothing_to_a_browser_or_a_shell(where: str) -> No
 
 async def test_what_cannot_be_read_or_is_of_another_cluster_changes_nothing() -> None:
     async with single_node(CONFIG) as cluster:
-        for method in (JOIN, ACQUAINT, SNAPSHOT):
+        for method in (JOIN, EXCHANGE_MEMBERS, SNAPSHOT):
             for body in (b"", b"\xc1", b"\x90", b"\x91\xa1\xff"):
                 with pytest.raises(InvalidRequest):
                     await cluster.lifecycle.on_call(method, body)
         without_us = LATER
-        await cluster.lifecycle.on_call(ACQUAINT, introduction(cluster, without_us))
+        await cluster.lifecycle.on_call(EXCHANGE_MEMBERS, introduction(cluster, without_us))
         assert cluster.node.member_directory.members.version == 0
 
 
 async def test_who_is_missing_in_a_list_that_forgets_was_removed_long_ago() -> None:
     async with single_node(CONFIG) as cluster:
         without_us = replace(LATER, forgets=True)
-        await cluster.lifecycle.on_call(ACQUAINT, introduction(cluster, without_us))
+        await cluster.lifecycle.on_call(EXCHANGE_MEMBERS, introduction(cluster, without_us))
         async with asyncio.timeout(5):
             while (await cluster.readiness()).is_ready:  # noqa: ASYNC110 (there is no event)
                 await asyncio.sleep(0.01)

@@ -1,4 +1,4 @@
-"""What is wrong with a cluster, rule by rule: ``WELL`` is well, and each case changes a thing."""
+"""Tests of the diagnostic rules. Each case changes one fact of the healthy cluster ``WELL``."""
 
 from __future__ import annotations
 
@@ -188,7 +188,13 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         replace(WELL, differing={"node2": {0, 3}}),
-        [("warning", "copy_differs", "the replica of the meta group, partition 2 at node2 differs")],
+        [
+            (
+                "warning",
+                "copy_differs",
+                "the replica of the meta group, partition 2 at node2 differs",
+            )
+        ],
     ),
     (
         with_report("node1", lag_ms={"node2": 40_000.0, "node3": 20.0}),
@@ -291,7 +297,13 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         replace(WELL, restore=Job(1, state="damaged", problem="a page is missing").status()),
-        [("critical", "restore_waits", "the cluster serves no requests, and its restore is blocked")],
+        [
+            (
+                "critical",
+                "restore_waits",
+                "the cluster serves no requests, and its restore is blocked",
+            )
+        ],
     ),
     (replace(WELL, backups=[BACKUP_JOB], pins=[PIN]), []),
     (
@@ -313,14 +325,23 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         follows("following", lag_ms=4_000, problem="https://east: it cannot be reached"),
-        [("warning", "follow_waits", "this cluster is following but makes no progress, 4 s behind")],
+        [
+            (
+                "warning",
+                "follow_waits",
+                "this cluster is following but makes no progress, 4 s behind",
+            )
+        ],
     ),
     (follows("stopped"), [("notice", "follower_stopped", "this standby is stopped")]),
     (
         follows("promoted", problem="https://east: it cannot be reached"),
         [("critical", "two_clusters_write", "this cluster was promoted, and has not reached")],
     ),
-    (follows("fenced"), [("critical", "fenced", "this cluster takes no writes during a switchover")]),
+    (
+        follows("fenced"),
+        [("critical", "fenced", "this cluster takes no writes during a switchover")],
+    ),
     (
         replace(follows("fenced", unplanned=True), pins=[FORSAKEN]),
         [("critical", "fenced", "this cluster takes no writes: the cluster c1 was promoted")],

@@ -1,3 +1,5 @@
+"""Tests of the events that changes of the member list produce."""
+
 from __future__ import annotations
 
 from cluster_core.server.events import member_events
@@ -46,7 +48,9 @@ def test_who_leaves_is_told_of_when_it_is_decided_and_when_it_is_gone() -> None:
     ((type_, node, detail),) = news(MEMBERS, drained)
     assert (type_, node) == ("ConfigChanged", "node2")
     assert detail == "it is draining and leaves once its replicas have moved"
-    assert news(drained, drained.keep("node2")) == [("ConfigChanged", "node2", "its removal was cancelled")]
+    assert news(drained, drained.keep("node2")) == [
+        ("ConfigChanged", "node2", "its removal was cancelled")
+    ]
     assert news(drained, drained.remove(["node2"])) == [("NodeLeft", "node2", None)]
 
 
@@ -69,8 +73,6 @@ def test_who_is_given_up_or_counts_as_another_number_is_told() -> None:
     assert news(MEMBERS, known) == [
         ("ConfigChanged", "node1", "it was declared dead; others replace it")
     ]
-    assert news(known, known.hear(["node1", "node2"])) == [
-        ("ConfigChanged", "node1", "it is back")
-    ]
+    assert news(known, known.hear(["node1", "node2"])) == [("ConfigChanged", "node1", "it is back")]
     larger = MEMBERS.describe("node1", zone=None, role="voter", virtual_nodes=200)
     assert news(MEMBERS, larger) == [("ConfigChanged", "node1", "it counts as 200 virtual nodes")]

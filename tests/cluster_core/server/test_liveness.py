@@ -1,4 +1,4 @@
-"""A node knows whom it hears, and learns from the others who is alive all the same."""
+"""Tests of liveness: local failure detection combined with gossip."""
 
 from __future__ import annotations
 

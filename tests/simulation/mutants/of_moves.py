@@ -54,7 +54,7 @@ def believes_a_report_of_an_old_table(patch: pytest.MonkeyPatch) -> None:
     """Whatever version of the table a leader had when it saw what it reports."""
 
     async def take_it(self: Placements, peer: NodeId, body: bytes) -> bytes:
-        sight = placements._decode_sight(body)
+        sight = placements._decode_observation(body)
         replica, evaluation = self._meta.leading()
         before = self._table(evaluation, sight.group)
         configuration = decode_configuration(sight.configuration)
@@ -62,7 +62,7 @@ def believes_a_report_of_an_old_table(patch: pytest.MonkeyPatch) -> None:
         await self._put(replica, sight.group, before, after)
         return b""
 
-    patch.setattr(Placements, "_serve_sight", take_it)
+    patch.setattr(Placements, "_serve_observation", take_it)
 
 
 MUTANTS = [

@@ -45,7 +45,7 @@ def test_a_follower_that_differs_is_quarantined_and_made_anew(what: Damage) -> N
         health = await leader.ask(lambda cluster: cluster.check_health())
         assert health.reasons == [
             f"the replica of partition 0 at {victim.name} differs from the others and is being "
-            "anew",
+            "rebuilt",
             f"1 of {world.config.partition_count} partitions are under-replicated",
         ]
         await world.until(lambda: serves(victim), 20, "it is back")
