@@ -1,4 +1,4 @@
-"""``python -m kotoba_server``: the same as ``kotoba-cluster``."""
+"""Entry point of ``python -m kotoba_server``, which is the same as ``kotoba-cluster``."""
 
 from __future__ import annotations
 

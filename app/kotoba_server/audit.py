@@ -1,8 +1,8 @@
-"""The audit log: who was refused, and who changed the cluster, as structured lines.
+"""Audit log: structured lines for refused requests and administrative actions.
 
-Each has the time, the id of the key where it is known, the address of the socket (never what a
-header claims), the route and the outcome. Keys and bodies are in none. What a client wrote is
-escaped, so that nobody forges a line; a flood gives few lines, then one with the count of the rest.
+Each line has the time, the API key id if known, the client address from the ASGI scope, the route
+and the outcome. Keys and bodies are never logged. Client text is escaped, so that a client cannot
+forge a line. The log is rate-limited: a flood yields a few lines, then one that counts the rest.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ __all__ = ["AUDIT_LOG", "AuditLog"]
 AUDIT_LOG: Final = "kotoba.audit"
 
 LINES_MAX: Final = 20
-"""Of one kind, in :data:`WINDOW_S`."""
+"""Maximum lines of one kind per :data:`WINDOW_S`."""
 WINDOW_S: Final = 10.0
 FOLLOWERS_WINDOW_S: Final = 60.0
-"""A cluster that follows asks several times a second: it must not crowd out what people do."""
+"""A standby polls several times a second; its lines must not crowd out those of operators."""
 TEXT_CHARACTERS_MAX: Final = 200
 
 _log: Final = logging.getLogger(AUDIT_LOG)
-_log.setLevel(logging.INFO)  # however little else is logged
+_log.setLevel(logging.INFO)  # regardless of --log-level
 
 
 class AuditLog:
-    """See the module. ``scope`` is the request, as ASGI has it."""
+    """Writes audit lines, with a rate limit for each kind. ``scope`` is the ASGI request scope."""
 
     def __init__(self) -> None:
         self._refusals = _Bounded("refused")
@@ -41,20 +41,20 @@ class AuditLog:
         self._followers = _Bounded("following", 1, FOLLOWERS_WINDOW_S)
 
     def refused(self, scope: Scope, outcome: str, key_id: str = "") -> None:
-        """A request was not let in; ``outcome`` is the code of its problem."""
+        """Log a refused request; ``outcome`` is its error code."""
         self._refusals.write(scope, outcome, key_id)
 
     def administered(self, scope: Scope, status: int, key_id: str) -> None:
-        """A request that only an admin may make was answered with ``status``."""
+        """Log an admin-only request and its response ``status``."""
         lines = self._followers if scope["path"] == FOLLOWERS_PATH else self._acts
         lines.write(scope, str(status), key_id)
 
 
 class _Bounded:
-    """Lines of one kind."""
+    """Rate-limited writer for one kind of audit line."""
 
     def __init__(self, event: str, lines_max: int = 0, window_s: float = 0.0) -> None:
-        """Without bounds of its own, those of the module."""
+        """A limit of 0 selects the module's default."""
         self._event = event
         self._lines_max = lines_max
         self._window_s = window_s
@@ -88,5 +88,5 @@ class _Bounded:
 
 
 def _escaped(text: str) -> str:
-    """One line of ASCII, whatever a client wrote."""
+    """Truncate client text and escape it to one line of ASCII."""
     return text[:TEXT_CHARACTERS_MAX].encode("unicode_escape").decode("ascii")

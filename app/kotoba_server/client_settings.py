@@ -1,7 +1,7 @@
-"""The settings of ``kotoba``, and what they have in common with those of a node.
+"""Client settings of ``kotoba``, and the helpers that they share with the server settings.
 
-They are read without pydantic: its import and the models of :mod:`kotoba_server.settings` take 0.2 s, longer
-than what most commands do.
+They are read without pydantic: importing it and building the models of
+:mod:`kotoba_server.settings` takes 0.2 s, longer than most commands run.
 """
 
 from __future__ import annotations
@@ -33,14 +33,16 @@ VARIABLES_ONLY: Final = frozenset({"admin_key", "api_key"})
 """Settings without an option: a command line is visible to every user of the machine."""
 
 KEY_CHARACTERS_MIN: Final = 32
-"""128 bits in hexadecimal: fewer may be a password, and the cluster keeps but a plain hash."""
+"""128 bits in hexadecimal. A shorter key may be a password, and the cluster stores only a plain
+hash.
+"""
 KEY_CHARACTERS_MAX: Final = 256
 
 _HOST_NAME: Final = re.compile(r"(?:[\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}\.?")
 
 
 class SettingError(ValueError):
-    """A setting that cannot be: one line that names the option and says why."""
+    """An invalid setting. The message is one line that names the option and the reason."""
 
 
 def variable_of(name: str) -> str:
@@ -51,12 +53,12 @@ def variable_of(name: str) -> str:
 
 
 def option_of(name: str) -> str:
-    """The command line's name of the setting ``name``."""
+    """Return the command-line option of a setting."""
     return "--" + name.replace("_", "-")
 
 
 def check_key(key: str) -> str:
-    """Raise ValueError for an API key that could be guessed, or cannot be sent."""
+    """Return ``key``; raise ValueError if it could be guessed or cannot be sent."""
     if not (KEY_CHARACTERS_MIN <= len(key) <= KEY_CHARACTERS_MAX and key.isascii()):
         raise ValueError(
             f"an API key has {KEY_CHARACTERS_MIN} to {KEY_CHARACTERS_MAX} ASCII characters; "
@@ -68,7 +70,7 @@ def check_key(key: str) -> str:
 
 
 def key_in(path: Path) -> str:
-    """The API key that is all that the file has. Raises ValueError."""
+    """Read the API key that is the file's only content. Raises ValueError."""
     try:
         key = path.read_text(encoding="ascii").strip()
     except (OSError, UnicodeDecodeError) as error:
@@ -101,13 +103,13 @@ def _key_file(text: str) -> Path:
 
 
 def _read_by(read: Callable[[str], Any], description: str) -> Mapping[str, Any]:
-    """``read`` makes the value of what was given, or raises ValueError."""
+    """Build field metadata. ``read`` converts the given text, or raises ValueError."""
     return {"description": description, "read": read}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientSettings:
-    """The client, ``kotoba``."""
+    """Settings of the ``kotoba`` client."""
 
     url: str = field(
         default="http://127.0.0.1:8080",
@@ -135,9 +137,10 @@ class ClientSettings:
 
     @classmethod
     def load(cls, given: Mapping[str, Any]) -> ClientSettings:
-        """From what the command line gave (None: not given), else environment, else default.
+        """Load each setting from ``given`` unless it is None, else from the environment or its
+        default.
 
-        Raises :class:`SettingError` with one line for the first thing that is wrong.
+        Raises :class:`SettingError` for the first invalid setting.
         """
         values = {}
         for one in fields(cls):
@@ -154,7 +157,7 @@ class ClientSettings:
 
     @property
     def key(self) -> str | None:
-        """The API key to ask with."""
+        """The API key to send with requests."""
         return self.api_key if self.key_file is None else key_in(self.key_file)
 
     @property

@@ -6,7 +6,7 @@ __all__ = ["CommandFailed", "Misused"]
 
 
 class CommandFailed(Exception):
-    """Ends a command with one line on stderr; exit code 2: asked for wrongly, 1: it failed."""
+    """Ends a command with one line on stderr. Exit code 2 is a usage error, 1 a failure."""
 
     def __init__(self, message: str, *, exit_code: int = 1) -> None:
         super().__init__(message)
@@ -14,7 +14,7 @@ class CommandFailed(Exception):
 
 
 class Misused(CommandFailed):
-    """This is not how the command is used: an example of it goes along."""
+    """A usage error, which is reported with an example of the command."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, exit_code=2)

@@ -1,4 +1,4 @@
-"""Structured logs on stderr, ours and those of the libraries alike."""
+"""Structured logging to stderr, for the server and its libraries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _CONTROL: Final = re.compile("[\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]")
 
 
 def configure_logs(level: str, format: Literal["text", "json"]) -> None:
-    """Send everything logged from now on, by structlog or logging, to stderr as one line each."""
+    """Send all structlog and ``logging`` output to stderr, one line per event."""
     shared: list[structlog.typing.Processor] = [
         _name_request,
         structlog.stdlib.add_log_level,
@@ -52,7 +52,7 @@ def configure_logs(level: str, format: Literal["text", "json"]) -> None:
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
-    # A line for each request of a library says nothing that our own events do not.
+    # The libraries' per-request lines add nothing to our own events.
     for noisy in ("httpx", "httpcore", "uvicorn.access", "uvicorn.error", "websockets"):
         logging.getLogger(noisy).setLevel(max(logging.WARNING, root.level))
     structlog.configure(
@@ -67,15 +67,14 @@ def _name_request(
     _logger: object, _method: str, event: structlog.typing.EventDict
 ) -> structlog.typing.EventDict:
     if (request_id := REQUEST_ID.get()) is not None:
-        event["request_id"] = _CONTROL.sub(_named, request_id)  # of another member, maybe
+        event["request_id"] = _CONTROL.sub(_named, request_id)  # may come from a peer
     return event
 
 
 def _on_one_line(
     _logger: object, _method: str, event: structlog.typing.EventDict
 ) -> structlog.typing.EventDict:
-    """Names that clients gave stand in some events: with the end of a line in them, they would
-    forge the next one."""
+    """Escape control characters, so that a name from a client cannot forge a log line."""
     text = str(event["event"]).rstrip()
     event["event"] = _CONTROL.sub(_named, text)
     return event

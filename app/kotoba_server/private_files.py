@@ -1,4 +1,4 @@
-"""Files that hold data are for whoever runs us, and for nobody else on the machine."""
+"""File permissions: data files are accessible only to the user who runs the process."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
 def write_privately() -> None:
-    """From now on, what this process makes is closed to others, whoever makes it: RocksDB and
-    sqlite choose their own modes."""
+    """Set the umask to deny group and others, which also covers files of RocksDB and SQLite."""
     os.umask(_OTHERS)
 
 
 def close_to_others(*paths: Path) -> list[Path]:
-    """Take all rights of others from the files and folders among ``paths``; returns those that had
-    any. Devices and links stay as they are. Raises OSError where it is not allowed."""
+    """Remove all group and other permissions from ``paths``, and return those that had any.
+
+    Devices and links are left alone. Raises OSError if the change is not permitted.
+    """
     ours = [path for path in paths if not path.is_symlink() and (path.is_file() or path.is_dir())]
     open_ones = [path for path in ours if path.stat().st_mode & _OTHERS]
     for path in open_ones:
@@ -29,8 +30,11 @@ def close_to_others(*paths: Path) -> list[Path]:
 
 
 def give_to_owner(folder: Path) -> None:
-    """What root has made in the folder of another user becomes that user's, who could not read it
-    otherwise. Links stay as they are: they may lead to what is root's by right."""
+    """Give the files that root created in another user's folder to that user.
+
+    The user could not read them otherwise. Links are left alone, because they may lead to files
+    that must remain root's.
+    """
     owner = folder.stat()
     if os.geteuid() != 0 or owner.st_uid == 0:
         return

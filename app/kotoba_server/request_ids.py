@@ -1,9 +1,8 @@
-"""The id of a request: by it a client, and the logs of the nodes, speak of the same one.
+"""Request ids, which correlate a client's request with the logs of all servers.
 
-A client may give one in ``X-Request-Id``. It comes back with the answer, and stands on every line
-that is logged on behalf of the request. It stays the same through redirects and later tries, since
-clients send it again. A request without one is given one when it fails, so that hot routes spend
-nothing on it.
+A client may send one in ``X-Request-Id``. It is returned with the response and appears on every
+line logged for the request. It survives redirects and retries, because clients send it again. A
+request without one gets an id only when it fails, so that the fast path pays nothing for it.
 """
 
 from __future__ import annotations
@@ -23,13 +22,13 @@ _USABLE: Final = re.compile(rb"[!-~]{1,128}")
 
 
 def note_id(scope: Scope, value: bytes) -> None:
-    """The client calls this request ``value``; what no log should have is passed over."""
+    """Record the client's request id, unless it is unsafe to log."""
     if _USABLE.fullmatch(value):
         scope["request_id"] = value
 
 
 def request_id_of(scope: Scope) -> bytes:
-    """What the client calls this request, or else what we do from now on."""
+    """Return the client's request id, or generate and remember one."""
     for name, value in scope["headers"]:
         if name == REQUEST_ID:
             note_id(scope, value)
@@ -38,7 +37,7 @@ def request_id_of(scope: Scope) -> bytes:
 
 
 async def with_id(app: ASGIApp, scope: Scope, receive: Receive, send: Send) -> None:
-    """Let ``app`` serve a request to which the client gave an id."""
+    """Serve a request that has an id: set it for logging, and echo it in the response."""
     request_id = scope["request_id"]
 
     async def send_with_id(message: Message) -> None:

@@ -1,11 +1,11 @@
-"""TLS of a node, from files that may change while it runs.
+"""TLS contexts of a server, with mutual TLS between peers and certificate reloading.
 
-The certificate of a node names it, by a URI among its alternative names::
+A server's certificate identifies it by a URI among its subject alternative names::
 
     kotoba://<cluster>/nodes/<node id>
 
-Nodes talk to each other only where both have such a name in the same cluster, and come from an
-authority that both trust. Any other certificate of that authority, a client's say, opens nothing.
+Two servers talk only if both have such a name in the same cluster, from a certificate authority
+that both trust. Any other certificate of that authority, such as a client's, grants no access.
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ __all__ = ["BadCertificate", "NodeName", "NodeTls", "TlsFiles", "name_in"]
 log = logging.getLogger("kotoba.tls")
 
 LOOK_S: Final = 1.0
-"""How often the files are looked at. They are read when two looks in a row see the same change, so
-that a certificate and its key, written one after the other, are taken as the pair that they are."""
+"""Polling interval for the files. They are reloaded when two consecutive polls see the same change,
+so that a certificate and its key that are written one after the other are loaded as a pair.
+"""
 
 EXPIRES_SOON_S: Final = 14 * 24 * 3600
 
@@ -40,11 +41,11 @@ _NO_ISSUER: Final = frozenset({2, 18, 19, 20, 21})
 
 
 class BadCertificate(ValueError):
-    """Files that no node can serve with; one sentence says why."""
+    """The TLS files are unusable; the message says why."""
 
 
 class NodeName(NamedTuple):
-    """What a certificate says of a node."""
+    """The identity of a server, as stated in its certificate."""
 
     cluster: str
     node_id: NodeId
@@ -55,7 +56,7 @@ class NodeName(NamedTuple):
 
 
 def name_in(certificate: Mapping[str, Any] | None) -> NodeName | None:
-    """The node that a certificate (as :meth:`ssl.SSLSocket.getpeercert` has it) names, if any."""
+    """Return the server that a certificate from :meth:`ssl.SSLSocket.getpeercert` names, if any."""
     for kind, text in (certificate or {}).get("subjectAltName", ()):
         if kind == "URI" and (found := _NAME.fullmatch(text)):
             return NodeName(*found.groups())
@@ -64,24 +65,25 @@ def name_in(certificate: Mapping[str, Any] | None) -> NodeName | None:
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
-    """PEM files; ``ca`` may hold several authorities, so that an old and a new one overlap."""
+    """Paths of the PEM files. ``ca`` may hold several authorities, to overlap during rotation."""
 
     cert: Path
     key: Path
     ca: Path | None = None
-    """Whom the node trusts to name its peers; without it there is TLS for clients only."""
+    """Authorities trusted to identify peers. Without it, TLS is for clients only."""
 
 
 class NodeTls:
-    """The contexts of one node. They stay the same objects; what they stand for follows the files.
+    """The TLS contexts of one server. The objects stay the same while their files are reloaded.
 
-    Raises BadCertificate. Later files that are bad change nothing: ``problem`` says what is wrong.
+    The constructor raises BadCertificate. A failed reload keeps the old certificate and sets
+    ``problem``.
     """
 
     def __init__(self, files: TlsFiles, node_id: NodeId) -> None:
         self.problem: str | None = None
         self.on_refused: Callable[[], None] = lambda: None
-        """Called when later files are bad."""
+        """Called when a reload fails."""
         self._files = files
         self._node_id = node_id
         self._read = self._seen = self._fingerprints()
@@ -92,12 +94,12 @@ class NodeTls:
         self._use(self._loaded)
 
     def reload(self) -> None:
-        """Read the files again; connections that begin from now on have what is in them."""
+        """Read the files again; new connections use their content."""
         try:
             loaded = _load(self._files, self._node_id)
             if loaded.cluster != self._loaded.cluster:
                 raise BadCertificate(f"{self._files.cert} is for another cluster")
-        except (BadCertificate, OSError) as error:  # a file may go between two looks at it
+        except (BadCertificate, OSError) as error:  # a file may vanish between two reads
             self.problem = f"the certificate in use is still the old one: {error}"
             log.error("%s", self.problem)
             self.on_refused()
@@ -107,13 +109,13 @@ class NodeTls:
         log.info("took up the certificate of %s", self._files.cert)
 
     async def follow(self) -> None:
-        """Look at the files, for ever."""
+        """Poll the files until cancelled."""
         while True:
             await asyncio.sleep(LOOK_S)
             self.look()
 
     def look(self) -> None:
-        """Reload if the files have changed, and not since the last look."""
+        """Reload if the files have changed and have been stable since the previous poll."""
         before, self._seen = self._seen, self._fingerprints()
         if self._seen == before and self._seen != self._read:
             self._read = self._seen
@@ -121,16 +123,16 @@ class NodeTls:
 
     @property
     def expires_at(self) -> float:
-        """When the certificate in use does, in seconds since 1970."""
+        """Expiry of the current certificate, as Unix time."""
         return self._loaded.expires_at
 
     @property
     def left_s(self) -> float:
-        """Until the certificate in use ends; negative where it has."""
+        """Seconds until the current certificate expires; negative once it has."""
         return self.expires_at - time.time()
 
     def cautions(self) -> list[str]:
-        """What somebody should see to, in sentences."""
+        """Return warnings for the operator."""
         said = [] if self.problem is None else [self.problem]
         left_s = self.left_s
         if left_s < EXPIRES_SOON_S:
@@ -153,10 +155,10 @@ class NodeTls:
 
 
 class _Current(ssl.SSLContext):
-    """Stands for another context, which may change: each connection begins with the newest.
+    """Proxy for a replaceable context: each new connection uses the latest one.
 
-    Loading new files into one context would do for its own certificate, but an authority that is
-    gone from the files would be trusted on.
+    Loading new files into a single context would replace its own certificate, but it would go on
+    trusting an authority that was removed from the files.
     """
 
     real: ssl.SSLContext | None
@@ -167,7 +169,7 @@ class _Current(ssl.SSLContext):
 
 
 class _PeerContext(ssl.SSLContext):
-    """Shakes hands with nodes of ``cluster`` only."""
+    """A context that completes handshakes only with servers of ``cluster``."""
 
     cluster: str
 
@@ -196,7 +198,7 @@ class _Loaded:
 
 
 def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
-    """Contexts that work: they have shaken hands with each other."""
+    """Build the contexts, and verify them by handshakes with each other."""
     for option, file in (("cert", files.cert), ("key", files.key), ("ca", files.ca)):
         if file is not None:
             _check_readable(f"--tls-{option}", file)
@@ -224,10 +226,10 @@ def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
 
 
 def _with_own(context: ssl.SSLContext, files: TlsFiles) -> ssl.SSLContext:
-    """``context`` with the node's certificate and key."""
+    """Load the server's certificate and key into ``context``."""
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        # A password, so that OpenSSL asks nobody at the terminal for one.
+        # An empty password keeps OpenSSL from prompting at the terminal.
         context.load_cert_chain(files.cert, files.key, password="")
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
@@ -240,7 +242,7 @@ def _with_own(context: ssl.SSLContext, files: TlsFiles) -> ssl.SSLContext:
 
 
 def _judge(files: TlsFiles) -> ssl.SSLContext:
-    """A client that trusts the authority, or, where none is given, the certificate itself."""
+    """Return a client context that trusts the authority or, without one, the certificate itself."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -250,7 +252,7 @@ def _judge(files: TlsFiles) -> ssl.SSLContext:
 def _peer_context(protocol: int, files: TlsFiles, cluster: str) -> ssl.SSLContext:
     context = _PeerContext(protocol)
     context.cluster = cluster
-    context.check_hostname = False  # the certificate's name says more than an address
+    context.check_hostname = False  # peers are identified by the URI in the certificate
     context.verify_mode = ssl.CERT_REQUIRED
     assert files.ca is not None
     return _trusting(_with_own(context, files), files.ca)
@@ -265,9 +267,9 @@ def _trusting(context: ssl.SSLContext, file: Path) -> ssl.SSLContext:
 
 
 def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) -> dict[str, Any]:
-    """Have the two greet each other, as two nodes will; returns the server's certificate.
+    """Run a handshake in memory, and return the server side's certificate.
 
-    That finds whatever OpenSSL would object to later, and nothing else.
+    This finds exactly the problems that OpenSSL would report on a real connection.
     """
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = [client.wrap_bio(back, there), server.wrap_bio(there, back, server_side=True)]

@@ -1,4 +1,4 @@
-"""Where traces go, as the standard variables of OpenTelemetry say (``OTEL_*``)."""
+"""OpenTelemetry trace export, configured by the standard ``OTEL_*`` variables."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ _ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_E
 
 
 def start_traces(node_id: str) -> Callable[[], None]:
-    """Send the traces of this process to the collector that the environment names, if it does.
-    What is returned sends the last ones.
+    """Export traces to the collector that the environment names, if any.
 
-    Raises ImportError where the packages for it are not installed."""
+    Returns a function that flushes the remaining traces. Raises ImportError if the telemetry
+    packages are not installed.
+    """
     is_wanted = any(os.environ.get(name) for name in _ENDPOINTS)
     if (
         not is_wanted
@@ -35,8 +36,8 @@ def start_traces(node_id: str) -> Callable[[], None]:
     provider = TracerProvider(resource=Resource.create({"service.instance.id": node_id}))
     provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
     trace.set_tracer_provider(provider)
-    # Headers are read before it is known who sends them. Baggage is of no use here: it would take
-    # 70 ms to read, and 200 lines of the log to complain of.
+    # Headers are parsed before the client is authenticated. Baggage is not needed, and a large
+    # header would take 70 ms to parse and log 200 lines of warnings.
     if not os.environ.get("OTEL_PROPAGATORS"):
         propagate.set_global_textmap(TraceContextTextMapPropagator())
     logging.getLogger("opentelemetry.trace").setLevel(logging.ERROR)

@@ -8,7 +8,7 @@ __all__ = ["package_version"]
 
 
 def package_version() -> str:
-    """The version of this package, also where it runs from a source tree."""
+    """Return the package version, also when running from a source tree."""
     try:
         return version("kotoba-db-cluster")
     except PackageNotFoundError:

@@ -1,7 +1,8 @@
-"""The two commands: ``kotoba-cluster`` runs nodes, ``kotoba`` talks to them.
+"""Command-line interface: ``kotoba-cluster`` runs servers, and ``kotoba`` is the client.
 
-A wrong option is one line on stderr and exit code 2; a command that fails is one line and 1.
-Here they are named and explained, one file a subject; :mod:`kotoba_server.cli.commands` is what they do.
+A usage error prints one line on stderr and exits with 2; a failure does so with 1. The modules here
+declare options and help, one subject each; :mod:`kotoba_server.cli.commands` implements the
+commands.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from kotoba_server.command_errors import CommandFailed, Misused
 __all__ = ["client", "run", "server"]
 
 _FROM_WITHIN: Final = re.compile("Value error, |, unable to parse string as an? [a-z]+")
-"""What typer's messages have of those that they are made of."""
+"""Fragments of underlying errors that are removed from Typer's messages."""
 
 _RENAMED: Final = CLI_WORDS | {
     old.replace("_", "-"): new.replace("_", "-") for old, new in SETTINGS.items()
@@ -44,15 +45,15 @@ def client() -> None:
     """The entry point of ``kotoba``."""
     from kotoba_server.cli.client import client_app
 
-    # httpx brings a command line of its own, if it can: 0.1 s, and nobody wants it here.
+    # Keep httpx from importing its own command line, which takes 0.1 s.
     sys.modules["httpx._main"] = None  # type: ignore[assignment]
-    # An import holds thousands of rows at a time: to look at them again and again took a seventh.
+    # An import holds thousands of rows at a time; frequent collection took a seventh of its time.
     gc.set_threshold(50_000, 20, 50)
     raise SystemExit(run(client_app, "kotoba", sys.argv[1:] or ["--help"]))
 
 
 def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
-    """Run a command line; its exit code."""
+    """Run a command line and return its exit code."""
     prepare()
     try:
         code = app(arguments, prog_name=name, standalone_mode=False, token_normalize_func=_current)
@@ -67,7 +68,7 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
     except CommandFailed as error:
         return _complain(name, str(error), error.exit_code)
     except BrokenPipeError:
-        # The reader of our output had enough; nothing may be flushed into the pipe any more.
+        # The reader closed the pipe, so nothing more may be flushed into it.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     return code if isinstance(code, int) else 0
@@ -84,6 +85,6 @@ def _with_example(told: str, command: Used) -> str:
 
 
 def _complain(name: str, message: str, exit_code: int) -> int:
-    line = " ".join(message.split())  # with what others have named: a terminal obeys some codes
+    line = " ".join(message.split())  # foreign text may contain terminal escape codes
     print(f"{name}: {''.join(filter(str.isprintable, line))}", file=sys.stderr)
     return exit_code

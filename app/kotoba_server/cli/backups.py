@@ -1,4 +1,4 @@
-"""``kotoba backup``, ``kotoba backups`` and ``kotoba verify``."""
+"""Options and help of ``kotoba backup``, ``kotoba backups`` and ``kotoba verify``."""
 
 from __future__ import annotations
 

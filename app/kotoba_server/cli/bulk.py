@@ -1,4 +1,4 @@
-"""``kotoba import`` and ``kotoba export``."""
+"""Options and help of ``kotoba import`` and ``kotoba export``."""
 
 from __future__ import annotations
 

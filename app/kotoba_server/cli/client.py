@@ -1,4 +1,4 @@
-"""``kotoba``: talks to a cluster, whichever of its nodes answers."""
+"""Options and help of ``kotoba``, the client, and the registration of its subcommands."""
 
 from __future__ import annotations
 

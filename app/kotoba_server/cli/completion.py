@@ -1,8 +1,8 @@
-"""Completion by the Tab key: ``kotoba completion bash``, and what it proposes.
+"""Shell tab completion: the scripts of ``kotoba completion``, and dynamic suggestions.
 
-Each script hands over the command line up to the cursor, and gets a proposal a line, with its help
-behind a tab. That is what typer answers to fish. Its own scripts do less: in that for bash a URL
-ends all completion, since bash takes it apart at its colons.
+Each script passes the command line up to the cursor and receives one suggestion per line, with its
+help after a tab. This is Typer's protocol for fish. Typer's own scripts are not used: in its bash
+script a URL ends all completion, because bash splits words at colons.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from kotoba_server.command_errors import CommandFailed
 __all__ = ["completion", "keys", "labels", "members", "prepare"]
 
 ANSWER_S: Final = 1.0
-"""Nobody waits longer for a proposal."""
+"""Timeout for fetching suggestions from the cluster."""
 
 _VARIABLES: Final = ("_KOTOBA_COMPLETE", "_KOTOBA_CLUSTER_COMPLETE")
-"""Typer looks for the one that is named for the program."""
+"""Typer reads the variable that is named after the program."""
 
 _ASK: Final = f"""\
 {" ".join(f"{name}=complete_fish" for name in _VARIABLES)} _TYPER_COMPLETE_FISH_ACTION=get-args \
@@ -84,7 +84,7 @@ def completion(
 
 
 def prepare() -> None:
-    """Before a command line is run: let typer answer, if it was asked by one of these scripts."""
+    """Enable Typer's completion if one of these scripts invoked the program."""
     if any(name in os.environ for name in _VARIABLES):
         from typer.completion import completion_init  # type: ignore[attr-defined]
 
@@ -92,22 +92,22 @@ def prepare() -> None:
 
 
 def members(context: typer.Context) -> list[str]:
-    """The names of cluster nodes."""
+    """Suggest the names of servers."""
     return [one["node_id"] for one in _ask(context, "/v1/members", "members")]
 
 
 def labels(context: typer.Context) -> list[str]:
-    """The labels with an index."""
+    """Suggest the labels that have an index."""
     return sorted({one["label"] for one in _ask(context, "/v1/indexes", "indexes")})
 
 
 def keys(context: typer.Context) -> list[tuple[str, str]]:
-    """The ids of API keys, and whose they are."""
+    """Suggest API key ids, with their names."""
     return [(one["id"], one["name"]) for one in _ask(context, "/v1/keys", "keys")]
 
 
 def _ask(context: typer.Context, path: str, field: str) -> list[dict[str, Any]]:
-    """Nothing, where the cluster that the options name does not answer."""
+    """Fetch a list from the cluster; return an empty one if the request fails."""
     from kotoba_server.cli.connection.connect import connect
     from kotoba_server.cli.connection.single_request import request
 

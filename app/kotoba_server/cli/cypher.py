@@ -1,4 +1,4 @@
-"""``kotoba cypher``."""
+"""Options and help of ``kotoba cypher``."""
 
 from __future__ import annotations
 

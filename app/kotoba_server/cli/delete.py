@@ -1,4 +1,4 @@
-"""``kotoba delete``."""
+"""Options and help of ``kotoba delete``."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def delete(
     """
     if [label is not None, edges is not None, everything].count(True) != 1:
         raise Misused("say one of --label LABEL, --edges LABEL and --all")
-    if "" in (label, edges):  # a variable of the shell that is not set, most likely
+    if "" in (label, edges):  # probably an unset shell variable
         raise Misused("a label must not be empty")
     from kotoba_server.cli.commands.delete import delete_all
 

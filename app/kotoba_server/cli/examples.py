@@ -1,4 +1,4 @@
-"""Whoever typed something wrongly gets an example of what is right: the first in its help."""
+"""Examples for usage errors: each error quotes the first example in its command's help."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ __all__ = ["Used", "used"]
 
 
 class Used(NamedTuple):
-    """A command that was typed: ``kotoba members set``."""
+    """The name of an invoked command, such as ``kotoba members set``, and an example of it."""
 
     name: str
     example: str
 
 
 def used(app: typer.Typer, program: str, arguments: Iterable[str]) -> Used:
-    """The command that ``arguments`` name, as far as they name any."""
+    """Return the innermost command that ``arguments`` name."""
     command: Any = typer.main.get_command(app)
     name = program
     for argument in arguments:
@@ -30,7 +30,7 @@ def used(app: typer.Typer, program: str, arguments: Iterable[str]) -> Used:
 
 
 def _example_in(text: str, name: str) -> str:
-    """What needs no arguments is its own example. Behind two spaces stands what it does."""
+    """Return the first example without its comment, which follows two spaces, or else ``name``."""
     lines = (line.strip() for line in text.splitlines())
     found = next((line for line in lines if line.startswith(f"{name} ")), name)
     return re.split(r" {2,}| &$", found)[0]

@@ -1,4 +1,4 @@
-"""Options of a command that may also stand behind its subcommand: ``kotoba status --url X``."""
+"""Global options that may also follow the subcommand, as in ``kotoba status --url X``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ __all__ = ["OptionsAnywhere", "hoisted"]
 
 
 class OptionsAnywhere(TyperGroup):
-    """Takes its options with a value wherever they stand. No subcommand may have one so called."""
+    """A command group that accepts its value options at any position.
+
+    No subcommand may have an option of the same name.
+    """
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         own = {
@@ -27,7 +30,7 @@ class OptionsAnywhere(TyperGroup):
 
 
 def hoisted(arguments: Sequence[str], names: Collection[str]) -> list[str]:
-    """``arguments`` with the options of these ``names`` first, up to a ``--``."""
+    """Move the options in ``names`` to the front, stopping at ``--``."""
     first: list[str] = []
     rest: list[str] = []
     remaining = iter(arguments)
@@ -41,6 +44,6 @@ def hoisted(arguments: Sequence[str], names: Collection[str]) -> list[str]:
             first.append(argument)
         elif (value := next(remaining, None)) is not None:
             first += [argument, value]
-        else:  # for the framework to complain of
+        else:  # Typer reports the missing value
             rest.append(argument)
     return first + rest

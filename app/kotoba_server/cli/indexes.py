@@ -1,4 +1,4 @@
-"""``kotoba indexes``."""
+"""Options and help of ``kotoba indexes``."""
 
 from __future__ import annotations
 

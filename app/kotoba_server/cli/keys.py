@@ -1,4 +1,4 @@
-"""``kotoba keys``."""
+"""Options and help of ``kotoba keys``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba members`` and ``kotoba partitions``: who is in the cluster, and what lies where."""
+"""Options and help of ``kotoba members`` and ``kotoba partitions``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What several commands say of their options, and the apps that they hang on."""
+"""Options and help texts that several commands share, and the Typer application factory."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ Version = Annotated[
 
 
 def new_app(cls: type[typer.core.TyperGroup] | None = None) -> typer.Typer:
-    """For a command of its own: with plain help, and errors that :func:`kotoba_server.cli.run` tells."""
+    """Create an application with plain help, whose errors :func:`kotoba_server.cli.run` reports."""
     return typer.Typer(
         cls=cls, rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False
     )

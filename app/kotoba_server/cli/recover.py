@@ -1,4 +1,4 @@
-"""``kotoba-cluster recover``."""
+"""Options and help of ``kotoba-cluster recover``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba restore``."""
+"""Options and help of ``kotoba restore``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba-cluster``: runs a node or a local cluster, and prepares what they need."""
+"""Options and help of ``kotoba-cluster``: a server, ``dev``, ``certs`` and ``demo``."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def _serve(context: typer.Context, **given: Any) -> None:
 
     Every option is also an environment variable: KOTOBA_NODE_ID is --node-id.
     """  # noqa: E501
-    del given["version"]  # it was printed, and that was all
+    del given["version"]  # handled by its callback
     if context.invoked_subcommand is not None:
         _refuse_node_options(context.invoked_subcommand, given)
         return
@@ -52,7 +52,7 @@ def _refuse_node_options(command: str, given: dict[str, Any]) -> None:
 
 
 def _options_of_settings() -> inspect.Signature:
-    """The signature that gives ``_serve`` an option for every setting of a node."""
+    """Build the signature that gives ``_serve`` an option for every server setting."""
     parameters = [
         inspect.Parameter("context", inspect.Parameter.KEYWORD_ONLY, annotation=typer.Context)
     ]

@@ -1,4 +1,4 @@
-"""``kotoba standby``."""
+"""Options and help of ``kotoba standby``."""
 
 from __future__ import annotations
 

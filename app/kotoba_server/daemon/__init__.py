@@ -1,0 +1,1 @@
+"""Server process management: startup and shutdown, ``--processes``, systemd and local clusters."""

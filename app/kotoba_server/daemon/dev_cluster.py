@@ -1,8 +1,8 @@
-"""A cluster of real node processes on this machine: for ``dev``, the demo, benchmarks and tests.
+"""Local cluster of real server processes, for ``dev``, the demo, benchmarks and tests.
 
-Each node runs in a session of its own, so that Ctrl-C reaches only its parent, and holds the read
-end of a pipe whose other end only the parent has: when the parent ends in any way, SIGKILL
-included, the pipe breaks and the node stops by itself.
+Each server runs in its own session, so that Ctrl-C reaches only the parent. Its stdin is a pipe
+that only the parent holds: when the parent ends in any way, including SIGKILL, the pipe breaks and
+the server stops.
 """
 
 from __future__ import annotations
@@ -46,24 +46,24 @@ __all__ = [
 
 HOST: Final = "127.0.0.1"
 PORTS = (20_000, 32_000)
-"""Below the range from which Linux takes ports for outgoing connections."""
+"""Below Linux's ephemeral port range."""
 _STOP_S: Final = 10.0
-"""A node that has not stopped this long after SIGTERM is killed."""
+"""A server that has not stopped this long after SIGTERM is killed."""
 _SECRET_FILE: Final = "cluster-secret"
 _POLL_S: Final = 0.02
 _READY: Final = Request(
     method="GET", path="/readyz", accept=frozenset(range(400, 600)), once_s=1.0, timed=False
 )
 _RESERVE_BYTES: Final = 16 << 20
-"""Of each node: temporary folders may be in memory."""
+"""A small disk reserve for each server, because temporary folders may be in memory."""
 
 
 class ClusterFailed(Exception):
-    """A node did not start, did not become ready, or died."""
+    """A server did not start, did not become ready, or died."""
 
 
 def free_ports(count: int) -> list[int]:
-    """``count`` ports of the loopback that nobody listens on now, drawn at random."""
+    """Return ``count`` random loopback ports that are currently free."""
     found: list[int] = []
     with contextlib.ExitStack() as held:
         for _ in range(1_000):
@@ -78,7 +78,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def free_run(count: int) -> int:
-    """The first of ``count`` consecutive ports of the loopback that nobody listens on now."""
+    """Return the first of ``count`` consecutive free loopback ports."""
     for _ in range(1_000):
         first = random.randrange(PORTS[0], PORTS[1] - count)
         if are_free(first, count):
@@ -87,7 +87,7 @@ def free_run(count: int) -> int:
 
 
 def are_free(first: int, count: int) -> bool:
-    """Whether a node could listen at each of so many ports of the loopback."""
+    """Return whether ``count`` consecutive loopback ports from ``first`` are free."""
     try:
         for port in range(first, first + count):
             with socket.socket() as probe:
@@ -100,7 +100,7 @@ def are_free(first: int, count: int) -> bool:
 
 @dataclass(slots=True)
 class LocalNode:
-    """One node: where it is, and its process while it runs."""
+    """One server of a local cluster: its address, files and process."""
 
     node_id: str
     address: str
@@ -111,7 +111,7 @@ class LocalNode:
     bolt_address: str | None = None
     process: subprocess.Popen[bytes] | None = None
     expected: bool = field(default=False)
-    """Whether it is meant to run: a node that is and does not has died."""
+    """True while it should be running; if it then is not, it has died."""
 
     @property
     def url(self) -> str:
@@ -122,23 +122,22 @@ class LocalNode:
         return self.process is not None and self.process.poll() is None
 
     def log_tail(self, lines: int = 5) -> str:
-        """The last lines of what it printed."""
+        """Return the last lines of its output."""
         with contextlib.suppress(OSError):
             return "\n".join(self.log.read_text(errors="replace").splitlines()[-lines:])
         return ""
 
 
 class LocalCluster:
-    """Nodes ``node1`` … on consecutive given or random free ports; use it as a context manager.
+    """Servers ``node1`` … on given consecutive ports or random free ones; a context manager.
 
-    ``folder`` keeps data and logs; without one a temporary folder is made, and removed by
-    :meth:`close`. ``options`` are settings of every node (``{"tick_ms": 20}``). ``certs`` is a
-    folder as ``kotoba-cluster certs`` fills it: then all of them speak TLS. With ``processes``
-    each of them is a machine that runs so many (``--processes``). From ``bolt_port`` on they
-    serve Bolt. All calls block; from a coroutine call the ones that wait through
-    :func:`asyncio.to_thread`.
+    ``folder`` holds data and logs; the default is a temporary folder that :meth:`close` removes.
+    ``options`` are settings for every server (``{"tick_ms": 20}``). ``certs`` is a folder from
+    ``kotoba-cluster certs``, and enables TLS. With ``processes``, each entry is a machine that runs
+    that many servers. ``bolt_port`` is the first Bolt port. All calls block; from a coroutine, use
+    :func:`asyncio.to_thread` for those that wait.
 
-    Raises ClusterFailed, and leaves ``folder`` as it is, where that has data of another format.
+    Raises ClusterFailed, leaving ``folder`` unchanged, if it holds data in an unsupported format.
     """
 
     def __init__(
@@ -178,7 +177,7 @@ class LocalCluster:
             self._add(f"node{number}", address, self._peers[number - 1], self._peers)
 
     def add(self) -> LocalNode:
-        """Another node: it joins the others when it is started, which it is not yet."""
+        """Define another server, which joins the cluster once it is started."""
         assert self._certs is None, "it would need a certificate"
         address = f"{HOST}:{free_run(self._processes or 1)}"
         self._named += 1
@@ -186,7 +185,7 @@ class LocalCluster:
         return self._add(f"node{self._named}", address, address, members)
 
     def wipe(self, node_id: str) -> None:
-        """Remove the data of a node that does not run."""
+        """Remove the data of a stopped server."""
         assert not self.nodes[node_id].is_running
         shutil.rmtree(self.nodes[node_id].data_dir)
 
@@ -232,19 +231,19 @@ class LocalCluster:
 
     @property
     def tls(self) -> ssl.SSLContext | Literal[False]:
-        """What httpx takes as ``verify``."""
+        """The ``verify`` argument for httpx."""
         if self._certs is None:
             return False
         return ssl.create_default_context(cafile=str(self._certs / "ca.crt"))
 
     @property
     def secret_file(self) -> Path:
-        """By what is in it the nodes know each other."""
+        """The file with the cluster secret."""
         return self.folder / _SECRET_FILE
 
     @property
     def urls(self) -> list[str]:
-        """The base URLs of all nodes, in order."""
+        """The base URLs of all servers, in order."""
         return [url for node in self.nodes.values() for url in self._urls_of(node)]
 
     def _urls_of(self, node: LocalNode) -> list[str]:
@@ -252,13 +251,13 @@ class LocalCluster:
         return [f"{host}:{int(port) + place}" for place in range(self._processes or 1)]
 
     def start(self, node_id: str | None = None) -> None:
-        """Start one node, or all that do not run."""
+        """Start one server, or all that are not running."""
         for node in self._chosen(node_id):
             if not node.is_running:
                 self._spawn(node)
 
     def stop(self, node_id: str | None = None) -> None:
-        """Stop one node or all, gracefully; kill what does not stop in time."""
+        """Stop one server or all gracefully, and kill those that do not stop in time."""
         nodes = self._chosen(node_id)
         for node in nodes:
             node.expected = False
@@ -268,14 +267,14 @@ class LocalCluster:
             self._reap(node, max(0.0, deadline - time.monotonic()))
 
     def kill(self, node_id: str) -> None:
-        """SIGKILL: the node has no time to say goodbye. Returns once it is dead."""
+        """Send SIGKILL, and return once the server is dead."""
         node = self.nodes[node_id]
         node.expected = False
         _signal(node, signal.SIGKILL)
         self._reap(node, _STOP_S)
 
     def pause(self, node_id: str) -> None:
-        """SIGSTOP: the node is silent, but its connections stand."""
+        """Send SIGSTOP: the server falls silent, but its connections stay open."""
         _signal(self.nodes[node_id], signal.SIGSTOP)
 
     def resume(self, node_id: str) -> None:
@@ -283,12 +282,12 @@ class LocalCluster:
         _signal(self.nodes[node_id], signal.SIGCONT)
 
     def restart(self, node_id: str) -> None:
-        """Start a node that was stopped or killed again, on its data."""
+        """Stop a server if it is running, and start it again on its data."""
         self.stop(node_id)
         self.start(node_id)
 
     def wait_ready(self, timeout_s: float = 30.0, node_id: str | None = None) -> float:
-        """Wait until the nodes that should run are ready; the seconds that it took."""
+        """Wait until the servers that should run are ready; return the elapsed seconds."""
         began = time.monotonic()
         for node in self._chosen(node_id):
             if node.expected:
@@ -298,11 +297,11 @@ class LocalCluster:
         return time.monotonic() - began
 
     def dead(self) -> list[LocalNode]:
-        """The nodes that should run and do not."""
+        """Return the servers that should be running but are not."""
         return [node for node in self.nodes.values() if node.expected and not node.is_running]
 
     def keep(self) -> None:
-        """Leave the folder where it is at the end, so that somebody can look into it."""
+        """Keep the temporary folder after :meth:`close`, for inspection."""
         self.is_temporary = False
 
     def close(self) -> None:
@@ -373,16 +372,16 @@ class LocalCluster:
 
 
 def node_command(settings: Mapping[str, object]) -> list[str]:
-    """The command line of a node with these settings, run by this interpreter.
+    """Return the command line that runs a server with these settings in this interpreter.
 
-    ``-P``: a folder named ``app`` where we were started is not ours.
+    ``-P`` keeps packages in the working directory from shadowing ours.
     """
     arguments = (_argument(name, value) for name, value in settings.items())
     return [sys.executable, "-P", "-m", "kotoba_server", *arguments]
 
 
 def node_environment() -> dict[str, str]:
-    """In which a node runs the code that we run, with none of our settings."""
+    """Return an environment in which a child runs the same code but inherits no settings."""
     roots = (Path(__file__).parents[2], Path(cluster_core.__file__).parents[1])
     own = {"PYTHONPATH": os.pathsep.join(map(str, dict.fromkeys(roots))), "PYTHONUNBUFFERED": "1"}
     return child_environment() | own
@@ -415,7 +414,7 @@ def _check_folders(folders: Iterable[Path]) -> None:
 
 
 def _lasting_secret(folder: Path) -> str:
-    """The secret that the nodes of this folder share, the same when the folder is used again."""
+    """Return this folder's cluster secret, creating it on first use."""
     path = folder / _SECRET_FILE
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not path.exists():

@@ -1,4 +1,4 @@
-"""What a node needs before anybody beyond this machine may reach it."""
+"""Exposure checks: the protections that a server needs to listen beyond the loopback interface."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ __all__ = ["is_exposed", "missing_defences", "way_past_keys"]
 
 
 def is_exposed(bound: Iterable[str]) -> bool:
-    """Whether one of these IP addresses, as they were bound, is reached from other machines."""
+    """Return whether any of the bound IP addresses is reachable from other machines."""
     return not all(ip_address(host.partition("%")[0]).is_loopback for host in bound)
 
 
 def missing_defences(settings: NodeSettings) -> list[str]:
-    """The options that are to be added, each with what it is for."""
+    """Return the missing security options, each with its purpose."""
     has_keys = bool(settings.admin_key or settings.admin_key_file)
     has_tls = settings.tls_cert is not None
     missing = []
@@ -24,15 +24,18 @@ def missing_defences(settings: NodeSettings) -> list[str]:
         missing.append("--admin-key-file (who may do what)")
     if not has_tls and not settings.no_tls:
         missing.append("--tls-cert and --tls-key, or --no-tls if a proxy or the network encrypts")
-    # With TLS, peers are served at --peer-address alone, and show certificates there.
+    # With TLS, peers are served only at --peer-address, and authenticate by certificate.
     if not has_tls and not settings.cluster_secret:
         missing.append("KOTOBA_CLUSTER_SECRET (who is a peer)")
     return missing
 
 
 def way_past_keys(settings: NodeSettings) -> list[str]:
-    """What to warn of where there are API keys. A node on the loopback may do without a secret, but
-    then its peers prove nothing, and are asked for no key."""
+    """Return a warning if API keys can be bypassed.
+
+    A server on the loopback interface may run without a cluster secret, but then its peers are not
+    authenticated and need no key.
+    """
     if settings.cluster_secret or settings.tls_cert or not settings.peers:
         return []
     return [

@@ -1,7 +1,7 @@
-"""``--processes``: the settings of one machine, as those of its nodes.
+"""Settings for ``--processes``: expands a machine's settings into those of its servers.
 
-Each process is a whole node, with a name, ports and a folder of its own. All that the cluster knows
-of their machine is that they stand in one zone (``cluster_core/topology/placement/zones.py``).
+Each process is a complete server with its own name, ports and folder. The cluster knows only that
+they share a zone (``cluster_core/topology/placement/zones.py``).
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from kotoba_server.settings import NodeSettings, SettingError, load_settings, pa
 __all__ = ["check_folders", "nodes_of"]
 
 _NODE: Final = "{node}"
-"""In the paths of certificates and their keys: a certificate names one node."""
+"""Placeholder in certificate and key paths, because a certificate names a single server."""
 
 
 def nodes_of(machine: NodeSettings) -> list[NodeSettings]:
-    """Raises SettingError."""
+    """Return the settings of each process. Raises SettingError."""
     count = machine.processes
     assert count is not None
     _check_ports(machine, count)
     _check_certificates(machine)
-    # The machine of each peer is taken to have as many. Who joins needs only one of them to answer.
+    # Assume that every peer machine runs as many processes. A join needs only one to respond.
     firsts = dict.fromkeys([*machine.peers, machine.peer_advertised or machine.advertised])
     peers = tuple(_shifted(first, by) for first in firsts for by in range(count))
     shared = {
@@ -39,8 +39,10 @@ def nodes_of(machine: NodeSettings) -> list[NodeSettings]:
 
 
 def check_folders(machine: NodeSettings) -> None:
-    """Raise SettingError where these settings would leave a node with data behind: its replicas
-    would be missing, and the others might found an empty cluster beside it."""
+    """Raise SettingError if these settings would leave out a server that has data.
+
+    Its replicas would be missing, and the others might bootstrap an empty cluster beside it.
+    """
     folder, count = machine.data_path, machine.processes
     if has_data(folder):
         if count is None:

@@ -1,4 +1,4 @@
-"""``kotoba-cluster``: run one node, or those of a machine, until SIGTERM or Ctrl-C."""
+"""Server main loop of ``kotoba-cluster``: startup, wiring and graceful shutdown on a signal."""
 
 from __future__ import annotations
 
@@ -42,15 +42,15 @@ __all__ = ["serve"]
 log = logging.getLogger("kotoba.node")
 
 _STORE_FILE: Final = "CURRENT"
-"""In every folder in which RocksDB has a store."""
+"""Present in every folder that holds a RocksDB store."""
 
 _FIRST_REMINDER_S: Final = 3.0
 _REMINDER_S: Final = 15.0
-"""How often a node that waits for its peers says again what is missing."""
+"""Interval at which a server that is not ready repeats what it is waiting for."""
 
 
 def serve(given: dict[str, Any]) -> None:
-    """Run the node that the settings describe; returns after a graceful stop."""
+    """Run the server that the settings describe; return after a graceful stop."""
     try:
         settings = load_settings(NodeSettings, given)
         check_folders(settings)
@@ -80,7 +80,7 @@ def _run_node(settings: NodeSettings) -> None:
     tls = _tls(settings)
     _check_data_path(settings.data_path)
     raise_limit()
-    # A restore loads numpy, which would start a thread for each core that only algebra needs.
+    # A restore imports numpy, which would start a thread per core for linear algebra.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     configure_logs(settings.log_level, settings.log_format)
     _close_data_path(settings.data_path)
@@ -159,8 +159,9 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
 
 
 def _judge_exposure(settings: NodeSettings, bound: list[str]) -> list[str]:
-    """What a node that other machines reach lacks. Raises CommandFailed where nobody said that it
-    may."""
+    """Return the protections that an exposed server lacks. Raises CommandFailed if it lacks any and
+    ``--insecure`` is not given.
+    """
     missing = missing_defences(settings) if is_exposed(bound) else []
     if not missing or settings.insecure:
         return missing
@@ -172,7 +173,7 @@ def _judge_exposure(settings: NodeSettings, bound: list[str]) -> list[str]:
 
 
 def _insecurity(lacks: list[str]) -> list[str]:
-    """What to warn of for as long as the node runs."""
+    """Return the warning that stays active while the server runs."""
     return lacks and [f"insecure: reachable from other machines without {'; '.join(lacks)}"]
 
 
@@ -185,7 +186,7 @@ def _follow_certificates(tls: NodeTls | None, supervisor: Supervisor) -> asyncio
 
 
 def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
-    # Here, so that a wrong option is reported before half a second of imports.
+    # Imported late, so that a wrong option is reported before half a second of imports.
     from kotoba_server.peers.transport import HttpTransport
 
     secret, accepted = settings.cluster_secret, settings.accepted_secret
@@ -200,7 +201,9 @@ def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
 
 
 def _bolt_of(transport: HttpTransport) -> Reception:
-    """Bolt is served by what serves HTTP, which is there before anybody can connect."""
+    """Return the Bolt connection factory. It uses the HTTP gateway, which is set before any client
+    can connect.
+    """
     from kotoba_server.bolt.connection import BoltConnection
 
     # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
@@ -272,7 +275,7 @@ def _compose(
 def _stop_on_signals(stopped: asyncio.Event, last: Callable[[], None] = lambda: None) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
-        # A shell that puts us in the background without job control ignores SIGINT on purpose.
+        # A shell without job control deliberately ignores SIGINT for background processes.
         if signal.getsignal(number) is not signal.SIG_IGN:
             loop.add_signal_handler(number, _stop_or_exit, stopped, number, last)
 
@@ -298,15 +301,15 @@ async def _stop_on_stdin_eof(stopped: asyncio.Event) -> None:
 
 
 async def _announce(cluster: KotobaCluster, settings: NodeSettings) -> None:
-    """Say when the node is ready; until then, now and then, what is missing."""
+    """Report when the server is ready and, periodically until then, what is missing."""
     loop = asyncio.get_running_loop()
     began = loop.time()
     remind_at = began + _FIRST_REMINDER_S
     ready = await cluster.readiness()
-    if not ready.joined:  # those that it waits for may be started after it
+    if not ready.joined:  # systemd may start its peers only after it
         tell_manager(state="READY", status="waiting for a cluster")
     while not (ready := await cluster.readiness()).is_ready:
-        if ready.joined and loop.time() >= remind_at:  # why there is no cluster yet is logged
+        if ready.joined and loop.time() >= remind_at:  # bootstrap logs its own obstacles
             remind_at += _REMINDER_S
             missing = "; ".join(ready.missing) or "not ready yet"
             _say(f"still waiting: {missing}")
@@ -316,7 +319,7 @@ async def _announce(cluster: KotobaCluster, settings: NodeSettings) -> None:
     names = ", ".join(member.node_id for member in status.membership.nodes)
     tell_manager(state="READY", status=f"cluster of {names}")
     _say(f"ready in {loop.time() - began:.1f} s: cluster of {names}; see {settings.url}")
-    # What lives now lives as long as the process: the collector need not look at it again.
+    # Objects alive now live as long as the process, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
     gc.set_threshold(50_000, 20, 50)
@@ -343,7 +346,7 @@ def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:
 def _say(line: str) -> None:
     try:
         print(line, flush=True)
-    except OSError:  # whoever read our output is gone; a node goes on without
+    except OSError:  # the reader of stdout is gone; keep running
         sys.stdout = open(os.devnull, "w")  # noqa: SIM115
 
 
@@ -373,8 +376,10 @@ def _check_data_path(path: Path) -> None:
 
 
 def _close_data_path(path: Path) -> None:
-    """A folder that was there may be open to all users. One with something else in it, and no store
-    yet, is none of ours: ``/tmp`` must not be closed by a mistake."""
+    """Remove other users' permissions from an existing data folder.
+
+    A non-empty folder without a store is left alone, so that a mistake cannot lock ``/tmp``.
+    """
     try:
         found = list(path.iterdir())
         is_ours = not found or path / _STORE_FILE in found

@@ -1,8 +1,9 @@
-"""``kotoba-cluster --processes``: is to the nodes of a machine what systemd is to it.
+"""Process supervisor for ``kotoba-cluster --processes``.
 
-It takes no part in requests. Each node holds a pipe from it and stops gracefully when that is
-closed, so none outlives it, not even after SIGKILL. A node that ends is started again, while the
-others go on; but one that refuses its first start ends them all, for somebody is there to read why.
+It takes no part in requests. Each server holds a pipe from the supervisor and stops gracefully when
+the pipe closes, so none outlives it, even after SIGKILL. A server that exits is restarted while the
+others keep running. If one fails on its first start, all stop, because an operator is present to
+read the error.
 """
 
 from __future__ import annotations
@@ -31,21 +32,23 @@ log = logging.getLogger("kotoba.processes")
 
 _PAUSE_S_MIN: Final = 0.5
 _PAUSE_S_MAX: Final = 30.0
-"""Before a node is started again: twice as long each time, until it has lived for so long."""
+"""The restart backoff doubles up to this, and resets once a server has run this long."""
 _STOP_S: Final = 30.0
-"""Who has not stopped by then is killed; half of what ``systemd/kotoba.service`` gives us."""
+"""A server that has not stopped by then is killed. Half the timeout of
+``systemd/kotoba.service``.
+"""
 _CHUNK_BYTES: Final = 1 << 16
 
 
 class Processes:
-    """Those of ``nodes``, until ``stopped`` is set."""
+    """Runs one child process for each of ``nodes`` until ``stopped`` is set."""
 
     def __init__(self, nodes: Sequence[NodeSettings], stopped: asyncio.Event) -> None:
         self._stopped = stopped
         self._children = [_Child(node, stopped, self._report) for node in nodes]
 
     async def run(self) -> None:
-        """Returns when all have ended. Raises CommandFailed where one of them cannot start."""
+        """Return when all children have exited. Raises CommandFailed if one cannot start."""
         asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._reload)
         with tempfile.TemporaryDirectory(prefix="kotoba-") as sockets:
             lives = [
@@ -61,18 +64,20 @@ class Processes:
                     raise outcome
 
     def kill(self) -> None:
-        """All that still run, at once."""
+        """Kill all running children immediately."""
         for child in self._children:
             child.send(signal.SIGKILL)
 
     def _reload(self) -> None:
-        """SIGHUP would end a node that has no certificate, or is still starting."""
+        """Forward SIGHUP, except to servers that it would end: those without TLS or still
+        starting.
+        """
         for child in self._children:
             if child.is_ready and child.settings.tls_cert is not None:
                 child.send(signal.SIGHUP)
 
     def _report(self) -> None:
-        """The machine is ready when all its nodes are."""
+        """Notify systemd. The machine is ready when all its servers are."""
         if self._stopped.is_set():
             return
         said = {child.name: child.status for child in self._children}
@@ -83,7 +88,7 @@ class Processes:
 
 
 class _Child:
-    """One node, through all its restarts."""
+    """One supervised server, across its restarts."""
 
     def __init__(
         self, settings: NodeSettings, stopped: asyncio.Event, on_change: Callable[[], None]
@@ -98,7 +103,7 @@ class _Child:
         self._process: asyncio.subprocess.Process | None = None
 
     async def keep_running(self, notify: Path) -> None:
-        """``notify``: where it says how it is, as it would to systemd."""
+        """Run and restart the server. It reports its state to the sd_notify socket ``notify``."""
         loop = asyncio.get_running_loop()
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as heard:
@@ -138,7 +143,11 @@ class _Child:
             pause_s = min(2 * pause_s, _PAUSE_S_MAX)
 
     async def _run_once(self, notify: Path) -> int:
-        """Its exit code. Only its name is on the command line, which all users can read."""
+        """Run the server and return its exit code.
+
+        Settings other than its name go through the environment, because all users can read a
+        command line.
+        """
         own = variables_of(self.settings, but="processes")
         process = self._process = await asyncio.create_subprocess_exec(
             *node_command({"node_id": self.name}),
@@ -146,7 +155,7 @@ class _Child:
             stdin=PIPE,
             stdout=PIPE,
             stderr=PIPE,
-            start_new_session=True,  # Ctrl-C is for us
+            start_new_session=True,  # only the supervisor receives Ctrl-C
         )
         log.info("%s runs as process %d", self.name, process.pid)
         leash = process.stdin
@@ -170,12 +179,12 @@ class _Child:
         self._on_change()
 
     async def _relay(self, source: asyncio.StreamReader | None, target: TextIO) -> None:
-        """In whole lines, so that those of two nodes do not mix."""
+        """Copy whole lines, so that the output of two servers does not interleave."""
         assert source is not None
         rest = b""
         while chunk := await source.read(_CHUNK_BYTES):
             *lines, rest = (rest + chunk).split(b"\n")
-            with contextlib.suppress(OSError):  # whoever read our output is gone
+            with contextlib.suppress(OSError):  # the reader of our output is gone
                 target.writelines(self._signed(line.decode(errors="replace")) for line in lines)
                 target.flush()
 

@@ -1,5 +1,4 @@
-"""What the program that runs this one as a service is told: systemd, for units of ``Type=notify``
-(sd_notify(3))."""
+"""systemd readiness and status notification for units of ``Type=notify`` (sd_notify(3))."""
 
 from __future__ import annotations
 
@@ -10,7 +9,7 @@ __all__ = ["tell_manager"]
 
 
 def tell_manager(*, state: str | None = None, status: str | None = None) -> None:
-    """``state``: READY or STOPPING; ``status``: a line for people. Nothing where nobody asked."""
+    """Send ``state`` (READY or STOPPING) and a ``status`` line, if ``NOTIFY_SOCKET`` is set."""
     address = os.environ.get("NOTIFY_SOCKET")
     if not address:
         return
@@ -22,5 +21,5 @@ def tell_manager(*, state: str | None = None, status: str | None = None) -> None
         channel.setblocking(False)
         try:
             channel.sendto("\n".join(lines).encode(), address)
-        except OSError:  # nobody is there, or reads: a node goes on without
+        except OSError:  # the socket is gone or full; keep running
             return

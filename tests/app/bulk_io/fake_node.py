@@ -1,5 +1,6 @@
-"""A node over real HTTP that keeps what it is given: entities by nonce, as the real one does, and
-merged ones by their keys."""
+"""Fake HTTP server for the import and export tests. Like the real one, it stores entities by
+nonce.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A first load makes the same of rows by columns as it does one by one."""
+"""Tests that the columnar and row-by-row paths of a bulk load produce the same result."""
 
 from __future__ import annotations
 

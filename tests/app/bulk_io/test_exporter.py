@@ -1,3 +1,5 @@
+"""Tests of the NDJSON and CAR exporter."""
+
 from __future__ import annotations
 
 import io

@@ -1,3 +1,5 @@
+"""Tests of the conversion of rows to merge operations."""
+
 from __future__ import annotations
 
 import re

@@ -1,3 +1,5 @@
+"""Tests of the CSV and NDJSON readers."""
+
 from __future__ import annotations
 
 import gzip

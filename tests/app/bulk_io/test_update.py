@@ -1,4 +1,4 @@
-"""Files that are loaded with ``--update``, and what of them is written."""
+"""Tests of the writes that an import with ``--update`` makes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba backups`` and ``verify`` on a real folder; ``kotoba backup`` against a played node."""
+"""Tests of ``kotoba backups`` and ``verify`` on a folder, and of ``backup`` with a fake server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba import --bulk`` and ``kotoba restore`` at a real node."""
+"""Tests of ``kotoba import --bulk`` and ``kotoba restore`` against a real server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Import, kill -9, import, export, import elsewhere: the same graph, and each row once."""
+"""Tests that an import survives kill -9 and an export round trip with each row exactly once."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""Tests of ``kotoba-cluster certs``."""
+
 from __future__ import annotations
 
 import shlex

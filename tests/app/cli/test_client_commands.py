@@ -1,3 +1,5 @@
+"""Tests of the basic client commands and their output."""
+
 from __future__ import annotations
 
 import io

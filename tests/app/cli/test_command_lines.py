@@ -1,3 +1,5 @@
+"""Tests of option parsing, help and usage errors of both programs."""
+
 from __future__ import annotations
 
 import socket

@@ -1,4 +1,4 @@
-"""The Tab key in the shells that are installed here."""
+"""Tests of tab completion in the installed shells."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba delete``: it asks first, goes on through trouble, and says what it did."""
+"""Tests of ``kotoba delete``: confirmation, retries and the summary."""
 
 from __future__ import annotations
 

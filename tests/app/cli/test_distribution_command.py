@@ -1,4 +1,4 @@
-"""``kotoba distribution`` against a node that is played by the test."""
+"""Tests of ``kotoba distribution`` against a fake server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node that other machines reach starts only with all that protects it."""
+"""Tests that a server reachable from other machines starts only with all its protections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba import`` and ``kotoba export`` as commands: what they say, and how they end."""
+"""Tests of the output and exit codes of ``kotoba import`` and ``kotoba export``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``kotoba indexes`` against a node that is played by the test."""
+"""Tests of ``kotoba indexes`` against a fake server."""
 
 from __future__ import annotations
 

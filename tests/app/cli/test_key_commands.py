@@ -1,4 +1,4 @@
-"""``kotoba keys``, and where commands get their key, against a node that the test plays."""
+"""Tests of ``kotoba keys`` and of API key selection, against a fake server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real nodes that are founded with an admin key."""
+"""Tests of real servers that are bootstrapped with an admin key."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""``kotoba members``, ``partitions`` and ``rebalance`` against a node that the test plays: what
-somebody reads who was woken up."""
+"""Tests of ``kotoba members``, ``partitions`` and ``rebalance`` against a fake server."""
 
 from __future__ import annotations
 

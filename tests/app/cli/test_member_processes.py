@@ -1,4 +1,4 @@
-"""A real node that comes and goes, and what ``kotoba`` says of it."""
+"""Tests of the membership commands while a real server joins and leaves."""
 
 from __future__ import annotations
 

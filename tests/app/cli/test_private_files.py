@@ -1,4 +1,4 @@
-"""Who else uses the machine reads neither data nor secrets of ours."""
+"""Tests that other users of the machine can read neither data nor secrets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands as processes of their own: how they start, fail, and end."""
+"""Tests of startup, failure and shutdown of the commands as real processes."""
 
 from __future__ import annotations
 

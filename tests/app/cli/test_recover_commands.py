@@ -1,4 +1,4 @@
-"""``kotoba-cluster recover``, at nodes that are off."""
+"""Tests of ``kotoba-cluster recover`` on stopped servers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A command line answers at once. What it imports for that, each command has to wait for."""
+"""Tests that the command lines start without importing slow modules."""
 
 from __future__ import annotations
 

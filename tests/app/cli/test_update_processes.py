@@ -1,5 +1,4 @@
-"""Files are imported, edited, and imported with ``--update``: the change events say what was
-written."""
+"""Tests that ``import --update`` writes only what was edited, as seen in the change feed."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""Tests of the demo's outage measurement."""
+
 from __future__ import annotations
 
 import pytest

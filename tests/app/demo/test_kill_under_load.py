@@ -1,4 +1,4 @@
-"""Three real nodes lose their leader by SIGKILL while clients write, and get it back."""
+"""Tests that three real servers survive a SIGKILL of their leader while clients write."""
 
 from __future__ import annotations
 

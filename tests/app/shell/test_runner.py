@@ -1,4 +1,4 @@
-"""``kotoba cypher`` and its prompt, before a node that says what it is told."""
+"""Tests of ``kotoba cypher`` and its prompt against a fake server."""
 
 from __future__ import annotations
 

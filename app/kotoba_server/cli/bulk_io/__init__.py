@@ -1,6 +1,6 @@
-"""Many rows at once: ``kotoba import`` and ``kotoba export``, clients of the public API.
+"""Bulk import and export, as clients of the public API.
 
-What a file says is read in ``columns`` (the language of headers) and ``sources`` (CSV, NDJSON),
-as ``rows``; ``ledger`` remembers on disk what is done; ``loader`` sends, operations or the pages of
-``initial``; ``exporter`` takes out.
+``columns`` parses headers, and ``sources`` reads CSV and NDJSON into ``rows``. ``loader`` sends
+them as operations or, through ``bulk_load``, as segments. ``ledger`` records the progress on disk.
+``exporter`` writes NDJSON and CAR files.
 """

@@ -1,9 +1,9 @@
-"""The first load: rows become the pages of a restore, and no transaction is needed for any.
+"""Bulk load client (``import --bulk``): encodes rows as restore segments, without transactions.
 
-The cluster has no data and takes no other writes, so all that a write would find out is known here:
-which node a name means, and who has a unique key. Blocks follow from the import, the file and the
-line, and all have the one time at which the load began. So a chunk that is sent again is the same
-page, and changes nothing.
+The cluster is empty and accepts no other writes, so the client can decide everything that a write
+would check: which node a name refers to, and which row holds a unique key. Blocks are determined by
+the import, the file and the line, and all carry the load's start time. A chunk that is sent again
+is therefore the same segment, and changes nothing.
 """
 
 from __future__ import annotations
@@ -62,30 +62,30 @@ from kotoba_server.command_errors import CommandFailed
 __all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "BulkLoad"]
 
 CHUNK_ROWS: Final = PAGE_ROWS_MAX
-"""A page costs a request to each node and a piece for each partition, however many rows it has."""
+"""A segment costs one request per server and one piece per partition, regardless of its rows."""
 PAGES_AT_ONCE: Final = 64
-"""Or a share of one: leaders gather the keys of half as many."""
+"""Segments in flight. Leaders combine the keys of half as many into one piece."""
 
 _FEW_ROWS: Final = 500
-"""Judged together: they stay in the processor's cache meanwhile."""
+"""Rows validated together; this many stay in the CPU cache."""
 
 _TOO_LATE: Final = ("opening", "done")
-"""To give it up."""
+"""States in which a load can no longer be abandoned."""
 
 _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6
-"""The end of a nonce."""
+"""Length of the line number at the end of a nonce."""
 
 _Ends = dict[Key, bytes | None]
 _Labels = str | tuple[str, ...]
-"""Of an edge, or of a node."""
+"""The label of an edge, or the labels of a node."""
 _Shape = tuple[_Labels, tuple[str, ...]]
 """The labels of a row, and the names of its properties."""
 _SHAPES_MAX: Final = 2_048
 
 
 class _Made(NamedTuple):
-    """Of a chunk. ``nodes``: those with names that the ledger has yet to note."""
+    """The encoded rows of a chunk. ``nodes`` are the named nodes that the ledger still lacks."""
 
     blocks: list[bytes]
     digests: list[bytes]
@@ -100,7 +100,7 @@ class _Made(NamedTuple):
 
 
 class BulkLoad:
-    """See the module: :meth:`begin`, then :meth:`load`."""
+    """One bulk load: call :meth:`begin`, then :meth:`load`."""
 
     def __init__(self, api: Api, ledger: Ledger, meter: Meter) -> None:
         self._api = api
@@ -110,15 +110,17 @@ class BulkLoad:
         self._as_of = 0
         self._unique: UniqueIndexes = {}
         self._shapes: set[_Shape] = set()
-        """Those that have passed: a file has few, and simple values need no other check."""
+        """Shapes already validated. A file has few, and simple values need no other check."""
 
     @property
     def _path(self) -> str:
         return f"/v1/loads/{self._ledger.import_id}"
 
     async def begin(self, *, again: bool) -> None:
-        """Or go on; ``again``: give up what this import has begun. Raises CommandFailed where the
-        cluster has data, and leaves the ledger as it is."""
+        """Start or resume the load; ``again`` first abandons what this import has begun.
+
+        Raises CommandFailed, leaving the ledger unchanged, if the cluster has data.
+        """
         if not again:
             self._ledger.bind(self._api.cluster_id)
             self._ledger.require_no_other_import()
@@ -139,7 +141,10 @@ class BulkLoad:
         self._unique = _unique_among(indexes)
 
     async def load(self, loader: Loader, sources: Sequence[Source]) -> list[FileReport]:
-        """Return when the cluster has checked all, and is open. ``loader`` has :meth:`carry`."""
+        """Load the files, and return when the cluster has verified them and is open.
+
+        ``loader`` must have been created with :meth:`carry`.
+        """
         try:
             reports = await loader.load(sources)
         except GaveUp:
@@ -162,7 +167,7 @@ class BulkLoad:
         self._ledger.finish_bulk_load()
 
     async def carry(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
-        """All rows are judged before the first pause: so in the order of the chunks."""
+        """Send a chunk. Its rows are validated before the first ``await``, hence in chunk order."""
         pages, arrived = self._pages_of(file, key, chunk)
         for page in pages:
             path = f"{self._path}/pages"
@@ -172,7 +177,7 @@ class BulkLoad:
     def _pages_of(
         self, file: int, key: str | None, chunk: list[Rows]
     ) -> tuple[list[bytes], Arrived]:
-        """Empties ``chunk``: objects that wait make all others slow."""
+        """Encode a chunk and empty it, because live row objects slow down all other work."""
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
         made = _Made([], [], [], [])
         chunk.reverse()
@@ -185,7 +190,7 @@ class BulkLoad:
         total = archived.sum_of_digests(made.digests)
         return pages, Arrived(made.nodes, made.errors, created=len(made.blocks), total=total)
 
-    # By columns, in a fifth of the time: where no row can fail.
+    # Columnar path, five times as fast, for batches in which no row can fail
 
     def _by_columns(self, file: int, rows: Rows, stem: bytes) -> _Made | None:
         sheet = rows if isinstance(rows, ColumnBatch) else ColumnBatch.of(rows)
@@ -208,7 +213,9 @@ class BulkLoad:
         return made if are_new else None
 
     def _fits(self, sheet: ColumnBatch) -> bool:
-        """Its labels and names: a row with some of its properties passes, if one with all would."""
+        """Validate labels and names. If a row with all properties passes, one with fewer does
+        too.
+        """
         names = tuple(sheet.properties)
         try:
             for labels in set(sheet.labels):
@@ -218,7 +225,7 @@ class BulkLoad:
             return False
         return True
 
-    # Row by row.
+    # Row-by-row path
 
     def _row_by_row(self, file: int, rows: Rows, stem: bytes) -> _Made:
         made = _Made([], [], [], [])
@@ -253,7 +260,7 @@ class BulkLoad:
             return RowError(row.line, error.code, error.detail)
 
     def _node(self, file: int, row: NodeRow | BadRow, nonce: bytes) -> bytes | RowError:
-        """Checked as the operation would be that creates it; so is an edge."""
+        """Encode a node, with the same validation as the operation that would create it."""
         refused = self._creations.claim(file, row)
         if refused is not None:
             return refused
@@ -299,7 +306,7 @@ class BulkLoad:
 
 
 def _values_in(column: Sequence[Any]) -> Sequence[Value]:
-    """Those that its JSON spells; nothing where one is none."""
+    """Convert a column of JSON to values; return an empty sequence if any is invalid."""
     if are_all_scalar([one for one in column if one is not None]):
         return column
     try:
@@ -310,7 +317,10 @@ def _values_in(column: Sequence[Any]) -> Sequence[Value]:
 
 
 def _are_within_limits(block_bytes: int, columns: dict[str, Sequence[Value]]) -> bool:
-    """For certain, where no block is larger. An item of a list takes a byte at least."""
+    """Return True if blocks of at most ``block_bytes`` are certain to be within the limits.
+
+    A list item takes at least one byte.
+    """
     if block_bytes <= _LIMITS.entity_items_max:
         return True
     has_lists = any(list in map(type, column) for column in columns.values())
@@ -331,7 +341,7 @@ def _example(labels: _Labels, names: tuple[str, ...]) -> CreateNode | CreateEdge
 
 
 def _unique_among(indexes: list[dict[str, Any]]) -> UniqueIndexes:
-    """Under numbers of our own: these keys are only compared with each other."""
+    """Return the unique indexes under local numbers; their keys are compared only to each other."""
     found: dict[str, tuple[tuple[int, tuple[str, ...]], ...]] = {}
     for number, index in enumerate(indexes):
         if index["unique"]:

@@ -61,32 +61,32 @@ _ALIASES: Final = {
 }
 _INT: Final = re.compile(r"[+-]?[0-9]{1,19}")
 _SAFE_DIGITS: Final = 18
-"""Any so many are an int."""
+"""Any number with this many digits fits in 64 bits."""
 _FIELD: Final = re.compile(r"(?P<kind>[A-Za-z_]+)(?:\((?P<space>[^()]*)\))?(?P<list>\[\])?")
 
 
 class BadColumn(Exception):
-    """A header that says nothing we know."""
+    """A header field is invalid."""
 
 
 class BadValue(Exception):
-    """A field that is not of its column's type."""
+    """A field does not match its column's type."""
 
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """What the fields of one column are. ``name`` is the property's, where they make one."""
+    """The role and type of a column. ``name`` is the property's name, if it yields one."""
 
     role: Role
     name: str | None = None
     kind: str | None = None
-    """The type of each value; None: a string, or what the JSON says."""
+    """The type of each value. None means a string, or the JSON value's own type."""
     is_list: bool = False
     space: str = ""
 
 
 def parse_column(text: str) -> Column:
-    """The column that one field of a header describes. Raises BadColumn."""
+    """Parse one field of a header. Raises BadColumn."""
     name, colon, rest = text.strip().rpartition(":")
     if not colon:
         if not rest:
@@ -185,8 +185,10 @@ _TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", *TEMPORAL_
 
 
 def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
-    """The JSON of the value in one field of a property: of text as its column says; what JSON has
-    typed already stays as it is. None where there is nothing. Raises BadValue."""
+    """Convert a field to the JSON of a property value, or None if it is empty. Raises BadValue.
+
+    Text is converted to the column's type; other JSON values stay as they are.
+    """
     if field is None or (isinstance(field, str) and not field):
         return None if column.kind is not None or field is None else field
     if not column.is_list:
@@ -198,7 +200,7 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
 
 
 def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequence[Any]:
-    """:func:`value_of` of each text of one column; of strings and counts in a tenth of the time."""
+    """Apply :func:`value_of` to a column; ten times as fast for strings and unsigned integers."""
     if not column.is_list and all(texts):
         if column.kind == "string":
             return texts

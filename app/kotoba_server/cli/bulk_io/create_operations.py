@@ -1,4 +1,4 @@
-"""What rows become in an import: new nodes, and new edges between them."""
+"""Conversion of import rows to ``create_node`` and ``create_edge`` operations."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ __all__ = ["Creations", "cid_called", "repeated", "unknown"]
 
 
 class Creations:
-    """Made of the rows and of the nodes of files before this one alone, so that every attempt
-    sends the same."""
+    """Builds create operations from rows.
+
+    They depend only on the rows and on the nodes of earlier files, so every attempt sends the same.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self.known_before = 0
-        """Rows whose node an earlier import has made."""
+        """Number of rows whose node an earlier import created."""
 
     def operation(self, file: int, row: Row) -> dict[str, Any] | RowError:
         if isinstance(row, EdgeRow):
@@ -31,7 +33,7 @@ class Creations:
         return {"op": "create_node", "labels": row.labels, "properties": row.properties}
 
     def claim(self, file: int, row: NodeRow | BadRow) -> RowError | None:
-        """Give the row its name; why it is no node."""
+        """Claim the row's name; return an error if the row cannot become a node."""
         is_first = row.key is None or self._ledger.claim(row.key, file, row.line)
         if isinstance(row, BadRow):
             return RowError(row.line, "unreadable", row.why)
@@ -61,9 +63,11 @@ class Creations:
 
 
 def cid_called(ledger: Ledger, key: Key) -> str | None:
-    """The node that a file calls ``key``; a CID that no file has may be one in the database.
-    The name of a row that failed is none of these: in an export that is loaded into its own
-    cluster it is the CID of the node that the row was to copy."""
+    """Return the CID of the node named ``key``. An unclaimed name may itself be a CID.
+
+    The name of a failed row resolves to nothing: when an export is imported into its own cluster,
+    that name is the CID of the node that the row should have copied.
+    """
     digest = ledger.digest(key)
     if digest is not None:
         return cid_text(digest)
@@ -77,7 +81,7 @@ def cid_called(ledger: Ledger, key: Key) -> str | None:
 
 
 def repeated(file: int, line: int, first: Place, why: str) -> RowError:
-    """The row at ``line`` says what ``first`` has said."""
+    """Return the error for a row that duplicates the row at ``first``."""
     return RowError(line, "repeated_key", f"{first.seen_from(file)} {why}")
 
 

@@ -1,18 +1,17 @@
-"""Taking the graph out: nodes and edges page by page, and their blocks, all of one snapshot.
+"""Graph exporter: writes nodes, edges and their blocks from one snapshot, as NDJSON or CAR.
 
-The first page says at which time the snapshot is; cursors stay in it, and what is asked for after
-(the edges after the nodes) is asked for as of that time. Memory: two pages, since the next one
-comes while the last is worked on.
+The first result page fixes the snapshot's timestamp. Cursors stay in that snapshot, and later
+queries read as of it. At most two pages are in memory, because the next one is prefetched.
 
-An archive has one root, the *manifest*, from which everything in it can be reached::
+A CAR archive has one root, the *manifest*, from which all its blocks are reachable::
 
     {"kind": "kotoba-export", "format": 1, "cluster": "…", "timestamp": "…",
      "counts": {"nodes": …, "edges": …, "blocks": …}, "collected": …,
      "nodes": [links to pages], "edges": [links to pages]}
 
-A page is a list of links to the current versions' blocks. Each version's block links its
-predecessor (``prev``), an edge's the nodes at its ends. ``collected`` counts predecessors that the
-cluster no longer keeps: links to them lead out of the archive.
+An index page is a list of links to the blocks of current versions. Each version links to its
+predecessor (``prev``), and an edge to its end nodes. ``collected`` counts the predecessors that
+MVCC garbage collection has removed: links to them lead out of the archive.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ PAGE_ROWS: Final = 2_000
 _INDEX_LINKS: Final = 10_000
 """Links on one page of an archive's index: 400 KB, well below the 1 MiB that IPLD tools expect."""
 _BLOCKS_ASKED: Final = 500
-"""In one request: those of a page are read by four nodes at the same time."""
+"""Blocks per request, so that four servers read those of one result page in parallel."""
 _TIMEOUT_MS: Final = 60_000
 
 What = Literal["nodes", "edges"]
@@ -47,19 +46,19 @@ What = Literal["nodes", "edges"]
 
 @dataclass(slots=True)
 class Exported:
-    """What was taken out."""
+    """Summary of an export."""
 
     timestamp: str
     nodes: int = 0
     edges: int = 0
     blocks: int = 0
-    """In the archive: versions, pages of the index, the manifest."""
+    """Blocks in the archive: versions, index pages and the manifest."""
     collected: int = 0
 
 
 @dataclass(slots=True)
 class _Index:
-    """The links of an archive to current versions, written out a page at a time."""
+    """An archive's index of current versions, written one page at a time."""
 
     car: CarWriter
     pages: list[Link] = field(default_factory=list)
@@ -77,14 +76,14 @@ class _Index:
 
 
 class _Wanted(NamedTuple):
-    """A version's block, and the node in whose partition it is."""
+    """A block to fetch, and the node whose partition holds it."""
 
     digest: Digest
     place: str
 
 
 class Exporter:
-    """See the module. ``as_of``: the time of the snapshot, else now."""
+    """Exports the snapshot at ``as_of``, or a current one."""
 
     def __init__(
         self, api: Api, meter: Meter, *, connections: int, as_of: str | None = None
@@ -97,7 +96,7 @@ class Exporter:
     async def export(
         self, *, nodes: BinaryIO | None, edges: BinaryIO | None, car: BinaryIO | None
     ) -> Exported:
-        """Write what is wanted: NDJSON of nodes, of edges, an archive of both."""
+        """Write the requested outputs: NDJSON of nodes, NDJSON of edges, and an archive of both."""
         done = Exported(timestamp="")
         archive = None if car is None else CarWriter(car)
         node_pages: list[Link] = []
@@ -115,7 +114,7 @@ class Exporter:
     async def _take(
         self, what: What, stream: BinaryIO | None, archive: CarWriter | None, done: Exported
     ) -> tuple[int, list[Link]]:
-        """How many there were, and the index pages that link to them in the archive."""
+        """Export nodes or edges; return their count and their index pages in the archive."""
         index = None if archive is None else _Index(archive)
         count = 0
         self._meter.begin(what, await self._count(what))
@@ -132,7 +131,7 @@ class Exporter:
         return count, index.pages
 
     async def _count(self, what: What) -> int | None:
-        """How many will come, for the progress only; None where the cluster will not say."""
+        """Return the total for the progress display, or None if the cluster cannot provide it."""
         body = {"query": {"kind": "count", "of": what}, "as_of": self._as_of}
         try:
             answer = await self._api.request("POST", "/v1/query", body=body, patience_s=0.0)
@@ -185,7 +184,7 @@ class Exporter:
             blocks = await self._blocks(wanted)
 
     async def _blocks(self, wanted: Sequence[_Wanted]) -> dict[Digest, bytes]:
-        """The blocks that are there, not verified; asked for over all connections."""
+        """Fetch the blocks that exist, over all connections. They are not verified here."""
         blocks: dict[Digest, bytes] = {}
         starts = iter(range(0, len(wanted), _BLOCKS_ASKED))
 
@@ -202,7 +201,7 @@ class Exporter:
     async def _some_blocks(
         self, wanted: Sequence[_Wanted]
     ) -> tuple[dict[Digest, bytes], Sequence[_Wanted]]:
-        """What one request gives, and what is to be asked for by another."""
+        """Send one request; return the blocks received and those still to be requested."""
         body = {
             "cids": [cid_text(one.digest) for one in wanted],
             "source_cids": [one.place for one in wanted],
@@ -244,7 +243,7 @@ class Exporter:
 
 
 def _place_of(row: dict[str, Any]) -> str:
-    """The node in whose partition the entity lives."""
+    """Return the node whose partition holds the entity."""
     place: str = row.get("source_cid") or row["cid"]
     return place
 

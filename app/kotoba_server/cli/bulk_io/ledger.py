@@ -1,12 +1,11 @@
-"""What an import has done, on disk: a file of sqlite beside the input.
+"""Import checkpoint ledger: a SQLite state file that makes an import resumable.
 
-It holds the CID of every node by what the files call it (so memory does not grow with their
-number), which chunks of which file are done, and the rows that failed. A chunk is recorded together
-with all that it made, in one transaction, after the cluster has acknowledged it. An interrupted
-import loses at most the record of chunks in flight; sent again under the same Idempotency-Key and
-with the same nonces they are found to be there, so they make nothing twice.
+It holds the CID of every node by its name in the files (so memory does not grow with their number),
+the finished chunks, and the failed rows. A chunk and its results are recorded in one transaction
+after the cluster has acknowledged it. An interruption loses at most the record of the chunks in
+flight. They are sent again with the same Idempotency-Key and nonces, and so create no duplicates.
 
-A first load may note its nodes sooner: it cannot end without them.
+A bulk load may record its nodes earlier, because it cannot finish without them.
 """
 
 from __future__ import annotations
@@ -47,16 +46,17 @@ CREATE TABLE IF NOT EXISTS sums (
 """
 _TABLES: Final = ("facts", "files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums")
 _FORMAT: Final = "2"
-"""Grows also when a chunk that is sent again would make other CIDs than before."""
+"""Must also increase if a chunk that is sent again would get different CIDs than before."""
 _VARIABLES_MAX: Final = 999
-"""Of a statement, in any build of sqlite."""
+"""Variables per statement that every build of SQLite allows."""
 _CACHE_KIB: Final = 65_536
-"""What sqlite may keep of the file in memory."""
+"""Size of SQLite's page cache."""
 _RECENT_MAX: Final = 500_000
-"""Nodes of this run whose digests are at hand too, in some 80 MB: a look-up in the file takes as
-long as all else that is done for one end of an edge."""
+"""Node digests of this run that are cached in memory (about 80 MB). A look-up in the file takes as
+long as all other work for one end of an edge.
+"""
 _RECENT_MAX_AT_FIRST: Final = 2_000_000
-"""Of a first load, for which two look-ups take as long as all else that is done for an edge."""
+"""The same for a bulk load, where two look-ups take as long as all other work for an edge."""
 
 
 class LedgerFailed(Exception):
@@ -70,11 +70,11 @@ class RowError(NamedTuple):
 
 
 class Place(NamedTuple):
-    """A row, as people find it."""
+    """The file and line of a row."""
 
     file: int
     name: str
-    """The file's."""
+    """The file's name."""
     line: int
 
     def seen_from(self, file: int) -> str:
@@ -82,18 +82,18 @@ class Place(NamedTuple):
 
 
 class Counts(NamedTuple):
-    """Of rows."""
+    """Row counts of a chunk or a file."""
 
     rows: int = 0
     written: int = 0
-    """Those that did not fail."""
+    """Rows that did not fail."""
     created: int = 0
     changed: int = 0
-    """Of an update: those that made something new, or another version of what was there."""
+    """For an update: ``created`` rows made a new entity, ``changed`` rows a new version."""
 
 
 class FileProgress(NamedTuple):
-    """A file as the ledger knows it."""
+    """The recorded state of one input file."""
 
     file: int
     chunk_rows: int
@@ -101,18 +101,18 @@ class FileProgress(NamedTuple):
 
 
 class Ledger:
-    """See the module. One process at a time; all calls block for less than some milliseconds."""
+    """The open state file. One process uses it at a time; calls block for a few milliseconds."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._recent: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
-        """By space and name."""
+        """Cached digests, by ID space and name."""
         try:
             self._db = sqlite3.connect(path, timeout=0.5, isolation_level=None)
             self._db.execute("PRAGMA locking_mode = EXCLUSIVE")
             self._db.execute("PRAGMA journal_mode = WAL")
-            # A commit may be lost to a power failure (never to a crash of ours): its chunk is
-            # then sent once more, which makes nothing twice.
+            # A power failure (but not a process crash) may lose a commit. Its chunk is then sent
+            # again, which creates no duplicates.
             self._db.execute("PRAGMA synchronous = NORMAL")
             self._db.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
             self._db.executescript(_SCHEMA)
@@ -132,7 +132,7 @@ class Ledger:
         self._set("import", secrets.token_hex(16))
 
     def forget(self) -> None:
-        """Be as new: what is imported now is imported once more."""
+        """Reset the ledger, so that the next import starts from the beginning."""
         self._empty()
         self._commit()
 
@@ -143,12 +143,12 @@ class Ledger:
         self._begin()
 
     def close(self) -> None:
-        """What was not recorded as finished is forgotten."""
+        """Close the file, discarding whatever was not committed."""
         self._db.rollback()
         self._db.close()
 
     def bind(self, cluster_id: str) -> None:
-        """Belong to this cluster. Raises LedgerFailed for one that belongs to another."""
+        """Bind the ledger to a cluster. Raises LedgerFailed if it belongs to another."""
         if self._fact("update") is not None:
             raise LedgerFailed(f"{self.path} is of an import with --update; use another --state")
         known = self._fact("cluster")
@@ -160,8 +160,11 @@ class Ledger:
         self._set("cluster", cluster_id)
 
     def begin_update(self, update: str, now: str) -> str:
-        """Go on with ``update``, whose content that text tells, or begin it ``now``; when it began.
-        What is left of another one is forgotten, since a merge may be repeated."""
+        """Resume the update that the text ``update`` identifies, or start it ``now``.
+
+        Returns its start time. The state of a different update is discarded, since merges can be
+        repeated.
+        """
         if self._fact("update") is None and self._fact("cluster") is not None:
             raise LedgerFailed(f"{self.path} is of an import without --update; use another --state")
         if self._fact("update") != update:
@@ -174,19 +177,22 @@ class Ledger:
         return began
 
     def require_no_other_import(self) -> None:
-        """Raise LedgerFailed where one without --bulk has done something."""
+        """Raise LedgerFailed if an import without --bulk has used this ledger."""
         has_files = self._db.execute("SELECT 1 FROM files").fetchone() is not None
         if has_files and self._fact("initial") is None:
             raise LedgerFailed(f"{self.path} is of an import without --bulk, which goes on")
 
     @property
     def next_import_id(self) -> str:
-        """That of a first load which begins now. The cluster is asked first, for it may refuse; who
-        has not heard its answer comes to the same id again."""
+        """The id for a new bulk load.
+
+        The cluster is asked before the id is stored, because it may refuse. The id is
+        deterministic, so a client that missed the response derives the same one again.
+        """
         return sha256(self.import_id.encode()).hexdigest()[:32]
 
     def begin_bulk_load(self) -> None:
-        """The cluster has taken it on: all that was here is forgotten."""
+        """Reset the ledger for a bulk load that the cluster has accepted."""
         import_id = self.next_import_id
         self._empty()
         self._set("import", import_id)
@@ -199,11 +205,11 @@ class Ledger:
 
     @property
     def _is_bulk_load(self) -> bool:
-        """One that is not done."""
+        """True while a bulk load is unfinished."""
         return self._fact("initial") == "begun"
 
     def require_no_bulk_load(self) -> None:
-        """Raise LedgerFailed while one is not done: what it has sent may be given up."""
+        """Raise LedgerFailed during an unfinished bulk load, whose rows may yet be discarded."""
         if not self._is_bulk_load:
             return
         if self._db.execute("SELECT 1 FROM files").fetchone() is None:
@@ -215,12 +221,12 @@ class Ledger:
             )
 
     def sums(self) -> Iterator[int]:
-        """Of the finished chunks of a first load."""
+        """Yield the checksums of a bulk load's finished chunks."""
         return (int(total, 16) for (total,) in self._db.execute("SELECT total FROM sums"))
 
     @property
     def import_id(self) -> str:
-        """Random, and part of every Idempotency-Key."""
+        """A random id that is part of every Idempotency-Key."""
         value = self._fact("import")
         assert value is not None
         return value
@@ -239,11 +245,12 @@ class Ledger:
     # Files and chunks
 
     def open_file(self, identity: bytes, name: str, chunk_rows: int) -> FileProgress:
-        """The file with ``identity``, as it was left or anew. A file once begun keeps the size of
-        its chunks, since the Idempotency-Keys count from it.
+        """Return the progress of the file with ``identity``, registering it if it is new.
 
-        A finished one of which no row was written is begun anew, under another number: what its
-        rows lacked may be there now, like the nodes at the ends of edges."""
+        A file keeps its chunk size once begun, because the Idempotency-Keys depend on it. A
+        finished file in which every row failed starts again under a new number: what its rows
+        lacked, such as the end nodes of edges, may exist now.
+        """
         self._forget_failed(identity)
         self._db.execute(
             "INSERT OR IGNORE INTO files (identity, name, chunk_rows) VALUES (?, ?, ?)",
@@ -256,8 +263,11 @@ class Ledger:
         return FileProgress(row[0], row[1], bool(row[2]))
 
     def _forget_failed(self, identity: bytes) -> None:
-        """Forget the file if all of its rows failed; not while any file is unfinished, whose chunks
-        nodes that come now would change."""
+        """Forget the file if all its rows failed.
+
+        This is skipped while any file is unfinished, because new nodes would change that file's
+        chunks.
+        """
         found = self._db.execute(
             "SELECT file FROM files WHERE identity = ? "
             "AND NOT EXISTS (SELECT 1 FROM files WHERE done = 0)",
@@ -271,8 +281,10 @@ class Ledger:
                 self._db.execute(f"DELETE FROM {table} WHERE file = ?", found)
 
     def check_order(self, identities: Sequence[bytes]) -> None:
-        """Raise LedgerFailed when a file that was begun would be continued after others than
-        before: nodes that were not there then would change what its chunks say."""
+        """Raise LedgerFailed if a new file would be imported before an unfinished one resumes.
+
+        Its nodes would change the operations in the unfinished file's chunks.
+        """
         found = self._db.execute("SELECT identity, name FROM files WHERE done = 0").fetchone()
         if found is None:
             return
@@ -298,7 +310,7 @@ class Ledger:
         return {chunk for (chunk,) in found}
 
     def counts(self, file: int) -> Counts:
-        """Of the finished chunks."""
+        """Return the totals of the file's finished chunks."""
         found = self._db.execute(
             "SELECT coalesce(sum(rows), 0), coalesce(sum(written), 0), coalesce(sum(created), 0), "
             "coalesce(sum(changed), 0) FROM chunks LEFT JOIN merges USING (file, chunk) "
@@ -316,8 +328,9 @@ class Ledger:
         errors: Sequence[RowError],
         total: int = 0,
     ) -> None:
-        """The cluster has it: remember that, with the digests of the ``nodes`` that have keys, and
-        of a first load with the sum of its rows."""
+        """Record an acknowledged chunk, the digests of its named ``nodes`` and, for a bulk load,
+        its checksum ``total``.
+        """
         if total:
             self._db.execute(
                 "INSERT OR REPLACE INTO sums VALUES (?, ?, ?)", (file, chunk, f"{total:x}")
@@ -352,11 +365,12 @@ class Ledger:
     # Rows
 
     def claim(self, key: Key, file: int, line: int) -> bool:
-        """Whether the node at this line is the one that ``key`` names: the first to say so is.
+        """Claim the name ``key`` for this row, and return whether the row holds it.
 
-        If that one failed, a row of a later file may have the name. One of the same file may not:
-        the first may be on its way still, and every attempt has to decide alike. All other files
-        are finished, see :meth:`check_order`."""
+        The first row wins. If it failed, a row of a later file may take the name. A row of the same
+        file may not, because the first may still be in flight and every attempt must decide alike.
+        All other files are finished; see :meth:`check_order`.
+        """
         text = _text(key)
         made = self._db.execute(
             "INSERT INTO nodes (key, file, line) VALUES (?, ?, ?) ON CONFLICT (key) DO UPDATE "
@@ -372,9 +386,11 @@ class Ledger:
     def enter_all(
         self, named: Names, file: int, lines: Sequence[int], digests: Sequence[bytes]
     ) -> bool:
-        """Of a first load, where a node that was judged is certain to come: claim these names, and
-        note what they mean. Where a row had any of them nothing is done, and :meth:`claim` tells of
-        each."""
+        """Claim names and record their digests at once, for a bulk load, where a valid node is
+        certain to be written.
+
+        If any name is taken, change nothing and return False; :meth:`claim` then decides each row.
+        """
         rows = zip(map("\0".join, named.keys), repeat(file), lines, digests)
         self._db.execute("SAVEPOINT entering")
         made = self._db.executemany("INSERT OR IGNORE INTO nodes VALUES (?, ?, ?, ?)", rows)
@@ -387,7 +403,7 @@ class Ledger:
         return are_new
 
     def holder(self, key: Key) -> Place:
-        """The row that has this name."""
+        """Return the row that holds this name."""
         found = self._db.execute(
             "SELECT file, name, line FROM nodes JOIN files USING (file) WHERE key = ?",
             (_text(key),),
@@ -395,14 +411,14 @@ class Ledger:
         return Place(*found.fetchone())
 
     def first_of(self, identity: bytes, file: int, line: int) -> Place | None:
-        """The row before this one that merges the same; None where this is the first."""
+        """Register this row's merge identity; return an earlier row that has it, if any."""
         made = self._db.execute(
             "INSERT OR IGNORE INTO merged_rows VALUES (?, ?, ?)", (identity, file, line)
         )
         return None if made.rowcount else self._other_with(identity, file, line)
 
     def take_all(self, identities: Sequence[bytes], file: int, line: int) -> Place | None:
-        """As :meth:`first_of`, for a row that takes all of them or none."""
+        """Like :meth:`first_of`, for a row that takes all of the identities or none."""
         others = (self._other_with(identity, file, line) for identity in identities[1:])
         firsts = (self.first_of(identity, file, line) for identity in identities)
         return next(filter(None, others), None) or next(filter(None, firsts), None)
@@ -416,19 +432,19 @@ class Ledger:
         return None if found is None or (found[0], found[2]) == (file, line) else Place(*found)
 
     def is_claimed(self, key: Key) -> bool:
-        """Whether a row has this name, written or not."""
+        """Return whether any row has claimed this name, written or not."""
         found = self._db.execute("SELECT 1 FROM nodes WHERE key = ?", (_text(key),))
         return found.fetchone() is not None
 
     def digest(self, key: Key) -> bytes | None:
-        """The node that ``key`` names, once it is written or certain to be."""
+        """Return the digest of the node named ``key``, once it is written or certain to be."""
         if (recent := self._recent[key[0]].get(key[1])) is not None:
             return recent
         found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (_text(key),)).fetchone()
         return None if found is None else found[0]
 
     def digests(self, named: Names) -> list[bytes | None]:
-        """:meth:`digest` of each, in half the time."""
+        """Batched :meth:`digest`, twice as fast."""
         recent = list(map(self._recent[named.space].get, named.names))
         if all(recent):
             return recent
@@ -448,7 +464,7 @@ class Ledger:
         return count
 
     def errors(self) -> Iterator[tuple[str, RowError]]:
-        """All rows that failed, with the names of their files."""
+        """Yield all failed rows with their file names."""
         found = self._db.execute(
             "SELECT name, line, code, detail FROM errors JOIN files USING (file) "
             "ORDER BY file, line"
@@ -457,7 +473,7 @@ class Ledger:
             yield name, RowError(line, code, detail)
 
     def keyed_nodes(self) -> Iterator[tuple[Key, bytes]]:
-        """All nodes that were written and have a key."""
+        """Yield all written nodes that have a name."""
         found = self._db.execute("SELECT key, digest FROM nodes WHERE digest IS NOT NULL")
         for text, digest in found:
             space, _, name = text.partition("\0")

@@ -1,15 +1,15 @@
-"""Loading files into a cluster: chunk by chunk, several at a time, each at most once.
+"""Import loader: sends files to a cluster in concurrent, idempotent chunks.
 
-A *chunk* is a run of consecutive rows of one file, cut where the file says so and not how fast the
-cluster is, so that every attempt cuts the same ones. It is sent as one batch, or as several where
-its JSON is large, each under an Idempotency-Key made of the import, the file and its first line;
-nodes and edges get their nonces from that key. So a chunk may be sent any number of times, also
-long after the cluster has forgotten the key, and makes its entities once.
+A *chunk* is a run of consecutive rows of one file. Its bounds depend only on the file, so every
+attempt cuts the same chunks. It is sent as one batch, or as several if its JSON is large. Each
+batch has an Idempotency-Key derived from the import, the file and its first line, and entities get
+their nonces from that key. A chunk therefore creates its entities once, however often it is sent,
+even after the idempotency record has expired.
 
-An update sends merges, which need no such key, and may be begun anew at any time. A first load
-sends pages (``bulk_load.py``).
+An update sends merges, which need no key, and may restart at any time. A bulk load sends segments
+(``bulk_load.py``).
 
-Nodes come first, for edges name them. Memory: as many chunks as there are connections.
+Nodes are loaded before the edges that refer to them. Memory holds one chunk per connection.
 """
 
 from __future__ import annotations
@@ -44,28 +44,28 @@ __all__ = [
 CHUNK_ROWS: Final = 2_000
 """A chunk of edges costs two entries of each partition's log, however many rows it has."""
 CHUNK_ROWS_MAX: Final = 10_000
-"""What a node takes in one batch, unless configured otherwise."""
+"""A server's default limit on the operations in one batch."""
 CONNECTIONS: Final = 4
-"""Chunks at a time, unless the user says otherwise."""
+"""Default number of chunks in flight."""
 _CHUNK_BYTES: Final = 4 << 20
 """Bytes of input after which a chunk ends."""
 _BATCH_BYTES: Final = 8 << 20
-"""Bytes of JSON in one batch: half of what a node takes in a request, and more than any operation
-may have. The JSON of a row can be many times as long as the row, since it repeats the names of all
-columns. The cut decides which Idempotency-Key an operation has, so it must not depend on the node.
+"""Bytes of JSON in one batch: half of a server's default body limit, and more than any operation. A
+row's JSON can be many times as long as the row, because it repeats the column names. The cut
+decides an operation's Idempotency-Key, so it must not depend on the server.
 """
 _TIMEOUT_MS: Final = 30_000
 
 
 class Watcher(Protocol):
-    """Who wants to know how far it is."""
+    """Receives progress reports from the loader."""
 
     def comparing(self, size: int) -> None:
-        """Files of ``size`` bytes in all are read, to see which of them are known."""
+        """Hashing begins for files of ``size`` bytes in total, to recognize known ones."""
         ...
 
     def compared(self, size: int) -> None:
-        """So many more bytes of them were."""
+        """Another ``size`` bytes were hashed."""
         ...
 
     def began(self, source: Source, size: int) -> None: ...
@@ -77,12 +77,12 @@ class Watcher(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class FileReport:
-    """What became of one file, earlier runs included."""
+    """The outcome for one file, including earlier runs."""
 
     source: Source
     counts: Counts
     again: bool
-    """Whether nothing was left to do."""
+    """True if an earlier run had finished the file."""
 
     @property
     def rows(self) -> int:
@@ -98,38 +98,39 @@ class FileReport:
 
 
 class Writing(Protocol):
-    """What rows become."""
+    """Converts rows to operations."""
 
     def operation(self, file: int, row: Row) -> dict[str, Any] | RowError:
-        """The operation that this row is, as JSON, or why it is none."""
+        """Return the row's operation as JSON, or its error."""
         ...
 
 
 class Update(NamedTuple):
-    """What makes an import one with ``--update``."""
+    """The additional inputs of an import with ``--update``."""
 
     merges: Writing
     told: str
-    """What makes it another update of the same files."""
+    """The options that distinguish this update from another of the same files."""
     now: str
-    """A timestamp of the database: what is newer was written by the update."""
+    """A database timestamp; newer versions count as written by this update."""
 
 
 class Arrived(NamedTuple):
-    """What became of the rows of a chunk."""
+    """The outcome of one chunk."""
 
     nodes: list[tuple[Key, bytes]]
-    """The digests of those that have names, unless the ledger has them already."""
+    """Digests of the named nodes that the ledger does not have yet."""
     errors: list[RowError]
     created: int = 0
     changed: int = 0
     total: int = 0
-    """Of a first load: their sum."""
+    """For a bulk load, the checksum of the rows."""
 
 
 Carry = Callable[[int, str | None, list[Rows]], Awaitable[Arrived]]
-"""Brings rows of a file into the cluster, and may empty their list. The key is that file's, in
-every attempt."""
+"""Sends rows of a file to the cluster, and may empty their list. The key is the same for that file
+in every attempt.
+"""
 
 
 @dataclass(slots=True)
@@ -142,10 +143,10 @@ class _Chunk:
 
 @dataclass(slots=True)
 class _Work:
-    """What of a chunk is sent, and what is known to fail without asking anybody."""
+    """A chunk's operations, and the rows that fail before anything is sent."""
 
     operations: list[bytes]
-    """The JSON of each."""
+    """The JSON of each operation."""
     rows: list[NodeRow | EdgeRow]
     errors: list[RowError]
 
@@ -156,8 +157,11 @@ class _Batch(NamedTuple):
 
 
 class Loader:
-    """See the module. ``errors_max``: after so many rows that failed in this run, it is given up;
-    those of earlier runs do not count, so that going on after too many is possible."""
+    """Loads files chunk by chunk, and records the progress in the ledger.
+
+    It gives up after more than ``errors_max`` failed rows. Failures of earlier runs do not count,
+    so the import can be resumed.
+    """
 
     def __init__(
         self,
@@ -178,7 +182,7 @@ class Loader:
         self._creations = Creations(ledger)
         self._writing: Writing = self._creations if update is None else update.merges
         self._began = ""
-        """A timestamp: what is newer was written by this import."""
+        """Versions newer than this timestamp count as written by this import."""
         self._watcher = watcher
         self._connections = connections
         self._chunk_rows = chunk_rows
@@ -187,7 +191,7 @@ class Loader:
 
     @property
     def known_before(self) -> int:
-        """Rows that failed because an earlier import has made their nodes."""
+        """Number of rows that failed because an earlier import created their nodes."""
         return self._creations.known_before
 
     async def load(self, sources: Sequence[Source]) -> list[FileReport]:
@@ -236,11 +240,11 @@ class Loader:
                 for chunk in _chunks(source, chunk_rows):
                     if chunk.number in finished:
                         self._report(source, chunk, skipped=True)
-                        await asyncio.sleep(0)  # Else Ctrl-C is deaf until all is passed over.
+                        await asyncio.sleep(0)  # Keeps Ctrl-C responsive while skipping.
                         continue
                     await free.acquire()
                     sending.create_task(self._send(source, file, chunk, key, free))
-                    await asyncio.sleep(0)  # It is begun while its rows are in the caches.
+                    await asyncio.sleep(0)  # Start it while its rows are in the CPU cache.
         except BaseExceptionGroup as group:
             raise group.exceptions[0] from None
 
@@ -305,10 +309,10 @@ class Loader:
                 "same command goes on from here, --errors-max allows more"
             )
 
-    # From rows to operations
+    # Conversion of rows to operations
 
     def _work(self, file: int, rows: Sequence[Row]) -> _Work:
-        """The same operations in the same places in every attempt."""
+        """Convert rows deterministically: every attempt yields the same operations in order."""
         work = _Work([], [], [])
         for row in rows:
             made = self._writing.operation(file, row)
@@ -323,7 +327,7 @@ class Loader:
 
 
 def _require_unchanged(source: Source, stamp: tuple[int, int, int]) -> None:
-    """Else the ledger would have other rows as done than those that were sent."""
+    """Fail if the file changed; the ledger would otherwise record rows that were never sent."""
     if source.stamp != stamp:
         raise CommandFailed(f"{source.path} was changed while this command worked on its files")
 
@@ -339,7 +343,7 @@ def _json(line: int, operation: dict[str, Any]) -> bytes | RowError:
 
 
 def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
-    """The operations of a chunk that begins at ``first_line``, in runs of bounded length."""
+    """Split the operations of a chunk that begins at ``first_line`` into bounded batches."""
     batch, size = _Batch(first_line, []), 0
     for row, operation in zip(work.rows, work.operations, strict=True):
         if batch.operations and size + len(operation) > _BATCH_BYTES:
@@ -352,8 +356,8 @@ def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
 
 
 def _unsettled(answer: ApiResponse) -> str | None:
-    """Why a batch has to be sent again: some operation in it may succeed yet."""
-    if b'"error"' not in answer.content:  # it is parsed once, where all is well
+    """Return a reason to retry the batch if one of its operations failed transiently."""
+    if b'"error"' not in answer.content:  # avoids parsing a successful response twice
         return None
     for result in answer.json()["results"]:
         problem = result.get("error")

@@ -1,8 +1,8 @@
-"""What rows become in an import with ``--update``: merges, by which the file wins.
+"""Conversion of rows to merge operations (upserts) for ``import --update``.
 
-A node is found by its label's unique key or made, an edge by its label and ends. A merge needs no
-Idempotency-Key: sent again it finds what it made. That holds while nothing else in the files says
-something different of the same node or edge, so a second row that does is an error.
+A node is matched by its label's unique key, an edge by its label and ends; the file's values win. A
+merge needs no Idempotency-Key, because a retry finds what the first attempt created. That holds
+only if no other row describes the same node or edge, so such a row is an error.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row
 __all__ = ["Keys", "Merges"]
 
 Keys = Mapping[str, Sequence[Column]]
-"""For each label the properties that tell its nodes, or its edges between the same two, apart."""
+"""For each label, the properties that identify a node, or an edge among those with equal ends."""
 
 _IDENTITY_BYTES: Final = 16
 
 
 class Merges:
-    """See the module. ``node_keys`` are those of unique indexes."""
+    """Builds merge operations from rows. ``node_keys`` must be those of unique indexes."""
 
     def __init__(self, ledger: Ledger, node_keys: Keys, edge_keys: Keys) -> None:
         self._ledger = ledger
@@ -107,8 +107,9 @@ class Merges:
         return {**merge, "key": key} if key else merge
 
     def _end(self, name: Key) -> str | dict[str, Any] | None:
-        """A node of these files, or one of the database: by its CID, or with ``:START_ID(Person)``
-        by the key of a Person."""
+        """Resolve an edge's end: a node of these files, or one in the database, by CID or, with
+        ``:START_ID(Person)``, by the unique key of a Person.
+        """
         space, text = name
         columns = self._node_keys.get(space, ())
         if len(columns) != 1 or self._ledger.is_claimed(name):

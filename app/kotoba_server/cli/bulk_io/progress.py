@@ -1,4 +1,4 @@
-"""How far a long command is: a bar on a terminal, else a line now and then. On stderr."""
+"""Progress display on stderr: a bar on a terminal, otherwise periodic lines."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ _LINE_EVERY_S: Final = 10.0
 
 
 class Meter:
-    """Progress of one thing after another. Where ``size`` is unknown there is no end in sight.
+    """Tracks the progress of consecutive phases, whose ``size`` may be unknown.
 
-    The remaining time is that of the current thing, at its average rate.
+    The remaining time is that of the current phase, at its average rate.
     """
 
     def __init__(self, progress: Progress | None) -> None:
@@ -35,7 +35,7 @@ class Meter:
         self._warned = -_LINE_EVERY_S
         self._base = 0.0
         self._position = 0.0
-        """The farthest that was done: a chunk that was held up comes after those behind it."""
+        """The furthest position reached; a delayed chunk finishes after later ones."""
         self.rows = 0
         self._rows_base = 0
         self._compared = 0
@@ -50,7 +50,7 @@ class Meter:
             self._task = next(one for one in self._progress.tasks if one.id == number)
 
     def advance(self, position: float, rows: int, *, free: bool = False) -> None:
-        """``rows`` more are done; ``free``: without any work, so they say nothing of the rate."""
+        """Count ``rows`` more as done. ``free`` rows took no work and do not affect the rate."""
         self.rows += rows
         self._position = max(position, self._position)
         if free:
@@ -64,7 +64,7 @@ class Meter:
                 print(f"{self._name}: {text}", file=sys.stderr, flush=True)
 
     def waiting(self, why: str) -> None:
-        """The cluster takes nothing; said now and then."""
+        """Report that the cluster is not making progress, at a limited rate."""
         now = time.monotonic()
         if now - self._warned < _LINE_EVERY_S:
             return
@@ -80,7 +80,7 @@ class Meter:
             self._progress.update(self._task.id, completed=1.0, total=1.0)
 
     def text(self, position: float) -> str:
-        """Rows, or what is counted, their rate, and the time that is left."""
+        """Format the count, the rate and the remaining time."""
         seconds = max(time.monotonic() - self._began, 1e-3)
         parts = [f"{self.rows:,} {self._unit}"] if self.rows else []
         rate = (self.rows - self._rows_base) / seconds
@@ -91,7 +91,7 @@ class Meter:
             parts.append(f"{duration_text((self._size - position) * seconds / done)} left")
         return ", ".join(parts)
 
-    # What a loader reports
+    # The loader's Watcher protocol
 
     def comparing(self, size: int) -> None:
         self._compared = 0
@@ -109,7 +109,7 @@ class Meter:
 
 
 class _Counts(ProgressColumn):
-    """What :meth:`Meter.text` says, as a column."""
+    """A progress column that shows :meth:`Meter.text`."""
 
     def render(self, task: Task) -> Text:
         meter: Meter = task.fields["meter"]
@@ -120,7 +120,7 @@ class _Counts(ProgressColumn):
 
 @contextmanager
 def metered(*, quiet: bool = False) -> Iterator[Meter]:
-    """A meter, with a bar while the block runs if stderr is a terminal."""
+    """Yield a meter, which draws a bar if stderr is a terminal."""
     console = Console(stderr=True, highlight=False)
     if quiet or not console.is_terminal or console.is_dumb_terminal:
         yield Meter(None)
@@ -131,7 +131,7 @@ def metered(*, quiet: bool = False) -> Iterator[Meter]:
 
 
 def duration_text(seconds: float) -> str:
-    """``1:02:03`` or ``2:03``."""
+    """Format a duration as ``1:02:03`` or ``2:03``."""
     whole = round(seconds)
     hours, minutes = divmod(whole // 60, 60)
     if hours:

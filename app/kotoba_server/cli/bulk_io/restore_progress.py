@@ -1,4 +1,4 @@
-"""Looking on while a cluster is restored, or finishes a first load."""
+"""Progress polling for a restore or the last phases of a bulk load."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ __all__ = ["PATH", "Status", "counts_of", "last_restore", "require_done", "watch
 PATH: Final = "/v1/restore"
 
 Status = dict[str, Any]
-"""The answer of ``GET /v1/restore``."""
+"""The response of ``GET /v1/restore``."""
 
 _POLL_S: Final = 0.1
 _POLL_S_MAX: Final = 2.0
-"""Each look is a line in the audit log: they get rarer while a state lasts."""
+"""Each poll is a line in the audit log, so polling slows down while the state stays the same."""
 _ENDS: Final = ("done", "given_up", "damaged", "differs")
-"""From these it does not go on by itself."""
+"""States that a restore does not leave by itself."""
 _UNITS: Final = {"loading": "pages", "checking": "partitions"}
 _GIVE_UP: Final = "kotoba restore --give-up empties the cluster"
 
 
 async def last_restore(api: Api) -> Status | None:
-    """None where there never was one."""
+    """Return the status of the last restore, or None if there was none."""
     answer = await api.request("GET", PATH, accept=(HTTPStatus.NOT_FOUND,))
     return None if answer.status == HTTPStatus.NOT_FOUND else answer.json()
 
 
 async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] = ()) -> Status:
-    """The first status that is an end, or one of ``until``."""
+    """Poll until the state is final or in ``until``, and return that status."""
     shown, done, pause_s = "", 0, _POLL_S
     while status["state"] not in (*_ENDS, *until):
         state = status["state"]
@@ -64,13 +64,13 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
 
 
 def counts_of(status: Status) -> str:
-    """``2 nodes and 1 edge``."""
+    """Format the counts, such as ``2 nodes and 1 edge``."""
     counts = ((status["nodes"], "node"), (status["edges"], "edge"))
     return " and ".join(f"{count:,} {what}{'s' * (count != 1)}" for count, what in counts)
 
 
 def require_done(status: Status) -> None:
-    """Raise CommandFailed with what keeps the cluster from having the graph, and what to do."""
+    """Raise CommandFailed, with advice, if the restore is blocked or was abandoned."""
     problem = status["problem"]
     match status["state"]:
         case "damaged":

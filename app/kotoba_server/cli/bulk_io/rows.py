@@ -1,4 +1,4 @@
-"""What files are read as: rows, each with the line where it begins, and sheets of many."""
+"""Row types of the importer: single rows with their line numbers, and column batches."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ import msgspec
 __all__ = ["BadRow", "ColumnBatch", "EdgeRow", "Key", "Names", "NodeRow", "Row", "Rows"]
 
 Key = tuple[str, str]
-"""What a row calls a node: a space, and a name in it."""
+"""A node's name in the input files: an ID space and a name within it."""
 
 _SPARSE: Final = 8
-"""Rows whose sheet would have so many fields for each value are none."""
+"""Rows with more than this many cells per value are too sparse for a column batch."""
 
 
 class NodeRow(msgspec.Struct, frozen=True, gc=False):
@@ -37,7 +37,7 @@ class BadRow(msgspec.Struct, frozen=True):
     line: int
     why: str
     key: Key | None = None
-    """What the row calls its node, where that much can be read."""
+    """The node's name, if that much of the row is readable."""
 
 
 Row = NodeRow | EdgeRow | BadRow
@@ -56,22 +56,24 @@ class Names(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ColumnBatch:
-    """Rows of nodes, or of edges, by columns. Who can work on these needs no object for each row;
-    for all others it is a sequence of rows."""
+    """Rows of nodes or of edges, stored by column.
+
+    Columnar consumers need no object per row; others iterate over it as rows.
+    """
 
     lines: Sequence[int]
     named: tuple[Names, ...]
-    """Of edges their two ends; of nodes their own names, or nothing."""
+    """The two ends of edges; or the names of nodes, if they have any."""
     labels: Sequence[Any]
-    """Of each edge a text, of each node a tuple of them."""
+    """A string for each edge, or a tuple of strings for each node."""
     properties: dict[str, Sequence[Any]]
     """None where a row has no value."""
     keeps_null: bool = False
-    """Whether its rows say that."""
+    """If true, rows keep None as a property value."""
 
     @staticmethod
     def of(rows: list[Row]) -> ColumnBatch | None:
-        """None unless they are alike."""
+        """Convert rows to a batch; return None unless they are uniform."""
         edges = [row for row in rows if type(row) is EdgeRow]
         nodes = [row for row in rows if type(row) is NodeRow]
         if len(rows) not in (len(edges), len(nodes)):

@@ -1,7 +1,7 @@
-"""Files as rows: CSV and NDJSON, nodes and edges, each row with the line where it begins.
+"""CSV and NDJSON readers for the importer; each row carries its line number.
 
-Memory is bounded by the longest row. A row that cannot be read is a :class:`BadRow`; the rest of
-the file goes on.
+Memory is bounded by the longest row. An unreadable row becomes a :class:`BadRow`, and reading
+continues.
 """
 
 from __future__ import annotations
@@ -48,12 +48,13 @@ Kind = Literal["nodes", "edges"]
 Format = Literal["csv", "ndjson"]
 
 ROW_BYTES_MAX: Final = 8 << 20
-"""Bytes of one row, at most: more than the JSON of the largest entity takes, save for one that is
-nothing but control characters."""
+"""Maximum size of a row. It exceeds the JSON of the largest entity, unless that consists only of
+control characters.
+"""
 _PIECE_BYTES: Final = 1 << 20
-"""So much of a file is hashed at once: a millisecond's work."""
+"""Bytes hashed at a time, about a millisecond of work."""
 _AHEAD_BYTES: Final = 16 << 10
-"""So many bytes of lines are made rows together."""
+"""Bytes of lines that are parsed together."""
 _SUFFIXES: Final[dict[str, tuple[Format, str]]] = {
     ".csv": ("csv", ","),
     ".tsv": ("csv", "\t"),
@@ -63,17 +64,20 @@ _SUFFIXES: Final[dict[str, tuple[Format, str]]] = {
 
 
 class BadSource(Exception):
-    """A file that cannot be read at all, or a header that makes no rows of it."""
+    """A file is unreadable as a whole, or its header is invalid."""
 
 
 _Batch = tuple[Rows, list[int]]
-"""Rows that were made together, and how many bytes of text were read with each."""
+"""Rows that were parsed together, and the byte offset at the end of each."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """One file, and how it is to be read. ``labels`` go to every node, or name every edge that
-    says none; ``columns`` overrule the header's."""
+    """An input file and its read options.
+
+    ``labels`` apply to every node, or to every edge without its own. ``columns`` override the
+    header.
+    """
 
     path: Path
     kind: Kind
@@ -85,7 +89,7 @@ class Source:
     delimiter: str = ","
     list_delimiter: str = ";"
     empty_is_null: bool = False
-    """Whether an empty field removes the property from what is there."""
+    """If true, an empty field removes the property from an existing entity."""
 
     @property
     def size(self) -> int:
@@ -93,15 +97,16 @@ class Source:
 
     @property
     def stamp(self) -> tuple[int, int, int]:
-        """Is another one once the file was written to, or replaced."""
+        """A value that changes when the file is written or replaced."""
         found = self.path.stat()
         return found.st_ino, found.st_size, found.st_mtime_ns
 
     async def identity(self, advanced: Callable[[int], None]) -> bytes:
-        """Tells this file with these options from any other. It reads the whole file, since one
-        that was changed in its middle, at the same length, is another; ``advanced`` hears of each
-        piece. This takes a hundredth of the time that reading the rows takes (500 MB/s against 3
-        to 6), so who goes on after an interruption hardly waits longer for it."""
+        """Hash the file and its options, calling ``advanced`` with the size of each piece.
+
+        The whole file is read, because an edit may keep its length. Hashing takes a hundredth of
+        the time of parsing (500 MB/s against 3 to 6), so it hardly delays a resumed import.
+        """
         options = (
             self.kind,
             self.format,
@@ -116,27 +121,27 @@ class Source:
             while piece := stream.read(_PIECE_BYTES):
                 hashing.update(piece)
                 advanced(len(piece))
-                await asyncio.sleep(0)  # Ctrl-C is heard between two pieces.
+                await asyncio.sleep(0)  # Lets Ctrl-C through between pieces.
         return hashing.digest()
 
     def rows(self) -> Reading:
-        """The rows from the beginning."""
+        """Open the file and read its rows from the beginning."""
         return Reading(self)
 
     def check_header(self) -> None:
-        """Raises BadSource where the rows would at their beginning."""
+        """Raise BadSource if reading would fail at the start of the file."""
         with closing(self.rows()) as reading:
             next(iter(reading), None)
 
 
 def guess_format(path: Path) -> tuple[Format, str] | None:
-    """Format and delimiter by the name's suffix, ``.gz`` left aside."""
+    """Return the format and delimiter for the file's suffix, ignoring ``.gz``."""
     suffixes = [suffix.lower() for suffix in path.suffixes if suffix.lower() != ".gz"]
     return _SUFFIXES.get(suffixes[-1]) if suffixes else None
 
 
 class Reading:
-    """An iterator over the rows of a source that knows how far it is."""
+    """An iterator over the rows of a source that tracks its position."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -148,8 +153,10 @@ class Reading:
         return (row for rows, _ in self._batches for row in rows)
 
     def chunks(self, rows_max: int, bytes_max: int) -> Iterator[list[Rows]]:
-        """Each ends with the row that reaches a bound: so they are the same in every attempt,
-        however much of the file is at hand at a time."""
+        """Yield chunks that end with the row that reaches a bound.
+
+        They are the same in every attempt, regardless of buffering.
+        """
         chunk: list[Rows] = []
         room, full_at = rows_max, bytes_max
         for rows, ends in self._batches:
@@ -169,7 +176,7 @@ class Reading:
 
     @property
     def position(self) -> int:
-        """Bytes of the file (packed ones where it is packed) that were read, about."""
+        """The approximate offset in the file, in compressed bytes if it is compressed."""
         return self._raw.tell()
 
     def _one(self, row: Row) -> _Batch:
@@ -182,7 +189,7 @@ class Reading:
         csv.field_size_limit(ROW_BYTES_MAX)
         reader = csv.reader(self._lines, delimiter=source.delimiter, strict=True)
         build = _RowBuilder(source, _csv_columns(source, self._csv_header(reader)))
-        singly_until = 1  # the first line may begin with a mark of byte order
+        singly_until = 1  # the first line may begin with a byte order mark
         while True:
             line = self._lines.number + 1
             if line > singly_until and (ahead := self._lines.ahead()):
@@ -239,8 +246,7 @@ _NO_UTF8: Final = "not UTF-8"
 
 
 class _Lines:
-    """The lines of a file as text, unpacked where it is packed; counts them, and remembers when one
-    was no UTF-8."""
+    """Decoded lines of a plain or gzipped file. It counts them and notes invalid UTF-8."""
 
     def __init__(self, raw: io.BufferedReader[io.FileIO]) -> None:
         self.number = 0
@@ -272,21 +278,21 @@ class _Lines:
             return str(raw, "utf-8", "replace")
 
     def ahead(self) -> list[bytes]:
-        """The next whole lines, as far as they are at hand, without their ends. They stay."""
+        """Peek at the buffered complete lines, without their line ends."""
         try:
             return self._stream.peek(_AHEAD_BYTES).split(b"\n")[:-1]
         except (OSError, EOFError):
-            return []  # who reads them is told
+            return []  # the next real read reports the error
 
     def passed(self, lines: list[bytes]) -> list[int]:
-        """They were ahead, and are read now; ``bytes`` behind each."""
+        """Consume lines from :meth:`ahead`, and return the byte offset after each."""
         ends = list(accumulate([len(line) + 1 for line in lines], initial=self.bytes))[1:]
         self._stream.read(ends[-1] - self.bytes)
         self.number, self.bytes = self.number + len(lines), ends[-1]
         return ends
 
     def was_broken(self) -> bool:
-        """Whether a line since the last question was no UTF-8."""
+        """Return whether a line since the previous call was invalid UTF-8."""
         broken, self._broken = self._broken, False
         return broken
 
@@ -295,7 +301,7 @@ def _csv_columns(source: Source, header: Sequence[str]) -> list[Column]:
     if len(header) == 1 and not source.columns:
         _check_delimiter(source, header[0])
     columns = [_column(source, text) for text in header]
-    # Text has no types of its own: without one said, it is a string.
+    # CSV has no types, so a column without a declared type is a string.
     columns = [
         replace(one, kind="string") if one.name is not None and one.kind is None else one
         for one in columns
@@ -305,7 +311,7 @@ def _csv_columns(source: Source, header: Sequence[str]) -> list[Column]:
 
 
 def _check_delimiter(source: Source, only_column: str) -> None:
-    """Many spreadsheets write ``.csv`` with semicolons: each row would become one long string."""
+    """Detect a wrong delimiter: many spreadsheets write ``.csv`` with semicolons."""
     for other, typed in ((";", "';'"), ("\t", "tab")):
         if other in only_column:
             raise BadSource(
@@ -314,7 +320,7 @@ def _check_delimiter(source: Source, only_column: str) -> None:
 
 
 def _column(source: Source, text: str) -> Column:
-    """What ``--map`` says of a column, else what the header says."""
+    """Parse a column from its ``--map`` entry, or else from the header."""
     mapped = source.columns.get(text.strip())
     if mapped is None:
         name, _, _ = text.strip().rpartition(":")
@@ -366,7 +372,7 @@ _NAMING: Final[frozenset[Role]] = frozenset({"id", "start", "end", "type"})
 
 
 class _RowBuilder:
-    """Makes rows of texts that stand in the order of ``columns``."""
+    """Builds rows from CSV fields in the order of ``columns``."""
 
     def __init__(self, source: Source, columns: Sequence[Column]) -> None:
         self._source = source
@@ -380,8 +386,10 @@ class _RowBuilder:
         return _assemble(self._source, line, zip(columns, fields, strict=True))
 
     def usual(self, first: int, lines: list[bytes]) -> ColumnBatch | None:
-        """What :meth:`row` makes of these lines, column by column in a sixth of the time; None
-        unless each is a whole row that lacks no name."""
+        """Parse lines by column, with the result of :meth:`row` in a sixth of the time.
+
+        Returns None unless every line is a complete, valid row with all its names.
+        """
         try:
             reader = csv.reader(
                 map(bytes.decode, lines), delimiter=self._source.delimiter, strict=True
@@ -420,8 +428,7 @@ class _RowBuilder:
 
 
 class _DocumentRows:
-    """Makes rows of JSON objects: of what ``kotoba export`` wrote, or of flat ones, whose keys are
-    columns."""
+    """Builds rows from JSON objects: exported entities, or flat objects whose keys are columns."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -463,11 +470,11 @@ class _DocumentRows:
 
 
 _KNOWN_MAX: Final = 10_000
-"""Names of NDJSON keys that are remembered with what they mean."""
+"""Maximum NDJSON keys whose parsed columns are cached."""
 
 
 def _assemble(source: Source, line: int, fields: Any) -> Row:
-    """The row that columns with their fields make."""
+    """Build a row from pairs of column and field."""
     labels: list[str] = list(source.labels) if source.kind == "nodes" else []
     properties: dict[str, Any] = {}
     names: dict[Role, Key] = {}
@@ -516,7 +523,7 @@ def _labels(field_: Any, list_delimiter: str) -> list[str]:
 
 
 def _name(field_: Any) -> str:
-    """What a node or the label of an edge is called; the names of nodes are often numbers."""
+    """Convert a field to a node name or an edge label. Node names are often numbers."""
     if isinstance(field_, bool) or not isinstance(field_, (str, int, float)):
         raise BadValue("neither a string nor a number")
     return str(field_)

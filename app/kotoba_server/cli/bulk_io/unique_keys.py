@@ -1,4 +1,4 @@
-"""Which properties tell the nodes of a file apart: those of a unique index on their label."""
+"""Merge keys for ``import --update``: finds or declares the unique index of each node label."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["find_keys"]
 
 _POLL_S: Final = 0.2
 _TOLD_AFTER_S: Final = 5.0
-"""Most are built in less."""
+"""Progress is reported only after this; most indexes are built sooner."""
 
 
 async def find_keys(
@@ -29,9 +29,11 @@ async def find_keys(
     patience_s: float,
     waiting: Callable[[str], None],
 ) -> dict[str, Sequence[Column]]:
-    """For each label with a unique index its properties. Indexes for those that are ``chosen`` are
-    declared where there are none. Returns when all that the files need are ready, and tells
-    ``waiting`` how far they are; raises CommandFailed where one is missing, or cannot be."""
+    """Return the key properties of each label that has a unique index.
+
+    Missing indexes for ``chosen`` keys are declared. Waits until all that the files need are ready,
+    and reports progress to ``waiting``. Raises CommandFailed if one is missing or cannot be built.
+    """
     indexes = await _unique_indexes(api)
     keys: dict[str, Sequence[Column]] = {
         label: [Column("property", name) for name in found[0]]
@@ -57,7 +59,7 @@ async def find_keys(
 
 
 def _names(columns: Sequence[Column]) -> list[str]:
-    """As the database lists them."""
+    """Return the property names in the order in which the database lists them."""
     return sorted(str(column.name) for column in columns)
 
 
@@ -82,7 +84,7 @@ async def _indexes(api: Api) -> list[dict[str, Any]]:
 
 
 def _first_node(source: Source) -> NodeRow | None:
-    """It stands for the others: what is wrong with all of them is said before any is written."""
+    """Return the first node as a sample, to report file-wide problems before any write."""
     reading = source.rows()
     try:
         return next((row for row in reading if isinstance(row, NodeRow)), None)
@@ -113,7 +115,7 @@ def _label_with_key(
 
 
 def _check_columns(source: Source, row: NodeRow, label: str, columns: Sequence[Column]) -> None:
-    """Before an index is declared on a word that was mistyped."""
+    """Check that the row has the key, so that a typo does not declare an index."""
     missing = [str(column.name) for column in columns if column.name not in row.properties]
     if missing:
         raise _refused(
@@ -123,7 +125,7 @@ def _check_columns(source: Source, row: NodeRow, label: str, columns: Sequence[C
 
 
 def _likely_key(row: NodeRow) -> str:
-    """The property that the file names its nodes by, else the first."""
+    """Guess the key: the property that equals the node's name, or else the first."""
     called = None if row.key is None else row.key[1]
     names = [name for name, value in row.properties.items() if str(value) == called]
     return next(iter(names or row.properties), "PROPERTY")
@@ -140,7 +142,9 @@ async def _ready(
     patience_s: float,
     waiting: Callable[[str], None],
 ) -> None:
-    """Merges are refused before. ``patience_s``: without another partition that is done."""
+    """Wait until the index is ready, which merges require. Give up after ``patience_s`` without
+    progress.
+    """
     told = f"the unique index on {label}.{','.join(names)}"
     drop = f"kotoba indexes drop --unique {label} {' '.join(names)}"
     done = 0

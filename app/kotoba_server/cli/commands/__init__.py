@@ -1,1 +1,1 @@
-"""What the command lines do: one file a command. :mod:`kotoba_server.cli` names them and reports failures."""
+"""Command implementations, one module each. :mod:`kotoba_server.cli` declares their options."""

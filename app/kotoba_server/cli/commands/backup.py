@@ -1,4 +1,4 @@
-"""``kotoba backup``, and ``kotoba backups`` without a target: what the cluster does about them."""
+"""Backup jobs: ``kotoba backup``, and ``kotoba backups`` without a target."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _UNITS_S: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 LOOK_EVERY_S: Final = 0.25
 PATIENCE_S: Final = 60.0
-"""With a node that does not say how far it is."""
+"""Time to wait for a server that does not report the backup's progress."""
 
 _GOES_ON: Final = "the backup goes on: kotoba backups --watch"
 
@@ -34,7 +34,7 @@ _Json = dict[str, Any]
 
 
 def seconds_of(span: str, option: str) -> int:
-    """Of ``10s``, ``5m``, ``1h`` or ``30d``."""
+    """Convert a duration such as ``10s``, ``5m``, ``1h`` or ``30d`` to seconds."""
     found = re.fullmatch(r"([1-9][0-9]{0,5})([smhd])", span)
     if found is None:
         raise Misused(f"{option} must be like 10s, 5m, 1h or 30d, not {span!r}")
@@ -42,7 +42,7 @@ def seconds_of(span: str, option: str) -> int:
 
 
 def back_up(url: str, wish: _Json, *, wait: bool, as_json: bool) -> None:
-    """Fails where the backup does."""
+    """Start a backup and optionally wait for it. Raises CommandFailed if it fails."""
     job = request(url, "POST", _PATH, body=wish, answer_s=PATIENCE_S)
     backup = job["backups"][0]
     if wait:
@@ -84,7 +84,7 @@ def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Jso
 
 
 def _jobs(url: str, meter: Meter) -> list[_Json]:
-    """The job outlives leaders and restarts, and so does who waits for it."""
+    """Fetch the jobs with retries, because a job survives leader changes and restarts."""
     deadline = time.monotonic() + PATIENCE_S
     while True:
         try:

@@ -1,4 +1,4 @@
-"""``kotoba backups TARGET`` and ``kotoba verify``: what a target has. No cluster is asked."""
+"""Backup repository commands, which need no cluster: ``backups TARGET`` and ``verify``."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 def _repository(target: str) -> BackupRepository:
-    """With the rights and the credentials of who has typed the command."""
+    """Open the target with the user's own permissions and credentials."""
     try:
         return BackupRepository(
             open_store(canonical(target if "://" in target else os.path.abspath(target)))
@@ -52,7 +52,7 @@ def _run(work: Coroutine[Any, Any, T]) -> T:
 
 
 def show(target: str, cluster: str | None, *, as_json: bool) -> None:
-    """Which moments can be restored, and what is of no use."""
+    """Print the restorable time ranges, and any unusable backups."""
     repository = _repository(target)
     found = _run(repository.catalogue(cluster))
     linked = links(found.backups)
@@ -62,7 +62,7 @@ def show(target: str, cluster: str | None, *, as_json: bool) -> None:
         return
     notices = _notices(repository, found, [one for one in found.backups if one.span not in linked])
     made = table("cluster", "from", "until", "backups", "size", right=("backups", "size"))
-    for moment in made.columns[1:3]:  # they are there to be copied
+    for moment in made.columns[1:3]:  # users copy these timestamps
         moment.no_wrap = True
     for stretch in stretches(found.backups):
         made.add_row(*_cells(stretch))
@@ -111,7 +111,7 @@ def _json(backup: Manifest) -> dict[str, Any]:
 
 
 def print_rows(target: str, cluster: str | None, which: str) -> None:
-    """A line of JSON for each, partition after partition. It needs no other backup."""
+    """Print one backup's rows as JSON lines, by partition. No other backup is needed."""
     repository = _repository(target)
 
     async def work() -> None:
@@ -122,7 +122,7 @@ def print_rows(target: str, cluster: str | None, which: str) -> None:
         backup = backups[-1] if which == "last" else named[0]
         for name in backup.pages:
             for row in (await repository.page(backup.span, name)).rows:
-                print(json.dumps(_row_json(row)))  # in ASCII: a terminal obeys some codes
+                print(json.dumps(_row_json(row)))  # ASCII only, so no terminal escape codes
 
     _run(work())
 
@@ -148,7 +148,7 @@ def _row_json(row: Row) -> dict[str, Any]:
 
 
 def expire(target: str, cluster: str | None, kept_s: int, *, dry_run: bool, as_json: bool) -> None:
-    """Delete what no moment of the last ``kept_s`` needs."""
+    """Delete the backups that no restore to the last ``kept_s`` seconds needs."""
     repository, now_ms = _repository(target), time.time_ns() // 1_000_000
 
     async def work() -> list[str]:
@@ -171,7 +171,7 @@ def expire(target: str, cluster: str | None, kept_s: int, *, dry_run: bool, as_j
 
 
 def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool) -> None:
-    """Fails with the first thing that is wrong."""
+    """Verify a backup chain, and fail at the first problem."""
     repository = _repository(target)
 
     async def work() -> dict[str, Any]:

@@ -1,5 +1,4 @@
-"""``kotoba export``: the files are whole or not there, since they are renamed in the end, and only
-who runs it can read them."""
+"""Export command, ``kotoba export``. Its files appear atomically and are private to the user."""
 
 from __future__ import annotations
 
@@ -37,7 +36,7 @@ def export_files(
     patience_s: float,
     as_json: bool,
 ) -> None:
-    """Export what is named; at least one thing."""
+    """Export to the given files; at least one is required."""
     targets = [target for target in (nodes, edges, car) if target is not None]
     if not targets:
         raise Misused("nothing to export: say --nodes, --edges or --car FILE")
@@ -78,19 +77,19 @@ async def _export(
 
 @contextlib.contextmanager
 def _written(target: str) -> Iterator[BinaryIO]:
-    """A stream whose content stands at ``target`` when the block has ended well, and else not."""
+    """Yield a stream whose content replaces ``target`` only if the block succeeds."""
     if target == _STDOUT:
         yield sys.stdout.buffer
         sys.stdout.buffer.flush()
         return
     path = Path(target)
     if is_kept := path.exists() and not path.is_file():
-        part = path  # a device or a pipe, which a file must not replace
+        part = path  # a device or pipe must not be replaced by a file
     else:
         path = path.resolve()
         part = path.with_name(f"{path.name}.{secrets.token_hex(4)}.part")
     try:
-        # Made anew: in a folder for everybody, one that is there may lead elsewhere.
+        # Create exclusively: in a shared folder, an existing name may be a link.
         with part.open("wb" if is_kept else "xb") as stream:
             yield stream
         if not is_kept:

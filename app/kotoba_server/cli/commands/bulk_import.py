@@ -1,7 +1,7 @@
-"""``kotoba import``: what is asked for, and what is said about it in the end.
+"""Import command, ``kotoba import``: option checks, wiring and the final summary.
 
-Exit codes: 0 all rows are in; 1 it could not go on, the same command continues; 2 asked for
-wrongly; 3 done, but some rows failed; 130 interrupted, the same command continues.
+Exit codes: 0 all rows imported; 1 failed; 2 usage error; 3 finished, but some rows failed; 130
+interrupted. After 1 and 130, the same command resumes.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _INTERRUPTED: Final = 130
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImportOptions:
-    """What the command line says; ``nodes`` and ``edges`` are ``[LABEL[:LABEL]=]FILE``."""
+    """The command's options. ``nodes`` and ``edges`` have the form ``[LABEL[:LABEL]=]FILE``."""
 
     nodes: Sequence[str]
     edges: Sequence[str]
@@ -54,7 +54,7 @@ class ImportOptions:
     initial: bool = False
     update: bool = False
     node_keys: Sequence[str] = ()
-    """With ``update``, as ``edge_keys``: ``LABEL=PROPERTY[,PROPERTY]``."""
+    """Like ``edge_keys``, only with ``update``: ``LABEL=PROPERTY[,PROPERTY]``."""
     edge_keys: Sequence[str] = ()
     chunk_rows: int | None = None
     connections: int | None = None
@@ -77,7 +77,7 @@ class _Outcome:
 
 
 def import_files(url: str, options: ImportOptions) -> int:
-    """Import; the exit code."""
+    """Run the import and return the exit code."""
     sources, keys = _sources(options), _keys(options)
     suffix = ".kotoba-update" if options.update else ".kotoba-state"
     state = options.state or _beside(sources[0].path, suffix)
@@ -90,11 +90,11 @@ def import_files(url: str, options: ImportOptions) -> int:
         why = (error.strerror or str(error)).lower()
         raise CommandFailed(f"cannot use {error.filename}: {why}", exit_code=2) from None
     try:
-        for source in sources:  # before any is begun: a mended command has to find nothing done
+        for source in sources:  # check all first, so that a corrected command starts clean
             source.check_header()
         ledger = Ledger(state)
         try:
-            if options.again and not options.initial:  # that one asks the cluster first
+            if options.again and not options.initial:  # a bulk load asks the cluster first
                 ledger.forget()
             if not options.initial:
                 ledger.require_no_bulk_load()
@@ -103,7 +103,7 @@ def import_files(url: str, options: ImportOptions) -> int:
             _write_errors(ledger, errors_path)
             ledger.close()
         if options.update:
-            state.unlink()  # the next one looks at every row again
+            state.unlink()  # the next update examines every row again
     except KeyboardInterrupt:
         raise CommandFailed(
             "interrupted; the same command goes on from here", exit_code=_INTERRUPTED
@@ -164,11 +164,12 @@ async def _update(
 
 
 def _write_errors(ledger: Ledger, path: Path) -> None:
-    """All rows that failed so far, those of earlier commands included, one JSON object a line. No
-    file where there are none."""
+    """Write all failed rows, including those of earlier runs, as JSON lines. If there are none,
+    remove the file.
+    """
     try:
         if not ledger.error_count():
-            if path.is_file():  # and no /dev/null
+            if path.is_file():  # not /dev/null
                 path.unlink()
             return
         with path.open("wb") as stream:
@@ -180,7 +181,7 @@ def _write_errors(ledger: Ledger, path: Path) -> None:
         raise CommandFailed(f"cannot list the rows that failed in {path}: {why}") from None
 
 
-# What is asked for
+# Options
 
 
 def _sources(options: ImportOptions) -> list[Source]:
@@ -195,7 +196,7 @@ def _sources(options: ImportOptions) -> list[Source]:
 
 
 def _check_written(paths: Sequence[Path]) -> None:
-    """The last two are written, and deleted where they say nothing: none of them may be another."""
+    """Check that the last two paths, which are written and may be deleted, occur only once."""
     *_, state, errors = places = [path.resolve() for path in paths]
     for option, place in (("--state", state), ("--errors-file", errors)):
         if places.count(place) > 1:
@@ -214,7 +215,7 @@ def _column(text: str) -> tuple[str, str]:
 
 
 class _Keys(NamedTuple):
-    """Of ``--update``."""
+    """The merge keys of ``--update``."""
 
     nodes: Keys
     edges: Keys
@@ -272,7 +273,7 @@ def _source(kind: Kind, text: str, options: ImportOptions, columns: Mapping[str,
 
 
 def _labels_and_path(kind: Kind, text: str) -> tuple[tuple[str, ...], Path]:
-    """``Person:Author=people.csv``; a file whose whole name that is wins."""
+    """Split ``Person:Author=people.csv``, unless a file has that whole name."""
     before, equals, after = text.partition("=")
     if not equals or Path(text).exists():
         return (), Path(text)
@@ -295,7 +296,7 @@ def _beside(path: Path, suffix: str) -> Path:
     return path.with_name(path.name + suffix)
 
 
-# What is said in the end
+# Summary
 
 
 def _tell(outcome: _Outcome, errors_path: Path, options: ImportOptions) -> None:

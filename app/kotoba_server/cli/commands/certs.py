@@ -1,7 +1,7 @@
-"""``kotoba-cluster certs``: an authority and certificates of nodes, for a lab or a small company.
+"""Certificate generation, ``kotoba-cluster certs``: a small CA and server certificates.
 
-Whoever has an authority of its own needs none of this: :mod:`kotoba_server.tls` says what a node's
-certificate has to name.
+It suits a lab or a small company. To use your own certificate authority, see
+:mod:`kotoba_server.tls` for the name that a server certificate must contain.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ __all__ = ["CLUSTER", "Authority", "NodeSpec", "certs", "make_certificates"]
 CLUSTER: Final = "kotoba"
 _AUTHORITY_DAYS: Final = 3650
 _SKEW: Final = timedelta(hours=1)
-"""A certificate is valid since a while, for nodes whose clocks are behind."""
+"""Certificates are backdated by this, for servers whose clocks are behind."""
 _CLIENT_PORT: Final = 8080
 _PEER_PORT: Final = 7080
 _CLUSTER_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,32}")
@@ -43,14 +43,14 @@ _ADMIN_KEY: Final = (
 
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
-    """A node, and the names and IP addresses under which it is reached; the first is its peers'."""
+    """A server with its host names and IP addresses. Peers use the first."""
 
     node_id: str
     hosts: tuple[str, ...]
 
     @classmethod
     def parse(cls, text: str) -> NodeSpec:
-        """``node1=10.0.0.1,node1.example``. Raises CommandFailed."""
+        """Parse ``node1=10.0.0.1,node1.example``. Raises CommandFailed."""
         node_id, _, listed = text.partition("=")
         hosts = tuple(host.strip() for host in listed.split(",") if host.strip())
         if not hosts:
@@ -66,13 +66,13 @@ class NodeSpec:
         return cls(node_id, hosts)
 
     def names(self, cluster: str = CLUSTER) -> list[x509.GeneralName]:
-        """What its certificate says: which node of which cluster it is, and where."""
+        """Return the subject alternative names: the server's identity, then its hosts."""
         name = x509.UniformResourceIdentifier(NodeName(cluster, self.node_id).uri)
         return [name, *map(_alternative_name, self.hosts)]
 
 
 class Authority:
-    """Signs the certificates of nodes."""
+    """A certificate authority that signs server certificates."""
 
     def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> None:
         self.certificate = certificate
@@ -93,7 +93,7 @@ class Authority:
 
     @classmethod
     def read(cls, folder: Path) -> Authority:
-        """The one that :meth:`write` wrote. Raises CommandFailed."""
+        """Load the authority that :meth:`write` stored. Raises CommandFailed."""
         try:
             certificate = x509.load_pem_x509_certificate((folder / "ca.crt").read_bytes())
             key = serialization.load_pem_private_key((folder / "ca.key").read_bytes(), None)
@@ -107,7 +107,7 @@ class Authority:
 
     @property
     def cluster(self) -> str:
-        """The cluster that it was made for; it may sign for others too."""
+        """The cluster for which the authority was created. It may sign for others too."""
         return self.certificate.subject.rfc4514_string().partition(_AUTHORITY_OF)[2] or CLUSTER
 
     def write(self, folder: Path) -> None:
@@ -116,7 +116,7 @@ class Authority:
     def issue(
         self, folder: Path, stem: str, names: Sequence[x509.GeneralName], *, days: int = 365
     ) -> None:
-        """Write ``<stem>.crt`` and ``.key``, good for both ends of a connection."""
+        """Write ``<stem>.crt`` and ``<stem>.key``, valid for server and client authentication."""
         key = ec.generate_private_key(ec.SECP256R1())
         purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
@@ -133,7 +133,7 @@ class Authority:
 
 
 def certs(out: Path, nodes: Sequence[str], *, cluster: str | None, days: int, renew: bool) -> None:
-    """Make the files, and say what to do with them."""
+    """Create the files and print the next steps."""
     specs = [NodeSpec.parse(text) for text in nodes]
     if cluster is not None and not _CLUSTER_NAME.fullmatch(cluster):
         raise CommandFailed(
@@ -151,11 +151,10 @@ def make_certificates(
     days: int = 365,
     renew: bool = False,
 ) -> None:
-    """Certificates for ``nodes`` in the folder ``out``, by its authority, or by a new one; for the
-    cluster of that authority, unless another is named.
+    """Issue certificates for ``nodes`` in ``out``, creating an authority if the folder has none.
 
-    Files that are there are replaced with ``renew`` only; else nothing is written. Raises
-    CommandFailed.
+    ``cluster`` defaults to the authority's. If a file exists, nothing is written unless ``renew``
+    is set. Raises CommandFailed.
     """
     if len({node.node_id for node in nodes}) < len(nodes):
         raise CommandFailed("--node: a node is named twice", exit_code=2)
@@ -198,7 +197,7 @@ def _write_pair(
 
 
 def _replace(path: Path, content: bytes) -> None:
-    """Write a file that only its owner ever could read; who reads it meanwhile sees the old one."""
+    """Replace a file atomically with one that is private to its owner from its creation."""
     draft = path.with_name(f".{path.name}.new")
     with contextlib.suppress(FileNotFoundError):
         draft.unlink()
@@ -249,7 +248,7 @@ def _alternative_name(host: str) -> x509.GeneralName:
         return x509.DNSName(host)
 
 
-# --- What to type next --------------------------------------------------------------------------
+# Next steps
 
 
 def _next_steps(out: Path, nodes: Sequence[NodeSpec], *, renew: bool) -> str:
@@ -287,7 +286,7 @@ def _next_steps(out: Path, nodes: Sequence[NodeSpec], *, renew: bool) -> str:
 
 
 def _addresses(nodes: Iterable[NodeSpec]) -> list[tuple[str, str]]:
-    """Where each node listens for clients and for peers; several on one host have several ports."""
+    """Return each server's client and peer address. Servers on one host get different ports."""
     before: Counter[str] = Counter()
     found = []
     for node in nodes:

@@ -1,4 +1,4 @@
-"""``kotoba``: the client's commands, over the public API of any node."""
+"""Basic client commands (``status``, ``query``, ``op``, ``events``) and console output."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ __all__ = [
 
 _PIPE_WIDTH: Final = 1_000_000
 _CODE: Final = re.compile("[\\x00-\\x08\\x0b-\\x1f\\x7f-\\x9f]")
-"""Begins what a terminal obeys."""
+"""Control characters that can begin a terminal escape sequence."""
 
 
 def status(url: str, *, as_json: bool) -> None:
@@ -58,8 +58,10 @@ def query(
     as_of: str | None,
     timeout_ms: int | None,
 ) -> None:
-    """Ask a question: a query object, or a whole request with one in it. Of the rows only
-    ``columns``, with commas between them, where they are given."""
+    """Run a query object, or a whole request that contains one.
+
+    ``columns`` is an optional comma-separated list of the columns to print.
+    """
     asked = _require_object(_parse(text))
     body: dict[str, Any] = asked if "query" in asked else {"query": asked}
     given = {"consistency": consistency, "as_of": as_of, "timeout_ms": timeout_ms}
@@ -79,7 +81,7 @@ def query(
 
 
 def op(url: str, text: str, *, idempotency_key: str | None, consistency: str | None) -> None:
-    """Write: one operation, or a list of them as a batch."""
+    """Execute one operation, or a list of them as a batch."""
     operation = _parse(text)
     parameters = {} if consistency is None else {"consistency": consistency}
     if isinstance(operation, list):
@@ -105,8 +107,10 @@ def events(
     entities: bool = False,
     cluster: bool = False,
 ) -> None:
-    """Print what happens, as it happens, until Ctrl-C; with ``cluster`` only to the cluster, with
-    ``entities`` what each change made of its node or edge."""
+    """Print events until Ctrl-C.
+
+    ``cluster`` selects only cluster events; ``entities`` adds the node or edge after each change.
+    """
     if cluster:
         from cluster_core.graph.events import EventType
 
@@ -117,7 +121,7 @@ def events(
 async def _follow(
     url: str, types: str | None, since: str | None, *, entities: bool, as_json: bool
 ) -> None:
-    """On at another node where this one ends, for as long as one answers."""
+    """Stream events, failing over to another server as long as one responds."""
     import msgspec
 
     chosen = [name for name in (types or "").split(",") if name]
@@ -134,7 +138,7 @@ async def _follow(
 
 
 def read_argument(text: str) -> str:
-    """The argument itself, the file that ``@name`` names, or stdin for ``-``."""
+    """Return the argument itself, the content of the file ``@name``, or stdin for ``-``."""
     if text == "-":
         return sys.stdin.read()
     if text.startswith("@"):
@@ -148,7 +152,7 @@ def read_argument(text: str) -> str:
 
 @contextmanager
 def _typed_by_hand() -> Iterator[None]:
-    """What the cluster finds invalid was typed wrongly."""
+    """Report the cluster's ``invalid_request`` as a usage error."""
     try:
         yield
     except CommandFailed as error:
@@ -173,8 +177,9 @@ def _require_object(value: Any) -> dict[str, Any]:
 
 
 class Output(Console):
-    """What others have written may be made to be obeyed by a terminal, as codes that fill its
-    clipboard are: they are only shown."""
+    """A console that strips control characters, so that stored data cannot send terminal escape
+    sequences, such as those that set the clipboard.
+    """
 
     def render(
         self, renderable: RenderableType, options: ConsoleOptions | None = None
@@ -185,8 +190,10 @@ class Output(Console):
 
 
 def console() -> Console:
-    """Where tables go. Nothing is wrapped for a reader that is a program. What others have named,
-    labels and zones, may look like rich's markup, and is none."""
+    """Return the console for tables.
+
+    Piped output is not wrapped. Markup is off, because labels and zones may look like it.
+    """
     made = Output(highlight=False, markup=False, emoji=False)
     if made.is_terminal:
         return made
@@ -194,5 +201,5 @@ def console() -> Console:
 
 
 def print_json(value: Any) -> None:
-    """For ``--json``."""
+    """Print indented JSON, for ``--json``."""
     print(orjson.dumps(value, option=orjson.OPT_INDENT_2).decode())

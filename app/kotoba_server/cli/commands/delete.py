@@ -1,4 +1,4 @@
-"""``kotoba delete``: step by step, at whichever node answers."""
+"""Bulk deletion, ``kotoba delete``: deletes in steps, at any server that responds."""
 
 from __future__ import annotations
 
@@ -20,13 +20,14 @@ Kind = Literal["nodes", "edges"]
 _INTERRUPTED: Final = 130
 _COUNT_MS: Final = 60_000
 _STEP_MS: Final = 20_000
-"""For a thousand nodes with their edges; a step that needs longer ends half-way, and says so."""
+"""Timeout of one step, a thousand nodes with their edges. A slower step reports partial
+progress.
+"""
 _PATIENCE_S: Final = 300.0
 
 
 def delete_all(url: str, kind: Kind, label: str | None, *, yes: bool, as_json: bool) -> None:
-    """Delete all nodes with their edges, or all edges, or those with ``label``, once somebody has
-    said that he wants it."""
+    """After confirmation, delete all nodes or edges, or those with ``label``."""
     count = _count(url, kind, label)
     which = kind if label is None else f"{kind} with the label {label}"
     if count and not yes:
@@ -58,7 +59,7 @@ def _count(url: str, kind: Kind, label: str | None) -> int:
 
 
 def _ask(question: str, *, as_json: bool) -> None:
-    """Raises CommandFailed unless the answer is yes."""
+    """Ask for confirmation. Raises CommandFailed unless the user types yes."""
     if as_json or not sys.stdin.isatty():
         raise CommandFailed(f"{question} Add --yes to go on", exit_code=2)
     if console().input(f"{question}\ntype yes to go on: ").strip() != "yes":
@@ -75,7 +76,7 @@ async def _delete(
     with metered(quiet=quiet) as meter:
         meter.begin("deleting", float(count), unit="entities")
         async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
-            while count:  # of nothing nobody was asked, and what has come since then stays
+            while count:  # a count of 0 was never confirmed, so newer entities stay
                 answer = await api.request(
                     "DELETE", f"/v1/{kind}", parameters=given, accept=(409,), unsettled=_lost
                 )
@@ -89,5 +90,5 @@ async def _delete(
 
 
 def _lost(answer: ApiResponse) -> str | None:
-    """Others held all that the step wanted to delete."""
+    """Return a reason to retry if other writers held everything that the step tried to delete."""
     return "conflict with other writers" if answer.status == 409 else None

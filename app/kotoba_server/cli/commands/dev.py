@@ -1,4 +1,4 @@
-"""``kotoba-cluster dev``: a local cluster in one command, until Ctrl-C."""
+"""Development cluster, ``kotoba-cluster dev``: runs local servers until Ctrl-C."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ __all__ = ["dev"]
 
 _PLAIN_WIDTH: Final = 100
 _BOLT_PORT: Final = 7687
-"""Where drivers look unless they are told otherwise."""
+"""The default port of Neo4j's drivers."""
 
 
 def dev(nodes: int, port: int, data_dir: Path | None, bolt_port: int | None = None) -> None:
-    """Start ``nodes`` nodes on ``port`` and the ports after it; stop them on Ctrl-C or SIGTERM."""
+    """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM."""
     _check_ports(port, nodes)
     stopped = _stop_event()
     console = Console(highlight=False)
@@ -52,7 +52,7 @@ def dev(nodes: int, port: int, data_dir: Path | None, bolt_port: int | None = No
 
 
 def _check_ports(first: int, count: int) -> None:
-    """Else another cluster at these ports would be taken for ours, and be ready at once."""
+    """Fail if a port is taken; otherwise another cluster there would be mistaken for ours."""
     for port in range(first, first + count):
         try:
             socket.create_server(("127.0.0.1", port)).close()
@@ -78,7 +78,7 @@ def _stop_event() -> threading.Event:
 
 
 def _wait_ready(cluster: LocalCluster, stopped: threading.Event) -> float:
-    """Like wait_ready, but Ctrl-C ends it."""
+    """Run ``wait_ready`` so that Ctrl-C can interrupt it."""
     result: list[float | ClusterFailed] = []
 
     def wait() -> None:
@@ -128,7 +128,7 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
 
 
 def _how_to_join(cluster: LocalCluster) -> str:
-    """Nobody could guess that these nodes have a secret, nor where it is."""
+    """Return the command that adds a server, including the otherwise hidden cluster secret file."""
     *_, last = cluster.nodes.values()
     host, _, port = last.address.rpartition(":")
     name = f"node{len(cluster.nodes) + 1}"
@@ -147,7 +147,7 @@ def _what_stays(cluster: LocalCluster) -> str:
 
 
 def _watch(cluster: LocalCluster, stopped: threading.Event) -> None:
-    """Report each node that dies, once; fail when none is left."""
+    """Report each server's death once, and fail when none is left."""
     reported: set[str] = set()
     while not stopped.wait(0.25):
         for node in cluster.dead():
@@ -165,6 +165,6 @@ def _obituary(node: LocalNode) -> str:
 
 
 def _one_line(error: ClusterFailed) -> str:
-    """What went wrong, and the last line that the node itself said about it."""
+    """Return the error and the last line of the server's output."""
     lines = [line for line in str(error).splitlines() if line.strip()]
     return lines[0] if len(lines) == 1 else f"{lines[0]} {lines[-1]}"

@@ -1,4 +1,4 @@
-"""``kotoba distribution``: who has how much."""
+"""Replica distribution view, ``kotoba distribution``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _COUNTS: Final = ("virtual nodes", "replicas", "leads")
 
 
 def distribution(url: str, *, as_json: bool, watch: bool) -> None:
-    """The replicas and leaderships of each node, and how even that is."""
+    """Show each server's replicas and leaderships, and their variance."""
 
     def view(_: Console) -> RenderableType:
         return _page(request(url, "GET", _PATH))

@@ -1,4 +1,4 @@
-"""``kotoba indexes``: which property indexes there are, one more, one less."""
+"""Index commands, ``kotoba indexes``: list, add and drop property indexes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _POLL_S: Final = 0.2
 
 
 def show(url: str, *, as_json: bool) -> None:
-    """All that are declared, and how far they are."""
+    """List the declared indexes with their build progress."""
     answer = request(url, "GET", "/v1/indexes")
     if as_json:
         print_json(answer)
@@ -43,7 +43,7 @@ def show(url: str, *, as_json: bool) -> None:
 
 
 def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: float) -> None:
-    """Declare one; with ``wait_s`` until queries use it, or CommandFailed."""
+    """Declare an index, and wait up to ``wait_s`` until it is ready. Raises CommandFailed."""
     name = ",".join(names)
     body: dict[str, Any] = {"label": label}
     body |= {"property": name} if len(names) == 1 else {"properties": list(names)}
@@ -68,7 +68,7 @@ def _find(url: str, label: str, names: Sequence[str], *, unique: bool) -> dict[s
 
 
 def drop(url: str, label: str, names: Sequence[str], *, unique: bool) -> None:
-    """Queries stop using it at once; what it takes on the disk goes in the background."""
+    """Drop an index. Queries stop using it at once; its entries are removed in the background."""
     path = f"/v1/indexes/{quote(label, safe='')}/{','.join(quote(name, safe='') for name in names)}"
     parameters = {"unique": "true"} if unique else {}
     index = request(url, "DELETE", path, parameters=parameters)

@@ -1,4 +1,4 @@
-"""``kotoba issues``: what is wrong with the cluster, and what to do about it."""
+"""Diagnostics view, ``kotoba issues``: the cluster's problems and their remedies."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _STYLES: Final = {"critical": "red", "warning": "yellow", "notice": "cyan"}
 
 
 def issues(url: str, *, as_json: bool, watch: bool) -> None:
-    """The worst first."""
+    """Show the issues, most severe first."""
 
     def view(_: Console) -> RenderableType:
         return page(_notices(request(url, "GET", _PATH)["issues"]))

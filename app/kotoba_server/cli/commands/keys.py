@@ -1,4 +1,4 @@
-"""``kotoba keys``: who may ask the cluster, and what for."""
+"""API key commands, ``kotoba keys``: create, list and revoke."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _UNITS: Final = {"m": "minutes", "h": "hours", "d": "days"}
 
 
 def create(url: str, name: str, role: str, expires: str | None) -> None:
-    """Print a new key, alone on stdout; what there is to say of it goes to stderr."""
+    """Create a key. Only the key goes to stdout; the explanation goes to stderr."""
     expires_at = None if expires is None else _time_of(expires)
     body = {"name": name, "role": role, "expires_at": expires_at}
     made = request(url, "POST", "/v1/keys", body=body)
@@ -33,7 +33,7 @@ def create(url: str, name: str, role: str, expires: str | None) -> None:
 
 
 def show(url: str, *, as_json: bool) -> None:
-    """All that were not revoked."""
+    """List the keys that are not revoked."""
     answer = request(url, "GET", "/v1/keys")
     if as_json:
         print_json(answer)
@@ -54,13 +54,13 @@ def show(url: str, *, as_json: bool) -> None:
 
 
 def revoke(url: str, id: str) -> None:
-    """Returns when it is decided."""
+    """Revoke a key, and return once that is committed."""
     key = request(url, "DELETE", f"/v1/keys/{quote(id, safe='')}")
     console().print(f"{key['role']} key {key['id']} of {key['name']} is revoked")
 
 
 def _time_of(text: str) -> str:
-    """``90d`` from now, or a time as the API takes it."""
+    """Convert a duration such as ``90d`` to a time from now; pass a timestamp through."""
     span = re.fullmatch(r"([1-9][0-9]{0,4})([mhd])", text)
     if span is None:
         if "T" not in text:

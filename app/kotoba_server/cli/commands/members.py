@@ -1,4 +1,4 @@
-"""``kotoba members``: who belongs to the cluster, who answers, and who comes or goes."""
+"""Membership commands, ``kotoba members``: list, remove and configure servers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ __all__ = ["change", "give_up", "keep", "list_members", "remove"]
 _POLL_S: Final = 0.5
 
 SAID_WHEN_REMOVED: Final = "this node was removed from its cluster"
-"""How a node that is no member any more begins to refuse all requests."""
+"""The start of the error with which a removed server refuses all requests."""
 
 Member = dict[str, Any]
 
@@ -32,7 +32,7 @@ _STATES: Final = {
 
 
 def list_members(url: str, *, as_json: bool, watch: bool) -> None:
-    """All that are not removed."""
+    """List the members that are not removed."""
 
     def view(_: Console) -> RenderableType:
         members = request(url, "GET", "/v1/members")["members"]
@@ -44,7 +44,7 @@ def list_members(url: str, *, as_json: bool, watch: bool) -> None:
 
 
 def _notices(members: list[Member]) -> list[Notice]:
-    """What is out of the ordinary, the worst first."""
+    """Return notices about unusual states, most severe first."""
     silent = [one for one in members if one["heard"] == "failed" and one["state"] != "lost"]
     notices = [_silence(silent, members)] if silent else []
     slow = [one["node_id"] for one in members if one["heard"] == "suspected"]
@@ -56,7 +56,7 @@ def _notices(members: list[Member]) -> list[Notice]:
 
 
 def _verdict(url: str, members: list[Member]) -> Notice:
-    """All members answer, which does not mean that they hold the replicas that they should."""
+    """Report the cluster's health: replicas may be missing even if all members respond."""
     reasons = request(url, "GET", "/v1/health", accept=(503,))["reasons"]
     if not reasons:
         return Notice(f"{_count(members)}, all well", "green")
@@ -88,12 +88,12 @@ def _silence(silent: list[Member], members: list[Member]) -> Notice:
 
 
 def _pause(url: str, waiting: list[Member]) -> list[Notice]:
-    """Why nothing moves away from members that wait for it, where somebody wants that so."""
+    """Return a notice if paused rebalancing keeps replicas on members that are leaving."""
     if not any(one["replicas"] for one in waiting):
         return []
     try:
         is_paused = request(url, "GET", "/v1/rebalance")["paused"]
-    except CommandFailed:  # the node that we ask may be the one that leaves
+    except CommandFailed:  # the contacted server may be the one leaving
         is_paused = False
     if not is_paused:
         return []
@@ -121,7 +121,7 @@ _RESUME: Final = "to go on: kotoba rebalance --resume"
 
 
 def _table(members: list[Member]) -> RenderableType:
-    """With the columns that tell these members apart."""
+    """Build the table, with role and zone columns only if they are in use."""
     optional = {
         "role": any(one["role"] != "voter" for one in members),
         "zone": any(one["zone"] for one in members),
@@ -163,7 +163,7 @@ def _replicas(count: int) -> str:
 
 
 def remove(url: str, name: str, *, force: bool, wait_s: float) -> None:
-    """Let a node go; with ``wait_s`` until it has gone, or CommandFailed."""
+    """Remove a server, and wait up to ``wait_s`` until it is gone. Raises CommandFailed."""
     parameters = {"force": "true"} if force else {}
     member = request(url, "DELETE", _path(name), parameters=parameters)
     output = console()
@@ -173,7 +173,7 @@ def remove(url: str, name: str, *, force: bool, wait_s: float) -> None:
 
 
 def _wait_until_removed(url: str, member: Member, wait_s: float, output: Console) -> Member:
-    """On a terminal it says meanwhile how much is left."""
+    """Poll until the member is removed, showing progress on a terminal."""
     from rich.live import Live
 
     deadline = time.monotonic() + wait_s
@@ -208,10 +208,10 @@ def _removal(member: Member) -> Notice:
 
 
 def _as_of_now(url: str, member: Member) -> Member:
-    """What has become of it; as it was, where nobody can say."""
+    """Return the member's current state, or its previous one if that cannot be fetched."""
     try:
         listed = request(url, "GET", "/v1/members", parameters={"removed": "true"})["members"]
-    except CommandFailed as error:  # the node that we ask may be the one that leaves
+    except CommandFailed as error:  # the contacted server may be the one leaving
         return _removed_if_asked(url, member) if SAID_WHEN_REMOVED in str(error) else member
     return next((one for one in listed if one["member_id"] == member["member_id"]), member)
 
@@ -227,13 +227,13 @@ def _removed_if_asked(url: str, member: Member) -> Member:
 
 
 def keep(url: str, name: str) -> None:
-    """Take a removal back."""
+    """Cancel a removal."""
     member = request(url, "PATCH", _path(name), body={"state": "active"})
     console().print(f"{member['node_id']} stays")
 
 
 def give_up(url: str, name: str) -> None:
-    """Have others replace what a dead node has."""
+    """Start re-replication of a dead server's replicas."""
     member = request(url, "PATCH", _path(name), body={"given_up": True})
     again = "it stays a member, and gets its share again when it comes back"
     follow = "how far it is: kotoba rebalance --watch"
@@ -244,7 +244,7 @@ def give_up(url: str, name: str) -> None:
 def change(
     url: str, name: str, *, zone: str | None, role: str | None, virtual_nodes: int | None
 ) -> None:
-    """Say where a node stands, whether it votes, or as how many it counts."""
+    """Change a server's zone, role or placement weight."""
     changes = {"zone": zone, "role": role, "virtual_nodes": virtual_nodes}
     if all(change is None for change in changes.values()):
         raise Misused("say what to change: --zone, --role or --virtual-nodes")

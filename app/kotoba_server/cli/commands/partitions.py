@@ -1,4 +1,4 @@
-"""``kotoba partitions``: where each part of the graph is, who leads it, what is wrong with it."""
+"""Partition commands, ``kotoba partitions``: placement, leader transfer and CID look-up."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ __all__ = ["lead", "list_partitions", "locate"]
 _PATH: Final = "/v1/partitions"
 
 _OTHER_LINES: Final = 8
-"""Of the window: what is said above and below the table, and the next prompt."""
+"""Terminal lines kept for the text around the table and the next prompt."""
 
 
 class _Row(NamedTuple):
-    """What there is to say of a partition; ``rank``: how much it matters, the smallest first."""
+    """One row of the table. A lower ``rank`` is more urgent and sorts first."""
 
     rank: int
     partition: int
@@ -31,7 +31,7 @@ class _Row(NamedTuple):
 
 
 def list_partitions(url: str, *, as_json: bool, watch: bool, whole: bool) -> None:
-    """Those first that something is wrong with; ``whole`` also where the window is too small."""
+    """List partitions, those with problems first. ``whole`` ignores the terminal's height."""
 
     def view(output: Console) -> RenderableType:
         status = request(url, "GET", "/v1/status")
@@ -119,13 +119,13 @@ def _count(rows: list[_Row]) -> str:
 
 
 def lead(url: str, partition: int, name: str) -> None:
-    """Returns when it leads."""
+    """Transfer a partition's leadership, and return once the server leads."""
     status = request(url, "POST", f"{_PATH}/{partition}/leader", body={"node_id": name})
     console().print(f"partition {status['partition']} is led by {status['leader']}")
 
 
 def locate(url: str, cid: str) -> None:
-    """Where the entity with this CID is."""
+    """Print the partition and the servers that hold a CID."""
     found = request(url, "GET", f"{_PATH}/of", parameters={"key": cid})
     leader = found["leader"] or "nobody"
     console().print(

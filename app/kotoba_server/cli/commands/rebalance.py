@@ -1,4 +1,4 @@
-"""``kotoba rebalance``: what moves between the nodes, how long it takes, and whether it may."""
+"""Rebalancing command, ``kotoba rebalance``: shows, pauses and resumes replica moves."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def rebalance(
     as_json: bool,
     watch: bool,
 ) -> None:
-    """Change what is given, and show what moves."""
+    """Apply the given changes, then show the moves."""
     if paused is not None or leader_zones is not None:
         request(url, "POST", _PATH, body={"paused": paused, "leader_zones": leader_zones})
 
@@ -48,7 +48,7 @@ def _page(status: dict[str, Any]) -> RenderableType:
 
 
 def notice(status: dict[str, Any]) -> Notice:
-    """How much there is still to do, and what keeps it from being done."""
+    """Summarize the remaining moves and anything that blocks them."""
     left = status["replicas_left"]
     still = f"{left} replica{'s' * (left != 1)} still to move"
     if status["paused"]:
@@ -71,7 +71,7 @@ def notice(status: dict[str, Any]) -> Notice:
 
 
 def move_text(move: dict[str, Any]) -> str:
-    """``node1 to node4: copying, 12.0 MiB``, with what is known of it."""
+    """Format a move, for example ``node1 to node4: copying, 12.0 MiB``."""
     places = " to ".join(" ".join(nodes) for nodes in (move["sources"], move["targets"]) if nodes)
     return f"{places}: {_step(move)}"
 

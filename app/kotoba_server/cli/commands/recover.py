@@ -1,7 +1,7 @@
-"""``kotoba-cluster recover``: go on with what is left when a majority is lost for good.
+"""Quorum-loss recovery command, ``kotoba-cluster recover``.
 
-How that is safe is said in :mod:`cluster_core.jobs.disaster_recovery`. Here people are told what it means, and
-asked, before anything changes.
+:mod:`cluster_core.jobs.disaster_recovery` explains why the procedure is safe. This module shows the
+consequences and asks for confirmation before anything changes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ T = TypeVar("T")
 
 
 def recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
-    """All steps for a node that is the only one left."""
+    """Inspect, plan and apply in one step, for a single surviving server."""
     _run(_recover(data_dir, yes=yes, as_json=as_json))
 
 
@@ -62,7 +62,7 @@ async def _recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
 
 
 def inspect_node(data_dir: Path) -> None:
-    """Print what :func:`make_plan` reads."""
+    """Print the inspection that :func:`make_plan` reads."""
 
     async def look() -> StoreInspection:
         async with _store(data_dir) as engine:
@@ -72,7 +72,7 @@ def inspect_node(data_dir: Path) -> None:
 
 
 def make_plan(files: Sequence[Path], out: Path, *, yes: bool, as_json: bool) -> None:
-    """Write what :func:`apply_plan` reads."""
+    """Write the plan that :func:`apply_plan` reads."""
     recovery_plan = _run(_planned([_read(file, StoreInspection) for file in files]))
     _show(recovery_plan, as_json=as_json)
     if not _may_go_on(yes=yes, as_json=as_json):
@@ -88,7 +88,7 @@ def make_plan(files: Sequence[Path], out: Path, *, yes: bool, as_json: bool) -> 
 
 
 def apply_plan(file: Path, data_dir: Path) -> None:
-    """Carry it out at one node."""
+    """Apply a plan to one server's data folder."""
     recovery_plan = _read(file, RecoveryPlan)
 
     async def carry_out() -> bool:
@@ -101,7 +101,7 @@ def apply_plan(file: Path, data_dir: Path) -> None:
         console().print("this was done before: start the node as ever")
 
 
-# Stores and files.
+# Stores and files
 
 
 def _run(work: Coroutine[Any, Any, T]) -> T:
@@ -113,7 +113,7 @@ def _run(work: Coroutine[Any, Any, T]) -> T:
 
 @asynccontextmanager
 async def _store(data_dir: Path) -> AsyncIterator[Engine]:
-    """Raises CommandFailed where there is none, or a node runs on it."""
+    """Open a store. Raises CommandFailed if there is none, or if a server is using it."""
     if not has_data(data_dir) and not (data_dir / IDENTITY_COPY).exists():
         raise CommandFailed(f"--data-dir: there is no data of a node in {data_dir}", exit_code=2)
     write_privately()
@@ -129,7 +129,7 @@ async def _store(data_dir: Path) -> AsyncIterator[Engine]:
         runs = "another process" in error.detail
         raise CommandFailed(f"{error}{'; stop the node first' if runs else ''}") from None
     finally:
-        give_to_owner(data_dir)  # an opening that fails makes files too
+        give_to_owner(data_dir)  # a failed open also creates files
 
 
 def _now() -> Timestamp:
@@ -141,7 +141,7 @@ class _Versioned(msgspec.Struct):
 
 
 def _read(file: Path, kind: type[T]) -> T:
-    """Raises CommandFailed."""
+    """Read an inspection or a plan. Raises CommandFailed."""
     try:
         data = file.read_bytes()
         found = msgspec.json.decode(data, type=_Versioned).format
@@ -159,11 +159,11 @@ def _read(file: Path, kind: type[T]) -> T:
     )
 
 
-# The lost.
+# Planning
 
 
 async def _planned(remains: Sequence[StoreInspection]) -> RecoveryPlan:
-    """Raises CommandFailed where somebody lives who is said to be lost."""
+    """Make the plan. Raises CommandFailed if a server that it gives up still responds."""
     recovery_plan = plan(remains)
     alive = await asyncio.gather(
         *(asyncio.to_thread(listens_at, one.address) for one in recovery_plan.gone)
@@ -177,11 +177,11 @@ async def _planned(remains: Sequence[StoreInspection]) -> RecoveryPlan:
     return recovery_plan
 
 
-# What people are told.
+# Output and confirmation
 
 
 def _may_go_on(*, yes: bool, as_json: bool) -> bool:
-    """Whether somebody says so. Raises CommandFailed where not."""
+    """Ask for confirmation; with ``as_json``, return ``yes``. Raises CommandFailed on a refusal."""
     if yes or as_json:
         return yes
     if not sys.stdin.isatty():
@@ -226,7 +226,7 @@ def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
 
 
 def _table(fates: Iterable[PartitionPlan]) -> Table:
-    """Partitions of which the same is to be said are one row; ``--json`` has each."""
+    """Build the table, with one row for partitions with the same outcome."""
     rows: dict[tuple[str, str, bool], list[PartitionPlan]] = {}
     for fate in fates:
         rows.setdefault((fate.node, fate.loss, fate.differs), []).append(fate)
@@ -253,7 +253,7 @@ def _loss(alike: Sequence[PartitionPlan]) -> Text:
 
 
 def _ranges(numbers: Sequence[int]) -> str:
-    """``0-3, 7``."""
+    """Format ascending numbers as ranges, such as ``0-3, 7``."""
     found: list[list[int]] = []
     for number in numbers:
         if found and found[-1][-1] == number - 1:
@@ -264,7 +264,7 @@ def _ranges(numbers: Sequence[int]) -> str:
 
 
 def _document(recovery_plan: RecoveryPlan) -> dict[str, Any]:
-    """The same for programs."""
+    """Return the plan for ``--json``."""
     return {
         "cluster_id": recovery_plan.initial_cluster.cluster_id,
         "replaces": recovery_plan.replaces,

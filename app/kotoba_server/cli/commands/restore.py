@@ -1,7 +1,7 @@
-"""``kotoba restore``: begin one, look on, insist, give up.
+"""Restore command, ``kotoba restore``: start, watch, force or abandon a restore.
 
-Exit codes: 0 the cluster is as was asked for; 1 it is not, and the sentence says what to do; 2
-asked for wrongly; 130 interrupted, while the restore goes on.
+Exit codes: 0 success; 1 failure, and the message says what to do; 2 usage error; 130 interrupted,
+while the restore continues.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ __all__ = ["begin", "go_on", "show"]
 _INTERRUPTED: Final = 130
 _PATIENCE_S: Final = 300.0
 _CATALOGUE_S: Final = 120.0
-"""A node reads what the target says of all its backups before it answers."""
+"""A server reads the manifests of all backups in the target before it responds."""
 
 
 def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> None:
-    """Returns when the cluster is open."""
+    """Start a restore, and return when the cluster is open."""
     body = {"target": target if "://" in target else os.path.abspath(target), **options}
     status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
     if not as_json:
@@ -40,7 +40,7 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
 
 
 def go_on(url: str, how: Literal["watch", "insist", "give_up"], *, as_json: bool) -> None:
-    """With the restore that there is, to its end."""
+    """Watch, force or abandon the current restore, and wait for its end."""
     status = request(url, "DELETE" if how == "give_up" else "GET", PATH)
     if how == "insist":
         if status["state"] not in get_args(Obstacle):
@@ -54,7 +54,7 @@ def go_on(url: str, how: Literal["watch", "insist", "give_up"], *, as_json: bool
 
 
 def show(url: str, *, as_json: bool) -> None:
-    """As it is now."""
+    """Print the status of the last restore."""
     _print(request(url, "GET", PATH), as_json=as_json)
 
 
@@ -69,7 +69,7 @@ def _watched(url: str, status: Status) -> Status:
     except CommandFailed as error:
         if not (status["api_keys"] and api_key() is None and str(error).startswith("unauthorized")):
             raise
-        # The very last step brings these keys, and so locks out who has none.
+        # The last step restores the API keys, which locks out a client without one.
         return {**status, "state": "done", "nodes": None, "edges": None}
     except KeyboardInterrupt:
         why = "interrupted; the restore goes on, and kotoba restore --watch shows it"

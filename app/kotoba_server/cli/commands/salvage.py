@@ -1,4 +1,4 @@
-"""Opens the store of a stopped server for ``kotoba-cluster recover``, salvaging a damaged one."""
+"""Store salvage for ``kotoba-cluster recover``: copies what is readable from a damaged store."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ damaged store since, or an operator may have put a file back."""
 
 @asynccontextmanager
 async def recoverable_store(folder: Path) -> AsyncIterator[Engine]:
-    """The store in ``folder`` or, if that is damaged, a copy of what is readable.
+    """Open the store in ``folder`` or, if it is damaged, a copy of what is readable.
 
     The copy replaces the damaged store only once a recovery has been applied to it. Until then it
     stays in a subfolder, where the next step of the same recovery finds it.
@@ -61,7 +61,7 @@ async def recoverable_store(folder: Path) -> AsyncIterator[Engine]:
 
 
 def _data_files(folder: Path) -> dict[str, int]:
-    """Names and sizes. Empty logs are left out, since a refused attempt to open may add one."""
+    """Return file names and sizes. Empty logs are left out, since a failed open may add one."""
     files = [path for path in folder.iterdir() if is_sst(path.name) or is_wal(path.name)]
     return {path.name: size for path in files if (size := path.stat().st_size)}
 

@@ -1,7 +1,7 @@
-"""``kotoba standby``: begin, look, switch, promote, stop.
+"""Standby cluster command, ``kotoba standby``: start, status, switchover, promotion and stop.
 
-Exit codes: 0 the cluster is as was asked for; 1 it is not, or not yet, and the sentence says what
-is in the way; 2 asked for wrongly; 130 interrupted, while the cluster goes on.
+Exit codes: 0 success; 1 failed or not finished, and the message names the obstacle; 2 usage error;
+130 interrupted, while the cluster continues.
 """
 
 from __future__ import annotations
@@ -23,25 +23,25 @@ PATH: Final = "/v1/follow"
 _INTERRUPTED: Final = 130
 _LOOK_EVERY_S: Final = 0.1
 _PATIENCE_S: Final = 30.0
-"""With one and the same problem."""
+"""Time for which a problem may persist before the command stops waiting."""
 _LASTING: Final = ("open", "following", "stopped", "fenced", "promoted")
 
 Status = dict[str, Any]
 
 
 def begin(url: str, source: str, *, as_json: bool) -> None:
-    """Returns when that is decided: the copy may take hours, and need another key to be watched."""
+    """Start replicating, without waiting: the copy may take hours and may change the API keys."""
     status = request(url, "POST", PATH, body={"source": source.rstrip("/")}, answer_s=30.0)
     _print(status, as_json=as_json)
 
 
 def show(url: str, *, as_json: bool) -> None:
-    """As it is now."""
+    """Print the standby status."""
     _print(request(url, "GET", PATH), as_json=as_json)
 
 
 def change(url: str, how: str, *, as_json: bool) -> None:
-    """Returns when the cluster has come to a state that lasts."""
+    """Request a state change, and return when the cluster reaches a stable state."""
     method, path = ("DELETE", PATH) if how == "empty" else ("POST", f"{PATH}/{how}")
     status = _awaited(url, request(url, method, path), lambda now: now["state"] in _LASTING)
     _print(status, as_json=as_json)

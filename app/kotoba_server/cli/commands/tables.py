@@ -1,4 +1,4 @@
-"""What the client prints: JSON of the public API as tables and lines for people."""
+"""Text output of the client: renders API responses as tables and lines."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _GAP: Final = 2
 _VALUE_WIDTH: Final = 60
 """A longer value is cut in a table; --json shows all of it."""
 _UNCUT: Final = 1_000
-"""Columns, more than a table of ours needs."""
+"""A console width that exceeds all our tables."""
 
 
 def print_status(console: Console, status: dict[str, Any], health: dict[str, Any]) -> None:
-    """Members, leaders, partitions and health of a cluster, as one node sees it."""
+    """Print the members, leaders, partitions and health of a cluster, as one server sees them."""
     partitions, membership = status["partitions"], status["membership"]
     healthy = health.get("is_healthy", False)
     console.print(
@@ -76,7 +76,7 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
 
 
 def _print_whole(console: Console, table: Table) -> None:
-    """A terminal that is too narrow breaks the lines itself: a cut address is of no use."""
+    """Print without truncation, because a cut address is useless. The terminal wraps the lines."""
     narrow, console.width = console.width, _UNCUT
     console.print(table)
     console.width = narrow
@@ -85,7 +85,7 @@ def _print_whole(console: Console, table: Table) -> None:
 def _members_table(
     nodes: list[dict[str, Any]], replication: dict[str, Any], *, whole: bool
 ) -> Table:
-    """Unless ``whole``, without the columns that tell none of the nodes from another."""
+    """Build the table. Unless ``whole``, omit columns that are equal for all servers."""
     lag = replication["replication_lag_ms"]
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
     optional = [
@@ -112,9 +112,9 @@ def _members_table(
 def print_result(
     console: Console, answer: dict[str, Any], columns: Sequence[str] = ()
 ) -> list[str]:
-    """The rows of a query's answer as a table (of a graph two), and how it came about.
+    """Print a query's rows as a table (two for a subgraph), followed by its statistics.
 
-    Of ``columns``, where they are given, nothing is cut. Returns those that no row has.
+    Values of selected ``columns`` are not truncated. Returns the columns that no row has.
     """
     tables = _tables(answer["rows"])
     missing = set(columns)
@@ -141,7 +141,7 @@ def print_result(
 
 
 def _tables(rows: list[dict[str, Any]]) -> dict[str, list[dict[str, Any]]]:
-    """What to show, by what one line of it is."""
+    """Return the tables to print, keyed by the noun for one of their rows."""
     if len(rows) != 1 or rows[0].keys() != {"nodes", "edges"}:
         return {"row": rows}
     nodes, edges = rows[0]["nodes"], rows[0]["edges"]
@@ -163,7 +163,7 @@ def _count(value: Any) -> str:
 
 
 def print_rows(console: Console, rows: list[dict[str, str]], columns: Sequence[str]) -> None:
-    """As a table where it fits, else one block of lines a row, so that nothing is broken up."""
+    """Print a table if it fits, else one block of lines per row, so that no value is split."""
     names = list(columns or dict.fromkeys(name for row in rows for name in row if row[name]))
     widths = {
         name: max(cell_len(row.get(name, "")) for row in [*rows, {name: name}]) for name in names
@@ -190,8 +190,10 @@ _HIDDEN: Final = frozenset({"version", "created_at", "updated_at"})
 
 
 def _flat(row: dict[str, Any], prefix: str = "", chosen: Sequence[str] = ()) -> dict[str, str]:
-    """A row as columns: properties become columns of their own. What no one reads is left out, and
-    a long value cut, unless somebody has ``chosen`` columns."""
+    """Flatten a row, with a column for each property.
+
+    Unless columns are ``chosen``, metadata is hidden and long values are truncated.
+    """
     columns: dict[str, str] = {}
     cell = _text_of if chosen else _cell
     for name, value in row.items():
@@ -227,7 +229,7 @@ def _text_of(value: Any) -> str:
 
 
 def _entity_name(item: Any) -> str:
-    """An entity inside a list (of a path) by what tells it apart for a reader."""
+    """Return a short name for a list item, such as an entity of a path."""
     if not isinstance(item, dict):
         return item if isinstance(item, str) else orjson.dumps(item).decode()
     if "/" in item:
@@ -245,7 +247,7 @@ def _short(text: str) -> str:
 
 
 def size(count: float) -> str:
-    """Of so many bytes."""
+    """Format a number of bytes."""
     for unit in ("B", "KiB", "MiB", "GiB"):
         if count < 1024:
             return f"{count:.0f} {unit}" if unit == "B" else f"{count:.1f} {unit}"
@@ -273,7 +275,7 @@ _EVENT_STYLE: Final = {
 
 
 def print_events_line(console: Console, event: dict[str, Any]) -> None:
-    """One event as one line: when, what, and its fields; of an entity those that say more."""
+    """Print an event as one line: time, type and the informative fields."""
     kind = event.get("type", "")
     when = event.get("at") or event.get("timestamp") or ""
     hidden = {"type", "at", "id", "timestamp"}

@@ -1,8 +1,7 @@
-"""Views of a cluster for somebody who was woken up: first what is wrong and what to do about it,
-then a table. They are printed once, or kept up to date until Ctrl-C.
+"""Operator views: problems and remedies first, then a table; printed once or with ``--watch``.
 
-They take 80 columns, say nothing by colour alone, and stay as they are while nothing changes. Into
-a pipe goes the same text, anew whenever it has changed; as JSON, a document a line.
+Views fit 80 columns, never rely on colour alone, and stay the same while nothing changes. A pipe
+receives the text again after each change; JSON output is one document per line.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ REFRESH_S: Final = 1.0
 
 
 class Notice(NamedTuple):
-    """What is so, in a sentence, and what to do: sentences or commands, each a line of its own."""
+    """A one-sentence finding, with advice as lines of text or commands."""
 
     text: str
     style: str = ""
@@ -36,7 +35,7 @@ class Notice(NamedTuple):
 
 
 def page(notices: Sequence[Notice], *parts: RenderableType) -> Group:
-    """What is to be known first, then the rest."""
+    """Lay out the notices, followed by the other parts."""
     lines: list[RenderableType] = []
     for notice in notices:
         lines.append(Text(notice.text, f"bold {notice.style}".strip()))
@@ -45,7 +44,7 @@ def page(notices: Sequence[Notice], *parts: RenderableType) -> Group:
 
 
 def table(*columns: str, right: Sequence[str] = ()) -> Table:
-    """An empty one, with the columns ``right`` aligned for numbers."""
+    """Create an empty table; the columns in ``right`` are right-aligned."""
     made = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
     for name in columns:
         made.add_column(name, justify="right" if name in right else "left", overflow="fold")
@@ -53,7 +52,7 @@ def table(*columns: str, right: Sequence[str] = ()) -> Table:
 
 
 def duration(seconds: float) -> str:
-    """About how long, in one unit."""
+    """Format an approximate duration in one unit."""
     for unit, size in (("d", 86_400), ("h", 3_600), ("min", 60)):
         if seconds >= 2 * size or (unit == "min" and seconds >= size):
             return f"{seconds / size:.0f} {unit}"
@@ -61,7 +60,7 @@ def duration(seconds: float) -> str:
 
 
 def names(some: Sequence[str]) -> str:
-    """``node1, node2 and node3``."""
+    """Join names as ``node1, node2 and node3``."""
     return " and ".join(filter(None, (", ".join(some[:-1]), some[-1])))
 
 
@@ -72,8 +71,10 @@ def show(
     as_json: bool,
     watch: bool,
 ) -> None:
-    """Print what one of them returns: ``document`` is the API's own, ``view`` is for people. With
-    ``watch`` until Ctrl-C, also while the node does not answer."""
+    """Print the API's ``document`` as JSON, or else the ``view``.
+
+    ``watch`` refreshes until Ctrl-C, even while the server does not respond.
+    """
     output = console()
     if not watch:
         if as_json:
@@ -111,7 +112,9 @@ def _print_changes(text: Callable[[], str]) -> None:
 
 
 def _answers(ask: Callable[[], Any]) -> Iterator[tuple[Any, CommandFailed | None]]:
-    """The newest answer, again and again, and why there is no newer one. The first has to come."""
+    """Poll forever, yielding the latest result and any error. An error in the first poll is
+    raised.
+    """
     answer = ask()
     yield answer, None
     while True:

@@ -1,1 +1,1 @@
-"""How the commands talk to a cluster: over the public API, as any other program does."""
+"""Connection layer of the commands, which use the public API like any other client."""

@@ -1,8 +1,6 @@
-"""A cluster that is loaded or exported: requests go around all nodes, and are repeated while they
-may be.
+"""Retrying API client for long-running commands; it spreads requests over all servers.
 
-Only what is certainly or harmlessly repeatable goes through here: reads, and writes under an
-Idempotency-Key.
+Only requests that are safe to repeat may use it, such as reads and writes with an Idempotency-Key.
 """
 
 from __future__ import annotations
@@ -26,24 +24,24 @@ from kotoba_server.command_errors import CommandFailed
 __all__ = ["TRANSIENT", "Api", "ApiResponse", "GaveUp", "one_ahead", "together"]
 
 TRANSIENT: Final = frozenset(kind.code for kind in RetryError.__subclasses__())
-"""Codes after which the same request may succeed."""
+"""Error codes after which the same request may succeed."""
 
 _ANSWER_S: Final = 60.0
-"""As long as a node takes for anything: each request says itself how long it may take."""
+"""The longest time that a server spends on a request; each request sets its own timeout."""
 _TOLD_AFTER_S: Final = 5.0
-"""Without any success, before somebody is told: an election takes less."""
+"""Time without any success before the user is told. An election takes less."""
 
 T = TypeVar("T")
 
 
 class GaveUp(CommandFailed):
-    """The cluster did not take it for longer than we were willing to wait."""
+    """The request was retried for the allowed time without success."""
 
 
 class ApiResponse(NamedTuple):
     status: int
     headers: Mapping[str, str]
-    """By their names in any case."""
+    """Header names are case-insensitive."""
     content: bytes
 
     def json(self) -> Any:
@@ -62,8 +60,11 @@ def _nobody(why: str) -> None:
 
 
 class Api:
-    """See the module; an async context manager. ``patience_s``: for how long a request is repeated
-    before GaveUp; while none at all succeeds ``waiting`` is told why, again and again."""
+    """A retrying client of the whole cluster; an async context manager.
+
+    A request is retried for ``patience_s`` before GaveUp is raised. While no request succeeds,
+    ``waiting`` is called repeatedly with the reason.
+    """
 
     def __init__(
         self, url: str, *, patience_s: float, waiting: Callable[[str], None] = _nobody
@@ -110,10 +111,11 @@ class Api:
         unsettled: Unsettled = _settled,
         patience_s: float | None = None,
     ) -> ApiResponse:
-        """The answer, from whichever node gives one. A ``body`` of bytes is sent as it is.
-        ``accept``: statuses that are an answer, beside those of success. ``unsettled`` says of an
-        answer why it has to be asked for again. Raises CommandFailed for one that will not
-        change."""
+        """Send a request to any server and return the response. A ``body`` of bytes is sent as is.
+
+        ``accept`` lists error statuses to return instead of raising. ``unsettled`` returns a reason
+        if a response calls for another attempt. Raises CommandFailed for a permanent error.
+        """
         request = Request(
             method=method,
             path=path,
@@ -161,7 +163,7 @@ def _gave_up(began: float, why: str) -> GaveUp:
 
 
 async def together(works: Iterable[Coroutine[Any, Any, None]]) -> None:
-    """Run all; the first that fails ends the others, and its error is raised."""
+    """Run all concurrently. The first failure cancels the others and is raised."""
     try:
         async with asyncio.TaskGroup() as group:
             for work in works:
@@ -171,7 +173,7 @@ async def together(works: Iterable[Coroutine[Any, Any, None]]) -> None:
 
 
 async def one_ahead(items: AsyncIterator[T]) -> AsyncIterator[T]:
-    """``items``; while each is worked on, the next one is on its way."""
+    """Yield ``items``, prefetching the next one while the current one is processed."""
     ended = object()
     coming = asyncio.ensure_future(anext(items, ended))
     try:

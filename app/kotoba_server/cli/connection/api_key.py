@@ -1,4 +1,4 @@
-"""The API key of this process: it goes along with every request of every command."""
+"""The process-wide API key, which is sent with every request."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ _keys: list[str] = []
 
 
 def use_key(key: str | None) -> None:
-    """Ask with this key from now on; None: without one."""
+    """Set the key for all later requests; None sends no key."""
     _keys[:] = [] if key is None else [key]
 
 
 def api_key() -> str | None:
-    """What a request needs to be let in."""
     return _keys[0] if _keys else None

@@ -1,4 +1,4 @@
-"""Which node the commands ask, with which key, and whom they trust."""
+"""Connection setup: chooses the server, the API key and the trusted certificate authorities."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ __all__ = ["connect"]
 
 
 def connect(given: Mapping[str, Any]) -> str:
-    """The URL of a node of the cluster, by the options ``url``, ``key_file`` and ``tls_ca``.
+    """Apply the options ``url``, ``key_file`` and ``tls_ca``, and return the URL to use.
 
-    Of several that are named, one that serves. Raises CommandFailed.
+    Among several URLs, a ready server is preferred. Raises CommandFailed.
     """
     named = {**given, "url": ",".join(given.get("url") or ()) or None}
     try:

@@ -1,7 +1,7 @@
-"""JSON from users, read so that nothing of it is lost silently.
+"""Strict JSON parsing of user input, so that no data is lost silently.
 
-orjson reads an integer that 64 bits cannot hold as a float, and of a repeated key the last value.
-The HTTP API refuses both, so what is read here before it is sent must be refused here.
+orjson reads an integer beyond 64 bits as a float, and keeps the last value of a duplicate key. The
+HTTP API refuses both, so input that is parsed before it is sent must be refused here.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ _INT_CHARACTERS_MAX: Final = len(str(INT_MIN))
 
 
 class BadJson(ValueError):
-    """No JSON, or more than a value can hold; the message says which."""
+    """The text is not JSON, or cannot be represented without loss."""
 
 
 def read_json(text: str) -> Any:
-    """The document that ``text`` spells. Raises BadJson.
+    """Parse ``text``. Raises BadJson.
 
-    The second parse is for its hooks alone. It takes ten times as long as the first, 5 to 15 µs for
-    a short object, which is little beside the 100 µs or more that a cluster takes to write it.
+    The second parse only runs the checking hooks. It takes ten times as long as the first, 5 to 15
+    µs for a short object, which is little beside the 100 µs or more of a write.
     """
     try:
         document = orjson.loads(text)

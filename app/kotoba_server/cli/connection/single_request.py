@@ -1,4 +1,4 @@
-"""One node, asked once: its answer, or its problem in one line."""
+"""Single requests to one server without retries, server probes, and one-line error messages."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from kotoba_server.command_errors import CommandFailed
 __all__ = ["failure_line", "first_in_reach", "listens_at", "request"]
 
 _PROBE_S: Final = 1.0
-"""The client allows another second for the way."""
+"""The client adds another second for the network."""
 
 _ADVICE: Final = {
     "unauthorized": "; set KOTOBA_API_KEY, or say kotoba --key-file FILE",
     "no_leader": "; who is missing: kotoba members",
     "forbidden": "; an admin makes one: kotoba keys create NAME --role ROLE",
 }
-"""What to do, where it is another command."""
+"""Hints by error code, where another command helps."""
 
 
 def first_in_reach(urls: Sequence[str]) -> str:
-    """The first node that serves; else the first that answers at all, or the first."""
+    """Return the first ready server, else the first that responds, else the first."""
     answering = None
     for url in urls:
         try:
@@ -45,7 +45,7 @@ def first_in_reach(urls: Sequence[str]) -> str:
 
 
 def listens_at(address: str) -> bool:
-    """Whether a node of any cluster does, be it too busy to answer."""
+    """Return whether a server of any cluster listens there, even one too busy to respond."""
     anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
     for scheme in ("http", "https"):
@@ -76,8 +76,11 @@ def request(
     accept: tuple[int, ...] = (),
     answer_s: float = ANSWER_S_MAX,
 ) -> dict[str, Any]:
-    """The answer. ``accept``: statuses that are one, beside those of success. Raises CommandFailed
-    with a problem, and where there is none within ``answer_s`` and a moment."""
+    """Send one request and return its JSON response.
+
+    ``accept`` lists error statuses to return instead of raising. Raises CommandFailed for other
+    errors, and if no response arrives within about ``answer_s``.
+    """
     try:
         content = None if body is None else orjson.dumps(body)
     except orjson.JSONEncodeError as error:
@@ -102,8 +105,7 @@ def request(
 
 
 def failure_line(error: KotobaError) -> str:
-    """What went wrong in one line: of a problem its code, its detail, where, and whether to
-    retry."""
+    """Format an error as one line: code, detail, location and retry advice."""
     if isinstance(error, Unreachable):
         return _unreachable(error.url, error.why)
     if not isinstance(error, ProblemError):

@@ -1,4 +1,4 @@
-"""Whom the commands trust when they speak TLS: the system's authorities, and ``--tls-ca``."""
+"""TLS trust store of the commands: the system's certificate authorities, and ``--tls-ca``."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ __all__ = ["tls_for", "trust"]
 
 
 def tls_for(url: str) -> ssl.SSLContext | None:
-    """What is needed to ask at ``url``."""
+    """Return the TLS context for ``url``, or None for plain HTTP."""
     return _context() if url.startswith("https:") else None
 
 
 @cache
 def _context() -> ssl.SSLContext:
-    """The one context of this process: reading the system's authorities takes 10 ms or more."""
+    """Return the shared context. Loading the system's authorities takes 10 ms or more."""
     return ssl.create_default_context()
 
 
 def trust(authorities: Path) -> None:
-    """From now on, in this process. Raises CommandFailed."""
+    """Trust additional authorities for the rest of this process. Raises CommandFailed."""
     try:
         _context().load_verify_locations(authorities)
-    except OSError as error:  # an SSLError is one
+    except OSError as error:  # includes SSLError
         why = "it has no certificate in PEM" if isinstance(error, ssl.SSLError) else error.strerror
         raise CommandFailed(f"--tls-ca: cannot use {authorities}: {why}", exit_code=2) from None

@@ -1,1 +1,1 @@
-"""``kotoba-cluster demo``: the standard library as a graph, in a cluster that loses a node."""
+"""Demo, ``kotoba-cluster demo``: loads Python's standard library as a graph and kills a server."""

@@ -42,9 +42,9 @@ _SKIPPED_FOLDERS: Final = frozenset(
     }
 )
 _ALIAS_DEPTH_MAX: Final = 16
-"""How many imports a name is followed through; they may form a ring."""
+"""Maximum imports through which a name is followed; imports may form a cycle."""
 _BASES_MAX: Final = 64
-"""How many classes are searched for an inherited method."""
+"""Maximum classes searched for an inherited method."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class CodeVertex:
 
 @dataclass(frozen=True, slots=True)
 class CodeEdge:
-    """An edge between two vertices, by their names. At most one of a label between two."""
+    """An edge between two named vertices. A pair has at most one edge of each label."""
 
     label: str
     source: str
@@ -68,7 +68,7 @@ class CodeEdge:
 
 @dataclass(slots=True)
 class CodeGraph:
-    """What :func:`read_code_graph` found. ``skipped``: files that are no Python of this version."""
+    """The result of :func:`read_code_graph`. ``skipped`` lists the files that did not parse."""
 
     vertices: list[CodeVertex] = field(default_factory=list)
     edges: list[CodeEdge] = field(default_factory=list)
@@ -83,7 +83,7 @@ def standard_library() -> Path:
 
 
 def read_code_graph(root: Path) -> CodeGraph:
-    """The graph of all Python files below ``root``, but for tests and installed packages."""
+    """Build the graph of all Python files below ``root``, except tests and installed packages."""
     graph = CodeGraph()
     modules: dict[str, _Module] = {}
     with _no_collection():
@@ -98,7 +98,7 @@ def read_code_graph(root: Path) -> CodeGraph:
 
 @contextlib.contextmanager
 def _no_collection() -> Iterator[None]:
-    """Millions of syntax nodes live until the end: the collector would only walk over them."""
+    """Pause garbage collection: millions of syntax nodes stay alive until the end anyway."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -111,7 +111,7 @@ def _no_collection() -> Iterator[None]:
 def _source_files(root: Path) -> list[Path]:
     found = (path.relative_to(root) for path in root.rglob("*.py"))
     kept = (path for path in found if _SKIPPED_FOLDERS.isdisjoint(path.parts))
-    # Only what can be imported: no folder with a hyphen in its name is a package.
+    # Keep only importable files: a folder with a hyphen in its name is not a package.
     named = (path for path in kept if all(part.isidentifier() for part in _parts(path)))
     return [root / path for path in sorted(named)]
 
@@ -148,7 +148,7 @@ class _Alias:
 
 
 _Bindings = dict[str, "str | _Alias"]
-"""Names of a scope: the vertex that a definition made, or what an import bound."""
+"""The names of a scope, each bound to a defined vertex or to an import."""
 
 
 class _Module:
@@ -194,7 +194,7 @@ class _Function:
     first_parameter: str | None = None
     calls: list[ast.Call] = field(default_factory=list)
     local: frozenset[str] = frozenset()
-    """Names that it assigns: what they hold is not known."""
+    """Names that it assigns, whose values are unknown."""
 
 
 class _Reader:
@@ -555,7 +555,7 @@ def _import_statements(tree: ast.Module) -> Iterator[tuple[ast.Import | ast.Impo
 
 
 def _is_main_block(node: ast.AST) -> bool:
-    """``if __name__ == "__main__":`` runs for a script, never for who imports the module."""
+    """Recognize ``if __name__ == "__main__":``, which does not run on import."""
     return (
         isinstance(node, ast.If)
         and isinstance(node.test, ast.Compare)
@@ -574,9 +574,9 @@ def _is_super(expression: ast.expr) -> bool:
 
 
 def _own_calls_and_names(node: ast.AST) -> tuple[list[ast.Call], frozenset[str]]:
-    """What a function itself calls, and the names that it assigns; nested definitions excluded.
+    """Return a function's own calls and assigned names, excluding nested definitions.
 
-    One walk with a list, for it meets every node of every file: half the time of generators.
+    It visits every syntax node, so it uses an explicit stack, which is twice as fast as generators.
     """
     calls: list[ast.Call] = []
     names: set[str] = set()

@@ -1,4 +1,4 @@
-"""Writing while a node is killed: what was acknowledged when, and whether all of it is there."""
+"""Failover measurement: writes while a server is killed, and checks for lost writes."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from kotoba_client import AsyncClient, KotobaError
 __all__ = ["Acknowledged", "Outage", "Writers", "measure_outage", "missing_cids", "partitions_led"]
 
 _WRITERS: Final = 48
-"""More than the partitions that one node leads, for each may hold one writer back."""
+"""More than the partitions that one server leads, because each of them may block a writer."""
 _READ_CIDS: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class Acknowledged:
-    """One write that a node said is done."""
+    """One acknowledged write, with the times of its request and response."""
 
     cid: str
     partition: int
@@ -30,7 +30,7 @@ class Acknowledged:
 
 @dataclass(slots=True)
 class Writers:
-    """Clients that create vertices without a pause, each at the nodes in turn."""
+    """Clients that create nodes continuously, spread over the servers."""
 
     urls: Sequence[str]
     acknowledged: list[Acknowledged] = field(default_factory=list)
@@ -42,7 +42,7 @@ class Writers:
         self._tasks += [asyncio.create_task(self._write(number)) for number in range(_WRITERS)]
 
     async def stop(self) -> None:
-        """Let every write in flight come to its end."""
+        """Stop after the writes in flight have finished."""
         self._stopping = True
         await asyncio.gather(*self._tasks)
 
@@ -62,17 +62,17 @@ class Writers:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """What the writers noticed of a kill, in seconds after it; None: never.
+    """The outage that the writers saw, in seconds after the kill; None means never.
 
-    Only writes sent after the kill count: what was acknowledged just before it may arrive later.
+    Only writes sent after the kill count, because an earlier acknowledgement may arrive late.
     """
 
     first: float | None
     """The first acknowledgement."""
     first_orphaned: float | None
-    """The first in a partition that the dead node led."""
+    """The first acknowledgement in a partition that the dead server led."""
     all_orphaned: float | None
-    """When every one of those partitions had acknowledged a write again."""
+    """The time by which all those partitions had acknowledged a write again."""
     longest_gap: float
     """The longest time without any acknowledgement, from the kill on."""
 
@@ -98,7 +98,7 @@ def measure_outage(
 
 
 async def partitions_led(url: str, node_id: str) -> list[int]:
-    """The partitions that a node leads, as the one at ``url`` sees it."""
+    """Return the partitions that ``node_id`` leads, as the server at ``url`` sees them."""
     async with AsyncClient(url) as node:
         listed = (await node.request("GET", "/v1/partitions"))["partitions"]
     return [row["partition"] for row in listed if row["leader"] == node_id]
@@ -107,9 +107,9 @@ async def partitions_led(url: str, node_id: str) -> list[int]:
 async def missing_cids(
     url: str, cids: Sequence[str], consistency: Literal["strong", "eventual"] = "strong"
 ) -> list[str]:
-    """Those of ``cids`` that a read at the node at ``url`` does not find."""
+    """Return the ``cids`` that a read at ``url`` does not find."""
     missing: list[str] = []
-    async with AsyncClient(url, timeout_s=0) as node:  # 0: no other one is asked
+    async with AsyncClient(url, timeout_s=0) as node:  # 0: no retry at another server
         for start in range(0, len(cids), _READ_CIDS):
             asked = cids[start : start + _READ_CIDS]
             entities = await node.using(consistency=consistency).get_many(asked)

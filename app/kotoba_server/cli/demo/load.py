@@ -1,4 +1,4 @@
-"""Loads a code graph through the public API: batches, several at a time."""
+"""Loader of the demo graph: concurrent batches through the public API."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Progress = Callable[[int], None]
 
 
 async def load_vertices(cluster: AsyncClient, graph: CodeGraph, progress: Progress) -> Cids:
-    """Create all vertices; their CIDs."""
+    """Create all vertices and return their CIDs."""
     operations = (CreateNode(vertex.label, vertex.properties) for vertex in graph.vertices)
     cids = await _load(cluster, operations, progress)
     return {vertex.name: cid for vertex, cid in zip(graph.vertices, cids, strict=True)}

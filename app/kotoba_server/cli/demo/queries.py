@@ -1,4 +1,4 @@
-"""Questions to the loaded graph that a Python programmer may have, and their answers as text."""
+"""Example queries of the demo, and their results as text."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _FAR: Final = 30
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A question, its answer in a few lines, and what it took."""
+    """A question, its result as text, the method used and the elapsed time."""
 
     question: str
     lines: Sequence[str]
@@ -32,7 +32,7 @@ class Answer:
 
 @dataclass(slots=True)
 class Asked:
-    """A loaded graph that can be asked."""
+    """Queries over the loaded code graph."""
 
     cluster: AsyncClient
     cids: Cids
@@ -47,7 +47,7 @@ class Asked:
         return [(row.node.properties["name"], row.depth) async for row in rows]
 
     async def importer_count(self, module: str) -> int:
-        """How many modules import ``module``, over however many others."""
+        """Count the modules that import ``module`` directly or transitively."""
         return await self._importing(module, _FAR).count()
 
     def _importing(self, module: str, steps: int) -> AsyncTraversal:
@@ -85,7 +85,7 @@ class Asked:
 
 
 async def ask_all(asked: Asked) -> list[Answer]:
-    """Ask everything, one question after the other."""
+    """Run all example queries in sequence."""
     return [
         await _who_imports_ssl(asked),
         await _how_json_reaches_socket(asked),
@@ -141,7 +141,7 @@ async def _most(asked: Asked, label: str, question: str) -> Answer:
 
 
 def longest_chain(edges: Sequence[tuple[str, str]]) -> list[str]:
-    """The longest path along the edges, the first by name of equal ones. The edges form no ring."""
+    """Return the longest path in an acyclic graph; ties go to the first by name."""
     targets: dict[str, list[str]] = defaultdict(list)
     for source, target in sorted(edges):
         targets[source].append(target)

@@ -1,4 +1,4 @@
-"""The demo from its first line to its last: form, load, ask, kill, recover, leave nothing."""
+"""Demo scenario: bootstrap a cluster, load and query a graph, kill a server, and clean up."""
 
 from __future__ import annotations
 
@@ -39,8 +39,7 @@ _WRITE_AFTER_S: Final = 4.0
 _CATCH_UP_S: Final = 30.0
 _PLAIN_WIDTH: Final = 100
 _EVENT_S: Final = 15.0
-"""How long an event about the killed node may take: longer than a node is silent before it is
-called failed."""
+"""Timeout for an event about the killed server, which must cover the failure timeout."""
 
 
 class DemoFailed(Exception):
@@ -48,7 +47,7 @@ class DemoFailed(Exception):
 
 
 def demo() -> int:
-    """Run the demo; the exit code: 0 when everything that it promises happened."""
+    """Run the demo and return the exit code: 0 if every check passed."""
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=_PLAIN_WIDTH)
@@ -77,7 +76,7 @@ def _terminate(number: int, frame: FrameType | None) -> None:
 
 
 class _Story:
-    """Its chapters, in order; each prints what it does and raises DemoFailed when it cannot."""
+    """The demo's steps. Each prints its progress, and raises DemoFailed if a check fails."""
 
     def __init__(self, console: Console, cluster: LocalCluster) -> None:
         self.console = console
@@ -87,7 +86,7 @@ class _Story:
     async def tell(self) -> None:
         async with AsyncClient(*self.cluster.urls) as db:
             status = await self._form(db)
-            # Listens at a node that will live on.
+            # Listen at a server that will not be killed.
             listener = next(name for name in self.cluster.nodes if name != status.leader)
             async with EventWatch(self.cluster.nodes[listener].url) as watch:
                 graph = await self._read()
@@ -179,7 +178,9 @@ class _Story:
         await watch.wait_for("NodeRecovered", victim, after=killed_at, timeout_s=_EVENT_S)
 
     async def _choose_victim(self, url: str, listener: str) -> str:
-        """The leader of the cluster, or if that is where we listen, who leads most partitions."""
+        """Choose the cluster's leader or, if that is the listener, the server leading most
+        partitions.
+        """
         async with AsyncClient(url) as node:
             status = await node.status()
         if status.leader not in (None, listener):
@@ -249,13 +250,13 @@ class _Story:
         self._flush_elections(elections)
 
     def _flush_elections(self, elections: Counter[str]) -> None:
-        """One line for a run of elections: a node has dozens of groups."""
+        """Print a run of elections as one line, because a server has dozens of Raft groups."""
         if elections:
             counted = ", ".join(f"{node} {count}" for node, count in sorted(elections.items()))
             self._say(f"{'':12}  LeaderElected  of partitions: {counted}")
             elections.clear()
 
-    # Lines
+    # Output
 
     def _chapter(self, title: str) -> None:
         self.chapters += 1

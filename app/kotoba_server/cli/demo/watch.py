@@ -1,4 +1,4 @@
-"""Listens to the cluster's events."""
+"""Cluster event listener of the demo."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _TYPES: Final = (
 
 
 class EventWatch:
-    """Everything that one node said about the cluster, with the time at which it arrived."""
+    """Records the cluster events from one server, with their arrival times."""
 
     def __init__(self, url: str) -> None:
         self.seen: list[tuple[float, ClusterEvent]] = []
@@ -44,7 +44,7 @@ class EventWatch:
             self._changed.set()
 
     async def wait_for(self, type: str, node_id: str, *, after: float, timeout_s: float) -> bool:
-        """Whether such an event has come since ``after`` or comes within the time."""
+        """Wait for a matching event that arrived since ``after``; return False on timeout."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while not self._has(type, node_id, after):

@@ -1,1 +1,1 @@
-"""``kotoba cypher``: statements from the command line, a file or a prompt, and their answers."""
+"""Cypher shell of ``kotoba cypher``: runs statements from arguments, a file or a prompt."""

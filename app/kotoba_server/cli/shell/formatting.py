@@ -1,4 +1,4 @@
-"""Answers for people: values as Cypher writes them, tables, plans, and where a mistake is."""
+"""Formatting of Cypher results: literals, tables, query plans and error positions."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ __all__ = ["literal", "pointer", "print_answer", "quoted_name"]
 
 _PLAIN_NAME: Final = re.compile(r"[^\W\d]\w*")
 _LINE_WIDTH: Final = 100
-"""Of a longer line only what is around a mistake is shown."""
+"""A longer line is cut to the part around the error."""
 _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
 _MEASURES: Final = {"estimated_rows": "estimated", "rows": "rows", "scanned": "scanned"}
 
 
 def print_answer(console: Console, answer: dict[str, Any]) -> None:
-    """Of ``POST /v1/cypher``."""
+    """Print a response of ``POST /v1/cypher``."""
     columns, rows = answer["columns"], answer["rows"]
     if rows:
         cells = [dict(zip(columns, map(_cell, row), strict=True)) for row in rows]
@@ -67,7 +67,9 @@ def _print_plan(console: Console, plan: dict[str, Any]) -> None:
 
 
 def _steps(step: dict[str, Any], own: str, below: str) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Rows flow upwards. What feeds a step first stands right below it; other inputs branch off."""
+    """Lay out the plan with rows flowing upwards: the first input is directly below its operator,
+    and other inputs branch off.
+    """
     yield own, step
     first, *others = step["children"] or (None,)
     for other in others:
@@ -81,7 +83,7 @@ def _cell(value: Any) -> str:
 
 
 def literal(value: Any) -> str:
-    """A value of the API's JSON as Cypher writes it."""
+    """Format a JSON value of the API as a Cypher literal."""
     if isinstance(value, list):
         return f"[{', '.join(map(literal, value))}]"
     if not isinstance(value, dict):
@@ -136,7 +138,7 @@ _TYPED: Final[dict[str, Any]] = {
 
 
 def pointer(statement: str, line: int, column: int) -> str:
-    """That line of ``statement``, and one that points at the column."""
+    """Return a line of ``statement``, with a caret under ``column``."""
     text = "".join(c if c.isprintable() else " " for c in statement.split("\n")[line - 1])
     start = max(0, column - 1 - _LINE_WIDTH // 2) if len(text) > _LINE_WIDTH else 0
     shown = text[start : start + _LINE_WIDTH].rstrip()

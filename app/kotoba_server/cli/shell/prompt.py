@@ -1,4 +1,4 @@
-"""The prompt: statements over several lines, a history, and completion from the graph."""
+"""Interactive Cypher prompt with multi-line input, history and completion from the graph."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from kotoba_server.command_errors import Misused
 __all__ = ["HISTORY", "Names", "converse"]
 
 HISTORY: Final = ".kotoba_history"
-"""In the home folder."""
+"""Name of the history file in the home folder."""
 
 _HELP: Final = """\
 A semicolon ends a statement, and so does an empty line. Tab completes, Ctrl-R searches what you
@@ -49,7 +49,7 @@ _INNERMOST: Final = re.compile(r"[(\[{](?=[^()\[\]{}]*\Z)")
 
 
 def converse(runner: Runner, url: str) -> int:
-    """Until the user leaves; the exit code."""
+    """Run the prompt until the user leaves, and return the exit code."""
     names = Names(runner)
     session: PromptSession[str] = PromptSession(
         "kotoba> ",
@@ -110,25 +110,24 @@ def _keys() -> KeyBindings:
 
 
 def _history() -> History:
-    """Statements may have in them what is not for other users of the machine."""
+    """Open the history file. It is private, because statements may contain sensitive data."""
     try:
         path = Path.home() / HISTORY
         path.touch(mode=0o600)
-    except (OSError, RuntimeError):  # there is no home, or none to write in
+    except (OSError, RuntimeError):  # no writable home folder
         return InMemoryHistory()
     return FileHistory(path)
 
 
 class Names(Completer):
-    """Completes by what stands before the word; the graph is asked when its names are first
-    needed."""
+    """Completes keywords, parameters, labels, types and properties. Graph names load lazily."""
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
         self.forget()
 
     def forget(self) -> None:
-        """A statement may have made new ones."""
+        """Drop the cached names, because a statement may have created new ones."""
         self._of: Callable[[str], list[str]] = cache(self._ask)
 
     def get_completions(

@@ -1,4 +1,4 @@
-"""Sends statements, and prints what comes of them."""
+"""Statement runner of the Cypher shell: sends statements, and prints results and errors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _NOT_KNOWN: Final = "; if the statement writes, look whether it has, before you 
 
 
 class Runner:
-    """Asks one node, each thing once. ``settings`` go with every statement."""
+    """Sends statements to one server, without retries. ``settings`` accompany every statement."""
 
     def __init__(self, node: Client, settings: Mapping[str, Any], *, as_json: bool) -> None:
         self.parameters: dict[str, Any] = {}
@@ -41,7 +41,7 @@ class Runner:
         self._as_json = as_json
 
     def set(self, assignment: str) -> None:
-        """``name=value``. Raises Misused."""
+        """Set a parameter from ``name=value``. Raises Misused."""
         name, equals, value = (part.strip() for part in assignment.partition("="))
         if not (name and equals):
             raise Misused("a parameter is NAME=VALUE")
@@ -53,7 +53,7 @@ class Runner:
             self.parameters[name] = value
 
     def run(self, script: str) -> int:
-        """Until one of its statements fails; the exit code."""
+        """Run statements until one fails, and return the exit code."""
         for statement in statements_in(script):
             try:
                 answer = self.ask(statement.text)
@@ -67,7 +67,7 @@ class Runner:
         return 0
 
     def ask(self, statement: str) -> dict[str, Any]:
-        """Raises KotobaError."""
+        """Send one statement and return the response. Raises KotobaError."""
         body = {"statement": statement, "parameters": self.parameters, **self._settings}
         try:
             content = orjson.dumps(body)
@@ -95,5 +95,5 @@ def _complaint(error: KotobaError, statement: Statement) -> str:
 
 
 def _printable(text: str) -> str:
-    """An error may quote what others have written into the graph."""
+    """Drop control characters, because an error may quote untrusted graph data."""
     return "".join(filter(str.isprintable, text))

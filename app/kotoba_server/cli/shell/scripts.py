@@ -1,4 +1,4 @@
-"""Parts a text into its statements. It knows of Cypher only what may hide a semicolon."""
+"""Statement splitter for Cypher scripts. It lexes only the tokens that can hide a semicolon."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _TOKEN: Final = re.compile(
 class Statement(NamedTuple):
     text: str
     line: int
-    """Of the whole text, in which it begins; from 1."""
+    """The line of the script on which the statement begins, from 1."""
 
 
 def statements_in(script: str) -> Iterator[Statement]:
-    """Without their semicolons, and the comments before them."""
+    """Yield the statements, without semicolons and leading comments."""
     start, line, counted = None, 1, 0
     for token in _TOKEN.finditer(script):
         if start is None and token[0] != ";" and token.lastgroup != "blank":
@@ -38,6 +38,6 @@ def statements_in(script: str) -> Iterator[Statement]:
 
 
 def is_open(typed: str) -> bool:
-    """Whether a statement is begun that no semicolon has ended."""
+    """Return whether the text ends in a statement that has no semicolon yet."""
     tokens = [token[0] for token in _TOKEN.finditer(typed) if token.lastgroup != "blank"]
     return bool(tokens) and tokens[-1] != ";"
