@@ -36,9 +36,9 @@ class AuditLog:
     """Writes audit lines, with a rate limit for each kind. ``scope`` is the ASGI request scope."""
 
     def __init__(self) -> None:
-        self._refusals = _Bounded("refused")
-        self._acts = _Bounded("administration")
-        self._followers = _Bounded("following", 1, FOLLOWERS_WINDOW_S)
+        self._refusals = _RateLimitedLog("refused")
+        self._acts = _RateLimitedLog("administration")
+        self._followers = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
 
     def refused(self, scope: Scope, outcome: str, key_id: str = "") -> None:
         """Log a refused request; ``outcome`` is its error code."""
@@ -50,7 +50,7 @@ class AuditLog:
         lines.write(scope, str(status), key_id)
 
 
-class _Bounded:
+class _RateLimitedLog:
     """Rate-limited writer for one kind of audit line."""
 
     def __init__(self, event: str, lines_max: int = 0, window_s: float = 0.0) -> None:

@@ -74,7 +74,7 @@ def key_in(path: Path) -> str:
     try:
         key = path.read_text(encoding="ascii").strip()
     except (OSError, UnicodeDecodeError) as error:
-        why = getattr(error, "strerror", None) or "it is no ASCII text"
+        why = getattr(error, "strerror", None) or "it is not ASCII text"
         raise ValueError(f"cannot read {path}: {why.lower()}") from None
     return check_key(key)
 
@@ -115,15 +115,15 @@ class ClientSettings:
         default="http://127.0.0.1:8080",
         metadata=_read_by(
             _urls,
-            "Any node of the cluster, or several with commas between them: the first that answers "
-            "is asked. Redirects are followed.",
+            "Any server of the cluster, or a comma-separated list, of which the first that is "
+            "ready is used. Redirects are followed.",
         ),
     )
     tls_ca: Path | None = field(
         default=None,
         metadata=_read_by(
             Path,
-            "Authorities to trust, beside those of the system, with an https:// URL: a PEM file.",
+            "PEM file with certificate authorities to trust, in addition to the system's.",
         ),
     )
     key_file: Path | None = field(
@@ -131,7 +131,7 @@ class ClientSettings:
     )
     api_key: str | None = field(
         default=None,
-        metadata=_read_by(check_key, "The same key itself; a file wins."),
+        metadata=_read_by(check_key, "The API key itself. The file takes precedence."),
         repr=False,
     )
 

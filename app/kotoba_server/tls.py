@@ -106,7 +106,7 @@ class NodeTls:
             return
         self.problem = None
         self._use(loaded)
-        log.info("took up the certificate of %s", self._files.cert)
+        log.info("reloaded the certificate %s", self._files.cert)
 
     async def follow(self) -> None:
         """Poll the files until cancelled."""
@@ -164,7 +164,7 @@ class _Current(ssl.SSLContext):
     real: ssl.SSLContext | None
 
     def wrap_bio(self, *args: Any, **options: Any) -> ssl.SSLObject:
-        assert self.real is not None, "there is no TLS between nodes without an authority"
+        assert self.real is not None, "there is no TLS between servers without an authority"
         return self.real.wrap_bio(*args, **options)
 
 
@@ -180,7 +180,11 @@ class _PeerConnection(ssl.SSLObject):
         assert isinstance(self.context, _PeerContext)
         name = name_in(self.getpeercert())
         if name is None or name.cluster != self.context.cluster:
-            what = "is none of a node" if name is None else f"is of the cluster {name.cluster}"
+            what = (
+                "does not name a server"
+                if name is None
+                else f"belongs to the cluster {name.cluster}"
+            )
             log.warning("refused a peer: its certificate %s", what)
             raise ssl.SSLCertVerificationError(f"the certificate {what}")
 
@@ -202,8 +206,8 @@ def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
     for option, file in (("cert", files.cert), ("key", files.key), ("ca", files.ca)):
         if file is not None:
             _check_readable(f"--tls-{option}", file)
-    for_clients = _with_own(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), files)
-    certificate = _shake_hands(for_clients, _judge(files), files)
+    for_clients = _with_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), files)
+    certificate = _handshake(for_clients, _verifying_client(files), files)
     name = name_in(certificate)
     if name is not None and name.node_id != node_id:
         raise BadCertificate(f"--tls-cert: {files.cert} names {name.node_id}, not {node_id}")
@@ -211,11 +215,11 @@ def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
     if files.ca is not None:
         if name is None:
             raise BadCertificate(
-                f"--tls-cert: {files.cert} names no node, as those of kotoba-cluster certs do"
+                f"--tls-cert: {files.cert} names no server; see kotoba-cluster certs"
             )
         from_peers = _peer_context(ssl.PROTOCOL_TLS_SERVER, files, name.cluster)
         to_peers = _peer_context(ssl.PROTOCOL_TLS_CLIENT, files, name.cluster)
-        _shake_hands(from_peers, to_peers, files)
+        _handshake(from_peers, to_peers, files)
     return _Loaded(
         for_clients=for_clients,
         from_peers=from_peers,
@@ -225,7 +229,7 @@ def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
     )
 
 
-def _with_own(context: ssl.SSLContext, files: TlsFiles) -> ssl.SSLContext:
+def _with_certificate(context: ssl.SSLContext, files: TlsFiles) -> ssl.SSLContext:
     """Load the server's certificate and key into ``context``."""
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
@@ -235,13 +239,13 @@ def _with_own(context: ssl.SSLContext, files: TlsFiles) -> ssl.SSLContext:
         if error.reason == "KEY_VALUES_MISMATCH":
             raise BadCertificate(f"--tls-key: {files.key} is not the key of {files.cert}") from None
         raise BadCertificate(
-            f"--tls-cert: {files.cert} and {files.key} are no certificate and key in PEM, "
+            f"--tls-cert: {files.cert} and {files.key} are not a PEM certificate and key, "
             "or the key has a password"
         ) from None
     return context
 
 
-def _judge(files: TlsFiles) -> ssl.SSLContext:
+def _verifying_client(files: TlsFiles) -> ssl.SSLContext:
     """Return a client context that trusts the authority or, without one, the certificate itself."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -255,7 +259,7 @@ def _peer_context(protocol: int, files: TlsFiles, cluster: str) -> ssl.SSLContex
     context.check_hostname = False  # peers are identified by the URI in the certificate
     context.verify_mode = ssl.CERT_REQUIRED
     assert files.ca is not None
-    return _trusting(_with_own(context, files), files.ca)
+    return _trusting(_with_certificate(context, files), files.ca)
 
 
 def _trusting(context: ssl.SSLContext, file: Path) -> ssl.SSLContext:
@@ -266,7 +270,7 @@ def _trusting(context: ssl.SSLContext, file: Path) -> ssl.SSLContext:
     return context
 
 
-def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) -> dict[str, Any]:
+def _handshake(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) -> dict[str, Any]:
     """Run a handshake in memory, and return the server side's certificate.
 
     This finds exactly the problems that OpenSSL would report on a real connection.
@@ -297,7 +301,7 @@ def _objection(error: ssl.SSLError, files: TlsFiles) -> str:
         return "is not valid yet"
     if code in _NO_ISSUER:
         return f"comes from no authority in {files.ca}"
-    return f"does not do: {getattr(error, 'verify_message', None) or error.reason or error}"
+    return f"is not usable: {getattr(error, 'verify_message', None) or error.reason or error}"
 
 
 def _check_readable(option: str, file: Path) -> None:

@@ -15,7 +15,7 @@ _TARGET: Final = "A folder, or s3://, gs:// or az:// with a bucket and a path."
 
 _Json = Annotated[bool, typer.Option("--json", help=AS_JSON)]
 _Cluster = Annotated[
-    str | None, typer.Option(help="Whose backups, where the target has several's.", metavar="ID")
+    str | None, typer.Option(help="Source cluster, if the target has several.", metavar="ID")
 ]
 
 
@@ -23,30 +23,30 @@ def backup(
     context: typer.Context,
     target: Annotated[str, typer.Argument(help=_TARGET, metavar="TARGET")],
     *,
-    full: Annotated[bool, typer.Option("--full", help="Also where an increment would do.")] = False,
+    full: Annotated[bool, typer.Option("--full", help="Force a full backup.")] = False,
     after: Annotated[
         str | None, typer.Option(help="Only what has changed since this time.", metavar="TIME")
     ] = None,
     every: Annotated[
-        str | None, typer.Option(help="And again so often: 10s, 5m, 1h, 1d.", metavar="SPAN")
+        str | None, typer.Option(help="Repeat at this interval: 10s, 5m, 1h, 1d.", metavar="SPAN")
     ] = None,
     full_every: Annotated[
-        str | None, typer.Option(help="With --every: so often a full one.", metavar="SPAN")
+        str | None, typer.Option(help="With --every: interval of full backups.", metavar="SPAN")
     ] = None,
     share: Annotated[
-        float | None, typer.Option(help="Of a core, on each node.  [0.2]", min=0.01, max=1)
+        float | None, typer.Option(help="Share of a core per server.  [0.2]", min=0.01, max=1)
     ] = None,
-    wait: Annotated[bool, typer.Option(help="Until this backup is whole.")] = True,
+    wait: Annotated[bool, typer.Option(help="Wait until this backup is complete.")] = True,
     as_json: _Json = False,
 ) -> None:
-    """Let the cluster write a backup, of one moment, while it goes on.
+    """Write an online backup from one consistent snapshot.
 
     \b
       kotoba backup s3://backups/graph
       kotoba backup /var/backups/graph --every 1m --full-every 1d
 
-    It is an increment where the last one in that target can be continued. The nodes write it, below
-    one of their --backup-targets; a folder must be one that they all share.
+    The backup is incremental if the last one in the target can be continued. The servers write it
+    below one of their --backup-targets; a folder must be shared by all of them.
     """
     from kotoba_server.cli.commands.backup import back_up, seconds_of
 
@@ -54,7 +54,7 @@ def backup(
         raise Misused("--after goes without --full and --every")
     if full_every is not None and every is None:
         raise Misused("--full-every goes with --every")
-    wish = {
+    body = {
         "target": target,
         "full": full,
         "after": after,
@@ -62,7 +62,7 @@ def backup(
         "full_every_s": None if full_every is None else seconds_of(full_every, "--full-every"),
         "share": share,
     }
-    back_up(context.obj, wish, wait=wait, as_json=as_json)
+    back_up(context.obj, body, wait=wait, as_json=as_json)
 
 
 def backups(
@@ -71,10 +71,10 @@ def backups(
     *,
     expire: Annotated[
         str | None,
-        typer.Option(help="Delete what no moment of this last span needs: 30d.", metavar="SPAN"),
+        typer.Option(help="Keep only what restores this last period: 30d.", metavar="SPAN"),
     ] = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="With --expire: only say what would go.")
+        bool, typer.Option("--dry-run", help="With --expire: only list what would be deleted.")
     ] = False,
     rows: Annotated[
         str | None,
@@ -82,12 +82,12 @@ def backups(
     ] = None,
     cluster: _Cluster = None,
     stop: Annotated[
-        str | None, typer.Option(help="End a job: its schedule, its pin, its work.", metavar="JOB")
+        str | None, typer.Option(help="Stop a job, with its schedule and GC pin.", metavar="JOB")
     ] = None,
     as_json: _Json = False,
     watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
 ) -> None:
-    """Show the cluster's jobs of backups; or what a target has, which needs no cluster.
+    """Show the cluster's backup jobs, or the backups in a target (which needs no cluster).
 
     \b
       kotoba backups s3://backups/graph
@@ -127,12 +127,12 @@ def verify(
     target: Annotated[str, typer.Argument(help=_TARGET, metavar="TARGET")],
     *,
     as_of: Annotated[
-        str | None, typer.Option(help="This moment, instead of the newest.", metavar="TIME")
+        str | None, typer.Option(help="Verify this time instead of the latest.", metavar="TIME")
     ] = None,
     cluster: _Cluster = None,
     as_json: _Json = False,
 ) -> None:
-    """Read all that a restore would, and check hashes, sums and links. It needs no cluster.
+    """Verify the hashes, checksums and links of all that a restore would read. Needs no cluster.
 
     \b
       kotoba verify s3://backups/graph

@@ -25,7 +25,7 @@ def import_(
         list[str] | None,
         typer.Option(
             "--map",
-            help="What a column is, whatever its header says: 'Age (years)=age:int', 'no=:ID'.",
+            help="Override a column's header: 'Age (years)=age:int', 'no=:ID'.",
             metavar="COLUMN=NAME:TYPE",
         ),
     ] = None,
@@ -41,20 +41,20 @@ def import_(
         Literal["csv", "ndjson"] | None,
         typer.Option(
             "--format",
-            help="csv or ndjson. Default: as the names say (.csv .tsv .ndjson .jsonl, also .gz).",
+            help="csv or ndjson. Default: by suffix (.csv .tsv .ndjson .jsonl, also .gz).",
         ),
     ] = None,
     delimiter: Annotated[
         str | None,
-        typer.Option(help="Between the fields of CSV.  [, or in .tsv: tab]", metavar="CHARACTER"),
+        typer.Option(help="CSV field separator.  [, or in .tsv: tab]", metavar="CHARACTER"),
     ] = None,
     list_delimiter: Annotated[
-        str, typer.Option(help="Between the items of a list.", metavar="TEXT")
+        str, typer.Option(help="Separator of list items.", metavar="TEXT")
     ] = ";",
     state: Annotated[
         Path | None,
         typer.Option(
-            help="What is done is remembered here. Default: beside the first file.", metavar="FILE"
+            help="Progress file for resuming. Default: beside the first file.", metavar="FILE"
         ),
     ] = None,
     again: Annotated[
@@ -62,24 +62,24 @@ def import_(
     ] = False,
     initial: Annotated[
         bool,
-        typer.Option("--bulk", help="The first load of a cluster without data; see above."),
+        typer.Option("--bulk", help="Bulk load into an empty cluster; see above."),
     ] = False,
     update: Annotated[
         bool,
-        typer.Option("--update", help="Change what is there to what the files say; see above."),
+        typer.Option("--update", help="Merge the files into existing data; see above."),
     ] = False,
     node_key: Annotated[
         list[str] | None,
         typer.Option(
-            help="With --update: what tells one node from another. Where it has no unique index, "
-            "one is declared.",
+            help="With --update: the properties that identify a node. A unique index is declared "
+            "if there is none.",
             metavar="LABEL=PROPERTY[,…]",
         ),
     ] = None,
     edge_key: Annotated[
         list[str] | None,
         typer.Option(
-            help="With --update: what tells edges between the same two nodes apart.",
+            help="With --update: the properties that distinguish edges with the same ends.",
             metavar="LABEL=PROPERTY[,…]",
         ),
     ] = None,
@@ -88,13 +88,13 @@ def import_(
         typer.Option(
             min=1,
             max=10_000,
-            help="Rows in one request, at most.  [2000, with --bulk 5000]",
+            help="Maximum rows per request.  [2000, with --bulk 5000]",
             metavar="N",
         ),
     ] = None,
     connections: Annotated[
         int | None,
-        typer.Option(min=1, max=64, help="Requests at a time.  [4, with --bulk 64]", metavar="N"),
+        typer.Option(min=1, max=64, help="Concurrent requests.  [4, with --bulk 64]", metavar="N"),
     ] = None,
     errors_max: Annotated[
         int,
@@ -106,13 +106,11 @@ def import_(
     ] = 1_000,
     errors_file: Annotated[
         Path | None,
-        typer.Option(help="Rows that failed. Default: beside the state.", metavar="FILE"),
+        typer.Option(help="Lists failed rows. Default: beside the state.", metavar="FILE"),
     ] = None,
     patience_s: Annotated[
         float,
-        typer.Option(
-            min=0, help="Give up when the cluster takes nothing for so long.", metavar="SECONDS"
-        ),
+        typer.Option(min=0, help="Give up after this long without progress.", metavar="SECONDS"),
     ] = 300.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
 ) -> None:
@@ -132,22 +130,22 @@ def import_(
       kotoba import --nodes Person=people.csv --map 'no=:ID' --map 'Age (years)=age:int'
 
     \b
-    What kotoba export wrote:
+    The output of kotoba export:
       kotoba import --nodes nodes.ndjson --edges edges.ndjson
 
     \b
     After people.csv was edited, or every night:
       kotoba import --update --node-key Person=personId --nodes Person=people.csv
 
-    With --bulk it is several times as fast. The cluster must have no data, and answers
-    nobody else until all is in and checked; kotoba restore --give-up empties it again.
+    With --bulk it is several times as fast. The cluster must be empty, and serves no other
+    client until the load is verified; kotoba restore --give-up empties it again.
 
-    With --update each row finds its node by that key, or makes it, and what is the same is not
-    written. An empty field removes the property; columns and rows that the file does not have
-    leave what is there. --node-key declares a unique index, and is not needed after that.
+    With --update each row updates the node with its key, or creates it; unchanged nodes are not
+    written. An empty field removes the property. Properties and nodes that the file does not have
+    are kept. --node-key declares a unique index, and is not needed after that.
 
-    An interrupted import goes on where it was when the same command is given again; nothing is
-    written twice. Exit code 3: done, but some rows failed; they are listed in the errors file.
+    To resume an interrupted import, run the same command again; nothing is written twice.
+    Exit code 3: done, but some rows failed; they are listed in the errors file.
     See docs/bulk.md.
     """
     from kotoba_server.cli.commands.bulk_import import ImportOptions, import_files
@@ -190,20 +188,18 @@ def export(
         typer.Option(help="Every version's block as a CAR archive.", metavar="FILE"),
     ] = None,
     as_of: Annotated[
-        str | None, typer.Option(help="Of a past time: a timestamp or RFC 3339.", metavar="TIME")
+        str | None, typer.Option(help="Read the past: a timestamp or RFC 3339.", metavar="TIME")
     ] = None,
     connections: Annotated[
-        int, typer.Option(min=1, max=256, help="Blocks asked for at once.", metavar="N")
+        int, typer.Option(min=1, max=256, help="Concurrent block requests.", metavar="N")
     ] = 32,
     patience_s: Annotated[
         float,
-        typer.Option(
-            min=0, help="Give up when the cluster answers nothing for so long.", metavar="SECONDS"
-        ),
+        typer.Option(min=0, help="Give up after this long without a response.", metavar="SECONDS"),
     ] = 60.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
 ) -> None:
-    """Export the graph, all of it in one snapshot.
+    """Export the graph from one consistent snapshot.
 
     \b
       kotoba export --nodes nodes.ndjson --edges edges.ndjson

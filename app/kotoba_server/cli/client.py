@@ -38,7 +38,7 @@ def _client(
     url: Annotated[
         list[str] | None,
         typer.Option(
-            help="Any node of the cluster; given several times, the first that answers. Also "
+            help="Any server of the cluster; if repeated, the first that is ready. Also "
             "KOTOBA_URL, with commas.  [http://127.0.0.1:8080]",
             metavar="URL",
         ),
@@ -52,7 +52,7 @@ def _client(
     tls_ca: Annotated[
         Path | None,
         typer.Option(
-            help="Authorities to trust with https://, beside the system's; also KOTOBA_TLS_CA.",
+            help="Additional certificate authorities to trust; also KOTOBA_TLS_CA.",
             metavar="FILE",
         ),
     ] = None,
@@ -68,8 +68,8 @@ def _client(
     kotoba members --watch
     kotoba events
 
-    Any node will do: kotoba follows redirects to leaders. --url, --key-file and --tls-ca may also
-    stand behind the command: kotoba status --url http://127.0.0.1:8081
+    Any server will do: kotoba follows redirects to leaders. --url, --key-file and --tls-ca may also
+    follow the command: kotoba status --url http://127.0.0.1:8081
     """
     context.obj = connect({"url": url, "key_file": key_file, "tls_ca": tls_ca})
 
@@ -83,7 +83,7 @@ def _status(
     context: typer.Context,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
 ) -> None:
-    """Show the members, who leads, the partitions and the health."""
+    """Show the members, leaders, partitions and health."""
     from kotoba_server.cli.commands.client import status
 
     status(context.obj, as_json=as_json)
@@ -97,7 +97,7 @@ def _issues(
 ) -> None:
     """Say what is wrong with the cluster, and what to do about it.
 
-    The node asks all others that it reaches. Nothing is changed.
+    The server collects reports from all others that it can reach. Nothing is changed.
 
     \b
       kotoba issues --watch
@@ -113,39 +113,39 @@ def _query(
     query: Annotated[str, typer.Argument(help=_JSON_ARGUMENT, metavar="QUERY")],
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
     every_page: Annotated[
-        bool, typer.Option("--all", help="All rows, page after page, of one moment.")
+        bool, typer.Option("--all", help="Fetch all pages, from one snapshot.")
     ] = False,
     columns: Annotated[
-        str | None, typer.Option(help="Only these, in this order.", metavar="NAME,…")
+        str | None, typer.Option(help="Only these columns, in order.", metavar="NAME,…")
     ] = None,
     consistency: Annotated[str | None, typer.Option(help=_CONSISTENCY, metavar="LEVEL")] = None,
     as_of: Annotated[
         str | None, typer.Option(help="Read the past: a timestamp or RFC 3339.", metavar="TIME")
     ] = None,
     timeout_ms: Annotated[
-        int | None, typer.Option(help="How long it may take.", metavar="N")
+        int | None, typer.Option(help="Timeout of the query.", metavar="N")
     ] = None,
 ) -> None:
-    """Ask a question.
+    """Run a JSON query.
 
     \b
     All persons:
       kotoba query '{"kind": "find_nodes", "labels": ["Person"]}'
 
     \b
-    Those of 30 or more, only what is of interest:
+    Name and age of those aged 30 or more:
       kotoba query --columns name,age '{"kind": "find_nodes", "labels": ["Person"], "where": {"property": "age", "op": "ge", "value": 30}}'
 
     \b
-    Whom somebody knows, over up to three steps:
+    A person's acquaintances, up to three hops away:
       kotoba query '{"kind": "traverse", "start": ["bafy…"], "edge_labels": ["KNOWS"], "max_depth": 3}'
 
     \b
-    How many, of each name:
+    A count for each name:
       kotoba query '{"kind": "count", "of": "nodes", "labels": ["Person"], "group_by": "name"}'
 
     \b
-    All there are, not only the first hundred:
+    All rows, not only the first hundred:
       kotoba query --all '{"kind": "find_nodes", "labels": ["Person"]}'
     """  # noqa: E501
     from kotoba_server.cli.commands.client import query as ask
@@ -168,13 +168,13 @@ def _op(
     operation: Annotated[str, typer.Argument(help=_JSON_ARGUMENT, metavar="OPERATION")],
     idempotency_key: Annotated[
         str | None,
-        typer.Option(help="Makes a second try of the same command safe.", metavar="KEY"),
+        typer.Option(help="Makes it safe to retry the same command.", metavar="KEY"),
     ] = None,
     consistency: Annotated[
         str | None, typer.Option(help="strong (default) or eventual.", metavar="LEVEL")
     ] = None,
 ) -> None:
-    """Write: one operation, or a list of them as a batch.
+    """Write one operation, or a list of them as a batch.
 
     \b
       kotoba op '{"op": "create_node", "labels": ["Person"], "properties": {"name": "Alice"}}'
@@ -196,23 +196,23 @@ def _events(
     context: typer.Context,
     types: Annotated[
         str | None,
-        typer.Option(help="Only these, for example NodeFailed,LeaderElected.", metavar="LIST"),
+        typer.Option(
+            help="Only these types, for example NodeFailed,LeaderElected.", metavar="LIST"
+        ),
     ] = None,
     since: Annotated[
         str | None,
         typer.Option(help="Changes since the timestamp of a Resolved message.", metavar="TIME"),
     ] = None,
-    as_json: Annotated[
-        bool, typer.Option("--json", help="Print the messages as they are.")
-    ] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the messages as JSON.")] = False,
     entities: Annotated[
-        bool, typer.Option("--entities", help="With the node or edge as each change left it.")
+        bool, typer.Option("--entities", help="Include the node or edge after each change.")
     ] = False,
     cluster: Annotated[
-        bool, typer.Option("--cluster", help="Only what happens to the cluster, not to the graph.")
+        bool, typer.Option("--cluster", help="Only cluster events, no graph changes.")
     ] = False,
 ) -> None:
-    """Print what happens, as it happens, until Ctrl-C.
+    """Stream graph changes and cluster events until Ctrl-C.
 
     \b
       kotoba events --entities
@@ -240,24 +240,24 @@ def _rebalance(
         bool | None,
         typer.Option(
             "--pause/--resume",
-            help="Begin no more moves, or go on. What moves already arrives.",
+            help="Stop or resume starting moves. Moves in progress finish.",
             show_default=False,
         ),
     ] = None,
     leader_zone: Annotated[
         list[str] | None,
         typer.Option(
-            help="Leaders stand in this zone or region; given several times, in the first that has "
-            "a voter. '' for anywhere.",
+            help="Place leaders in this zone or region; if repeated, in the first that has a "
+            "voter. '' for anywhere.",
             metavar="ZONE",
         ),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
     watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
 ) -> None:
-    """Show what moves between nodes, and how long it takes.
+    """Show replica moves between servers, and the time remaining.
 
-    Replicas move by themselves where they belong, a few at a time.
+    Replicas are rebalanced automatically, a few at a time.
 
     \b
       kotoba rebalance --watch
@@ -276,7 +276,7 @@ def _distribution(
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
     watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
 ) -> None:
-    """Show how many replicas and leaderships each node has.
+    """Show how many replicas and leaderships each server has.
 
     Its share is in proportion to its virtual nodes; a variance of 0 is even.
     """

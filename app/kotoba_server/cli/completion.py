@@ -72,12 +72,12 @@ end
 def completion(
     shell: Annotated[Literal["bash", "zsh", "fish"], typer.Argument(metavar="bash|zsh|fish")],
 ) -> None:
-    """Print what lets your shell complete kotoba and kotoba-cluster by the Tab key.
+    """Print a tab completion script for kotoba and kotoba-cluster.
 
     \b
-    From the next shell on:
+    To enable it in new shells:
       echo 'eval "$(kotoba completion bash)"' >> ~/.bashrc
-      echo 'eval "$(kotoba completion zsh)"' >> ~/.zshrc           # behind compinit
+      echo 'eval "$(kotoba completion zsh)"' >> ~/.zshrc           # after compinit
       kotoba completion fish > ~/.config/fish/completions/kotoba.fish
     """
     print(_SCRIPTS[shell], end="")

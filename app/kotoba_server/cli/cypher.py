@@ -16,14 +16,14 @@ def cypher(
     statements: Annotated[
         str | None,
         typer.Argument(
-            help="Cypher, or @file, or - for stdin; semicolons part statements. Without: a prompt.",
+            help="Cypher, or @file, or - for stdin; separated by semicolons. Default: a prompt.",
             metavar="[STATEMENTS]",
         ),
     ] = None,
     *,
     param: Annotated[
         list[str] | None,
-        typer.Option(help="What $NAME stands for: JSON, or else a string.", metavar="NAME=VALUE"),
+        typer.Option(help="The value of $NAME: JSON, or else a string.", metavar="NAME=VALUE"),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
     consistency: Annotated[
@@ -46,8 +46,8 @@ def cypher(
       kotoba cypher "EXPLAIN MATCH (p:Person)-->(q) RETURN count(q)"
       kotoba cypher @movies.cypher
 
-    Each statement is a transaction; the first that fails is the last. Without any there is a prompt
-    that remembers what you typed, and completes labels, types and properties with Tab.
+    Each statement is a transaction; execution stops at the first failure. Without statements, a
+    prompt opens, with history and Tab completion of labels, types and properties.
     """
     from kotoba_server.cli.shell.session import run
 

@@ -30,18 +30,18 @@ def delete(
         bool, typer.Option("--json", help="Print the summary as JSON; needs --yes.")
     ] = False,
 ) -> None:
-    """Delete all nodes with their edges, or all of a label.
+    """Delete all nodes with their edges, or all nodes or edges with a label.
 
     \b
       kotoba delete --label Person
       kotoba delete --edges KNOWS
       kotoba delete --all --yes
 
-    Others may write meanwhile: what they add stays. Interrupted, the same command goes on. One node
-    or edge is deleted with kotoba op.
+    Other clients may write meanwhile; what they add stays. After an interruption, run the same
+    command again. To delete a single node or edge, use kotoba op.
     """
     if [label is not None, edges is not None, everything].count(True) != 1:
-        raise Misused("say one of --label LABEL, --edges LABEL and --all")
+        raise Misused("give exactly one of --label LABEL, --edges LABEL and --all")
     if "" in (label, edges):  # probably an unset shell variable
         raise Misused("a label must not be empty")
     from kotoba_server.cli.commands.delete import delete_all

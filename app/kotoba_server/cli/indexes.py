@@ -45,7 +45,7 @@ def _indexes_list(
     context: typer.Context,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
 ) -> None:
-    """The declared indexes, and how far they are."""
+    """List the declared indexes and their build progress."""
     from kotoba_server.cli.commands.indexes import show
 
     show(context.obj, as_json=as_json)
@@ -60,7 +60,7 @@ def _indexes_add(
     wait_s: Annotated[
         float,
         typer.Option(
-            min=0, help="Wait until queries use it, for so long at most.", metavar="SECONDS"
+            min=0, help="Wait up to this long until the index is ready.", metavar="SECONDS"
         ),
     ] = 0.0,
 ) -> None:

@@ -16,7 +16,7 @@ keys_app = typer.Typer()
 
 @keys_app.callback(invoke_without_command=True)
 def _keys(context: typer.Context) -> None:
-    """Make, list and revoke API keys.
+    """Create, list and revoke API keys.
 
     \b
       kotoba keys
@@ -31,9 +31,7 @@ def _keys(context: typer.Context) -> None:
 @keys_app.command("create")
 def _keys_create(
     context: typer.Context,
-    name: Annotated[
-        str, typer.Argument(help="Whose it is; several keys may have it.", metavar="NAME")
-    ],
+    name: Annotated[str, typer.Argument(help="The owner; need not be unique.", metavar="NAME")],
     role: Annotated[
         Literal["reader", "writer", "admin"],
         typer.Option(help="reader: reads and events; writer: and writes; admin: everything."),
@@ -43,13 +41,13 @@ def _keys_create(
         typer.Option(help="After 90d, 12h or 30m, or at a time. Default: never.", metavar="TIME"),
     ] = None,
 ) -> None:
-    """Make an API key. It is printed this once, alone on stdout.
+    """Create an API key. It is printed only once, alone on stdout.
 
     \b
       kotoba keys create shop --role writer --expires 90d > shop.key
       kotoba --key-file shop.key status
 
-    The first key of a cluster must be an admin's; from then on everybody needs one.
+    The first key of a cluster must be an admin's; from then on every client needs one.
     """
     from kotoba_server.cli.commands.keys import create
 
@@ -61,7 +59,7 @@ def _keys_list(
     context: typer.Context,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
 ) -> None:
-    """All keys that were not revoked."""
+    """List the keys that are not revoked."""
     from kotoba_server.cli.commands.keys import show
 
     show(context.obj, as_json=as_json)
@@ -74,7 +72,7 @@ def _keys_revoke(
         str, typer.Argument(help="As kotoba keys list shows it.", metavar="ID", autocompletion=keys)
     ],
 ) -> None:
-    """Revoke a key: within a second every node refuses it.
+    """Revoke a key: within a second every server refuses it.
 
     \b
       kotoba keys revoke 3f1c0a9b2d4e5f60

@@ -26,17 +26,17 @@ def _members(
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
     watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
 ) -> None:
-    """Show the nodes; let one go, or replace it; say where it stands.
+    """List, remove, replace and configure servers.
 
     \b
-      kotoba members --watch               who answers, and who comes or goes
-      kotoba members remove node4          all that it has moves, then it leaves
+      kotoba members --watch               watch servers join, fail and leave
+      kotoba members remove node4          move its replicas, then remove it
       kotoba members remove node3 --force  it is dead, or has lost its disk
-      kotoba members keep node4            it stays after all
+      kotoba members keep node4            cancel its removal
       kotoba members give-up node3         it is dead, but may come back
       kotoba members set node2 --zone eu/1
 
-    A new node joins by itself: start it with --peers of any other, and an empty folder.
+    To add a server, start it with an empty data folder and any member's address in --peers.
     """
     if context.invoked_subcommand is None:
         from kotoba_server.cli.commands.members import list_members
@@ -49,23 +49,23 @@ def _members_remove(
     context: typer.Context,
     name: _MEMBER,
     force: Annotated[
-        bool, typer.Option("--force", help="Without its help: it is dead, or has lost its disk.")
+        bool, typer.Option("--force", help="Do not drain it: it is dead, or has lost its disk.")
     ] = False,
     wait_s: Annotated[
         float,
-        typer.Option(min=0, help="Wait until it is gone, for so long at most.", metavar="SECONDS"),
+        typer.Option(min=0, help="Wait up to this long until it is gone.", metavar="SECONDS"),
     ] = 0.0,
 ) -> None:
-    """Let a node go. All that it has moves to the others first; leave it running until then.
+    """Remove a server. Its replicas move to the others first; leave it running until then.
 
     \b
       kotoba members remove node4 --wait-s 600 && echo "switch it off"
 
     \b
-    One that is dead for good, or has lost its disk, is replaced without its help:
+    A server that is permanently dead, or has lost its disk, is removed without draining:
       kotoba members remove node3 --force
 
-    Started again with an empty folder and --peers of any member, it joins anew.
+    It can join again with an empty data folder and any member's address in --peers.
     """
     from kotoba_server.cli.commands.members import remove
 
@@ -74,7 +74,7 @@ def _members_remove(
 
 @members_app.command("keep")
 def _members_keep(context: typer.Context, name: _MEMBER) -> None:
-    """Take a removal back, as long as the node is not gone.
+    """Cancel a removal that has not finished.
 
     \b
       kotoba members keep node4
@@ -98,16 +98,14 @@ def _members_set(
     ] = None,
     role: Annotated[
         Literal["voter", "witness"] | None,
-        typer.Option(help="A witness has a copy of everything, and votes nowhere."),
+        typer.Option(help="A witness holds a replica of every partition and never votes."),
     ] = None,
     virtual_nodes: Annotated[
         int | None,
-        typer.Option(
-            help="As how many it counts: with 200 it has twice as much as with 100.", metavar="N"
-        ),
+        typer.Option(help="Placement weight: 200 gets twice the replicas of 100.", metavar="N"),
     ] = None,
 ) -> None:
-    """Say where a node stands, whether it votes, or how large its share is; replicas follow.
+    """Change a server's zone, role or placement weight; replicas move accordingly.
 
     \b
       kotoba members set node2 --zone eu/1
@@ -120,13 +118,13 @@ def _members_set(
 
 @members_app.command("give-up")
 def _members_give_up(context: typer.Context, name: _MEMBER) -> None:
-    """Have others replace what a dead node has, without waiting for it any longer.
+    """Re-replicate a dead server's replicas now.
 
     \b
       kotoba members give-up node3
 
-    They would do so by themselves, but not before --node-failure-timeout-ms, five minutes. It stays
-    a member, and may come back.
+    This happens automatically after --node-failure-timeout-ms, five minutes by default. The server
+    stays a member, and may come back.
     """
     from kotoba_server.cli.commands.members import give_up
 
@@ -139,12 +137,12 @@ def _partitions(
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
     watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
     whole: Annotated[
-        bool, typer.Option("--all", help="All of them, also where the window is too small.")
+        bool, typer.Option("--all", help="List all, even if the window is too small.")
     ] = False,
 ) -> None:
-    """Show the partitions: leaders, replicas, what moves.
+    """Show the partitions: leaders, replicas and moves.
 
-    Those that something is wrong with come first.
+    Partitions with problems come first.
 
     \b
       kotoba partitions --watch
@@ -163,7 +161,7 @@ def _partitions_lead(
     partition: Annotated[int, typer.Argument(min=0, help="Its number.", metavar="PARTITION")],
     name: _MEMBER,
 ) -> None:
-    """Let a node lead a partition, and be the first to lead it from now on.
+    """Transfer a partition's leadership to a server, and make that its preferred leader.
 
     \b
       kotoba partitions lead 17 node2
@@ -176,9 +174,9 @@ def _partitions_lead(
 @partitions_app.command("of")
 def _partitions_of(
     context: typer.Context,
-    cid: Annotated[str, typer.Argument(help="Of a node of the graph.", metavar="CID")],
+    cid: Annotated[str, typer.Argument(help="The CID of a graph node.", metavar="CID")],
 ) -> None:
-    """Say in which partition something is, and at which nodes.
+    """Show the partition and the servers that hold a node.
 
     \b
       kotoba partitions of bafy…

@@ -8,9 +8,9 @@ import typer
 
 __all__ = ["AS_JSON", "WATCH", "YES", "Version", "new_app"]
 
-AS_JSON: Final = "Print the answer as JSON."
-WATCH: Final = "Keep it up to date, until Ctrl-C."
-YES: Final = "Do not ask whether to go on."
+AS_JSON: Final = "Print the response as JSON."
+WATCH: Final = "Refresh until Ctrl-C."
+YES: Final = "Do not ask for confirmation."
 
 
 def _show_version(wanted: bool) -> None:

@@ -14,10 +14,8 @@ __all__ = ["recover_app"]
 
 recover_app = typer.Typer()
 
-_DATA_DIR: Final = "The data folder of a node that is stopped."
-_REPORT_AS_JSON: Final = (
-    "Print what becomes of each partition as JSON, and change nothing without --yes."
-)
+_DATA_DIR: Final = "The data folder of a stopped server."
+_REPORT_AS_JSON: Final = "Print each partition's outcome as JSON, and change nothing without --yes."
 
 
 @recover_app.callback(invoke_without_command=True)
@@ -29,20 +27,21 @@ def _recover(
     yes: Annotated[bool, typer.Option("--yes", help=YES)] = False,
     as_json: Annotated[bool, typer.Option("--json", help=_REPORT_AS_JSON)] = False,
 ) -> None:
-    """Go on with what is left when a majority of the nodes is lost for good, or the only copy is damaged.
+    """Recover from the permanent loss of a majority of servers, or from damage to the only copy.
 
     \b
-    One node is left. Stop it, recover it, and start it as ever:
+    One server is left. Stop it, recover it, and start it as usual:
       kotoba-cluster recover --data-dir=data/node1
 
     \b
-    Several are left. Stop them; each is inspected where it is, and one plan is made for all:
+    Several are left. Stop them; inspect each, make one plan, and apply it to each:
       kotoba-cluster recover inspect --data-dir=data/node1 > node1.json
       kotoba-cluster recover plan node1.json node4.json --out=plan.json
       kotoba-cluster recover apply plan.json --data-dir=data/node1
 
-    It says first what may be lost, and asks. The lost nodes must never start on their old disks again.
-    """  # noqa: E501
+    It shows what may be lost, and asks for confirmation. The lost servers must never start on their
+    old disks again.
+    """
     if context.invoked_subcommand is not None:
         if data_dir is not None or yes or as_json:
             raise CommandFailed(
@@ -60,7 +59,7 @@ def _recover(
 def _recover_inspect(
     data_dir: Annotated[Path, typer.Option(help=_DATA_DIR, metavar="FOLDER")],
 ) -> None:
-    """Print what a survivor has, for a plan: nothing of the graph.
+    """Print a surviving server's state as input for a plan. It contains no graph data.
 
     \b
       kotoba-cluster recover inspect --data-dir=data/node1 > node1.json
@@ -74,13 +73,13 @@ def _recover_inspect(
 def _recover_plan(
     nodes: Annotated[
         list[Path],
-        typer.Argument(help="What recover inspect printed, of every survivor.", metavar="FILE…"),
+        typer.Argument(help="The output of recover inspect for every survivor.", metavar="FILE…"),
     ],
     out: Annotated[Path, typer.Option(help="Where to write the plan.", metavar="FILE")],
     yes: Annotated[bool, typer.Option("--yes", help=YES)] = False,
     as_json: Annotated[bool, typer.Option("--json", help=_REPORT_AS_JSON)] = False,
 ) -> None:
-    """Decide what goes on where, and say what may be lost. Nothing changes yet.
+    """Choose the surviving replicas, and show what may be lost. Nothing changes yet.
 
     \b
       kotoba-cluster recover plan node1.json node4.json --out=plan.json
@@ -95,7 +94,7 @@ def _recover_apply(
     file: Annotated[Path, typer.Argument(help="The plan.", metavar="PLAN")],
     data_dir: Annotated[Path, typer.Option(help=_DATA_DIR, metavar="FOLDER")],
 ) -> None:
-    """Carry out a plan at one of the survivors. Again is harmless.
+    """Apply a plan to one surviving server. Repeating this is harmless.
 
     \b
       kotoba-cluster recover apply plan.json --data-dir=data/node1

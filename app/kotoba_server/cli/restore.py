@@ -21,14 +21,14 @@ def restore(
     *,
     as_of: Annotated[
         str | None,
-        typer.Option(help="A timestamp or RFC 3339. Default: the last moment.", metavar="TIME"),
+        typer.Option(help="A timestamp or RFC 3339. Default: the latest.", metavar="TIME"),
     ] = None,
     cluster: Annotated[
         str | None,
-        typer.Option(help="Whose backups, where there are those of several.", metavar="ID"),
+        typer.Option(help="Source cluster, if the target has backups of several.", metavar="ID"),
     ] = None,
     with_keys: Annotated[
-        bool, typer.Option("--with-keys", help="The API keys of then are valid here too.")
+        bool, typer.Option("--with-keys", help="Also restore the backup's API keys.")
     ] = False,
     forget_keys: Annotated[
         bool,
@@ -37,26 +37,26 @@ def restore(
         ),
     ] = False,
     watch: Annotated[
-        bool, typer.Option("--watch", help="Show the restore under way, until its end.")
+        bool, typer.Option("--watch", help="Watch the current restore until it ends.")
     ] = False,
     insist: Annotated[
-        bool, typer.Option("--force", help="Let it pass what it has said is in its way.")
+        bool, typer.Option("--force", help="Continue past the obstacle that it reported.")
     ] = False,
     give_up: Annotated[
-        bool, typer.Option("--give-up", help="End it: the cluster is emptied, and opens.")
+        bool, typer.Option("--give-up", help="Abandon it: empty the cluster and open it.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
 ) -> None:
-    """Give a cluster without data the graph of a backup.
+    """Restore a backup into an empty cluster.
 
     \b
       kotoba restore /var/backups/kotoba
       kotoba restore s3://backups/graph --as-of 2030-01-31T11:59:00Z
       kotoba restore --watch
 
-    The cluster does it, and goes on when this command or any node is stopped. It may have other
-    nodes than the one that was backed up, and as many partitions or a multiple. Without TARGET it
-    shows how far the last restore is. See docs/disaster.md.
+    The cluster does the work, and continues if this command or any server stops. It may have other
+    servers than the source, and the same number of partitions or a multiple. Without TARGET, this
+    shows the status of the last restore. See docs/disaster.md.
     """
     from kotoba_server.cli.commands.restore import begin, go_on, show
 
@@ -73,7 +73,7 @@ def restore(
         "forget_keys": forget_keys,
     }
     if len(chosen) + (target is not None) > 1:
-        raise Misused("say one of TARGET, --watch, --force and --give-up")
+        raise Misused("give only one of TARGET, --watch, --force and --give-up")
     if target is not None:
         begin(context.obj, target, options, as_json=as_json)
     elif any(options.values()):

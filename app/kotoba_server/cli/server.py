@@ -20,10 +20,10 @@ server_app.add_typer(recover_app, name="recover")
 
 
 def _serve(context: typer.Context, **given: Any) -> None:
-    """Run one node of a kotoba-db cluster, or a whole local cluster.
+    """Run one server of a kotoba-db cluster, or a whole local cluster.
 
     \b
-    Three nodes on this machine:
+    Three servers on this machine:
       kotoba-cluster --node-id=node1 --address=127.0.0.1:8080 --peers=127.0.0.1:8081,127.0.0.1:8082 &
       kotoba-cluster --node-id=node2 --address=127.0.0.1:8081 --peers=127.0.0.1:8080,127.0.0.1:8082 &
       kotoba-cluster --node-id=node3 --address=127.0.0.1:8082 --peers=127.0.0.1:8080,127.0.0.1:8081 &
@@ -31,7 +31,7 @@ def _serve(context: typer.Context, **given: Any) -> None:
     The same in one command: kotoba-cluster dev
 
     \b
-    Another one joins them, with the address of any:
+    Another server joins with the address of any member:
       kotoba-cluster --node-id=node4 --address=127.0.0.1:8083 --peers=127.0.0.1:8080 &
 
     Every option is also an environment variable: KOTOBA_NODE_ID is --node-id.
@@ -103,9 +103,9 @@ server_app.callback(invoke_without_command=True)(_serve)
 
 @server_app.command("dev")
 def _dev(
-    nodes: Annotated[int, typer.Option(min=1, max=9, help="How many nodes.")] = 3,
+    nodes: Annotated[int, typer.Option(min=1, max=9, help="Number of servers.")] = 3,
     port: Annotated[
-        int, typer.Option(min=1, max=65_000, help="Port of the first node; the others follow it.")
+        int, typer.Option(min=1, max=65_000, help="Port of the first server; the others follow it.")
     ] = 8080,
     data_dir: Annotated[
         Path | None,
@@ -114,7 +114,7 @@ def _dev(
     bolt_port: Annotated[
         int | None,
         typer.Option(
-            min=1, max=65_000, help="Its port for Bolt. Default: 7687, or where that is taken any."
+            min=1, max=65_000, help="First Bolt port. Default: 7687, or a free one if taken."
         ),
     ] = None,
 ) -> None:
@@ -130,33 +130,32 @@ def _certs(
     node: Annotated[
         list[str],
         typer.Option(
-            help="A node with the names and IP addresses under which it is reached; may be given "
-            "several times.",
+            help="A server with its host names and IP addresses; may be given several times.",
             metavar="NODE=HOST,…",
         ),
     ],
     cluster: Annotated[
         str | None,
         typer.Option(
-            help="Tells clusters of the same authority apart. Default: the one it was made for, "
-            "kotoba.",
+            help="Distinguishes clusters that share an authority. Default: the name that the "
+            "authority was created with, or kotoba.",
             metavar="NAME",
         ),
     ] = None,
     days: Annotated[
-        int, typer.Option(min=1, max=3650, help="How long the nodes' certificates are valid.")
+        int, typer.Option(min=1, max=3650, help="Validity of the server certificates.")
     ] = 365,
     renew: Annotated[
-        bool, typer.Option("--renew", help="Replace certificates, by the same authority.")
+        bool, typer.Option("--renew", help="Reissue certificates with the same authority.")
     ] = False,
 ) -> None:
-    """Make an authority and certificates for nodes, for a lab or a small company.
+    """Create a certificate authority and server certificates, for a lab or a small company.
 
     \b
       kotoba-cluster certs --out certs --node node1=10.0.0.1,node1.example --node node2=10.0.0.2
       kotoba-cluster certs --out certs --renew --node node1=10.0.0.1,node1.example
 
-    A node added later gets its certificate by the same command: the authority stays.
+    Use the same command for a server that is added later; the authority is kept.
     """
     from kotoba_server.cli.commands.certs import certs
 

@@ -17,27 +17,27 @@ def standby(
     what: Annotated[
         str,
         typer.Argument(
-            help="A node of the other cluster; or status, switch, promote, stop.",
+            help="A server of the primary cluster; or status, switch, promote, stop.",
             metavar="[URL|status|switch|promote|stop]",
         ),
     ] = "status",
     *,
     empty: Annotated[
-        bool, typer.Option("--empty", help="With stop: take all data of this cluster away.")
+        bool, typer.Option("--empty", help="With stop: delete all data of this cluster.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
 ) -> None:
-    """Let this cluster follow another, or take its place.
+    """Run this cluster as a standby of another, or promote it.
 
     \b
-      kotoba standby https://db1.example.com:8080   copy it, then take its changes
-      kotoba standby status                         how far it is
-      kotoba standby switch                         change places; nothing is lost
-      kotoba standby promote                        open now: the source is gone
-      kotoba standby stop                           stay read-only with what is here
+      kotoba standby https://db1.example.com:8080   copy the primary, then replicate its changes
+      kotoba standby status                         show the state and the lag
+      kotoba standby switch                         swap roles without data loss
+      kotoba standby promote                        accept writes now; the primary is gone
+      kotoba standby stop                           stop replicating and stay read-only
 
-    Ask the cluster that follows. It does the work, and goes on when this command or any node is
-    stopped. See docs/following.md.
+    Send this command to the standby. It does the work, and continues if this command or any server
+    stops. See docs/following.md.
     """
     from kotoba_server.cli.commands import standby as commands
 
@@ -50,4 +50,4 @@ def standby(
     elif what in ("switch", "promote", "stop"):
         commands.change(context.obj, "empty" if empty else what, as_json=as_json)
     else:
-        raise Misused(f"{what} is no URL, and none of status, switch, promote and stop")
+        raise Misused(f"{what} is neither a URL nor one of status, switch, promote and stop")

@@ -39,6 +39,6 @@ def way_past_keys(settings: NodeSettings) -> list[str]:
     if settings.cluster_secret or settings.tls_cert or not settings.peers:
         return []
     return [
-        "API keys without KOTOBA_CLUSTER_SECRET: who reaches this node can pose as one, and needs "
-        "no key"
+        "API keys without KOTOBA_CLUSTER_SECRET: anyone who reaches this server can pose as a "
+        "peer, and needs no key"
     ]

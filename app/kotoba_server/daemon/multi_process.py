@@ -48,8 +48,8 @@ def check_folders(machine: NodeSettings) -> None:
         if count is None:
             return
         raise SettingError(
-            f"{folder} has the data of a node without --processes: let the processes join with "
-            "another --data-dir and other ports, then remove that node"
+            f"{folder} has the data of a server without --processes: let the processes join with "
+            "another --data-dir and other ports, then remove that server"
         )
     running = {_name(machine, place) for place in range(count or 0)}
     own = re.compile(rf"{re.escape(machine.node_id) if count is None else '.+'}-\d+")
@@ -57,8 +57,8 @@ def check_folders(machine: NodeSettings) -> None:
     if left := sorted(found - running):
         raise SettingError(
             f"{folder} has the data of {', '.join(left)}, which would not run: start with "
-            f"--node-id and --processes as before. For fewer, say kotoba members remove {left[-1]} "
-            "then, and delete its folder"
+            f"--node-id and --processes as before. For fewer, then run kotoba members remove "
+            f"{left[-1]} and delete its folder"
         )
 
 

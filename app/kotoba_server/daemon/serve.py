@@ -132,7 +132,7 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
         bound = await transport.bind(settings.address)
         if settings.bolt_address is not None:
             bound += await transport.bind_beside(settings.bolt_address, _bolt_of(transport))
-        lacks = _judge_exposure(settings, bound)
+        lacks = _check_exposure(settings, bound)
         wants_keys = is_exposed(bound) and not settings.insecure
         cluster = _compose(settings, transport, tls, lacks, wants_keys=wants_keys)
         if tls is not None:
@@ -158,7 +158,7 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
     _say("stopped")
 
 
-def _judge_exposure(settings: NodeSettings, bound: list[str]) -> list[str]:
+def _check_exposure(settings: NodeSettings, bound: list[str]) -> list[str]:
     """Return the protections that an exposed server lacks. Raises CommandFailed if it lacks any and
     ``--insecure`` is not given.
     """
@@ -166,7 +166,7 @@ def _judge_exposure(settings: NodeSettings, bound: list[str]) -> list[str]:
     if not missing or settings.insecure:
         return missing
     raise CommandFailed(
-        f"other machines would reach this node: add {'; '.join(missing)}; or --insecure to do "
+        f"other machines would reach this server: add {'; '.join(missing)}; or --insecure to do "
         "without",
         exit_code=2,
     )

@@ -108,9 +108,9 @@ class _Child:
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as heard:
                 heard.bind(str(notify))
-                loop.add_reader(heard, self._hear, heard)
+                loop.add_reader(heard, self._on_notification, heard)
                 try:
-                    await self._run_again_and_again(notify)
+                    await self._run_with_restarts(notify)
                 finally:
                     loop.remove_reader(heard)
         except OSError as error:
@@ -123,7 +123,7 @@ class _Child:
             with contextlib.suppress(ProcessLookupError):
                 self._process.send_signal(number)
 
-    async def _run_again_and_again(self, notify: Path) -> None:
+    async def _run_with_restarts(self, notify: Path) -> None:
         pause_s = _PAUSE_S_MIN
         while not self._stopped.is_set():
             began = time.monotonic()
@@ -158,10 +158,10 @@ class _Child:
             start_new_session=True,  # only the supervisor receives Ctrl-C
         )
         log.info("%s runs as process %d", self.name, process.pid)
-        leash = process.stdin
-        assert leash is not None
+        stdin = process.stdin
+        assert stdin is not None
         stopping = asyncio.create_task(self._stopped.wait())
-        stopping.add_done_callback(lambda _: leash.close())
+        stopping.add_done_callback(lambda _: stdin.close())
         try:
             await asyncio.gather(
                 self._relay(process.stdout, sys.stdout), self._relay(process.stderr, sys.stderr)
@@ -170,7 +170,7 @@ class _Child:
         finally:
             stopping.cancel()
 
-    def _hear(self, heard: socket.socket) -> None:
+    def _on_notification(self, heard: socket.socket) -> None:
         self._has_started = True
         for line in heard.recv(_CHUNK_BYTES).decode(errors="replace").splitlines():
             self.is_ready |= line == "READY=1"
@@ -185,10 +185,10 @@ class _Child:
         while chunk := await source.read(_CHUNK_BYTES):
             *lines, rest = (rest + chunk).split(b"\n")
             with contextlib.suppress(OSError):  # the reader of our output is gone
-                target.writelines(self._signed(line.decode(errors="replace")) for line in lines)
+                target.writelines(self._prefixed(line.decode(errors="replace")) for line in lines)
                 target.flush()
 
-    def _signed(self, line: str) -> str:
+    def _prefixed(self, line: str) -> str:
         if self.settings.log_format == "json" and line.startswith('{"'):
             return f'{{"process": "{self.name}", {line[1:]}\n'
         return f"{self.name} | {line}\n"

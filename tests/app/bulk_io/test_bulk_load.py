@@ -72,7 +72,7 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
             file = ledger.open_file(name.encode(), name, chunk_rows).file
             with closing(Source(path=path, kind=kind, format=format_).rows()) as reading:
                 for number, chunk in enumerate(reading.chunks(chunk_rows, 1 << 20)):
-                    pages, arrived = first._pages_of(file, name, chunk)
+                    pages, arrived = first._segments_of(file, name, chunk)
                     ledger.finish_chunk(file, number, Counts(), arrived.nodes, [])
                     made += (pages, arrived.errors, arrived.total)
         return [*made, sorted(ledger.keyed_nodes())]

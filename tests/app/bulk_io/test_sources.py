@@ -72,7 +72,7 @@ def test_a_usual_row_is_what_it_would_be_field_by_field(
     with patch.object(sources._Lines, "passed", autospec=True, side_effect=passed) as spy:
         quickly = rows(tmp_path, text, **how)
     assert spy.call_count > 50
-    monkeypatch.setattr(sources._RowBuilder, "usual", lambda *_: None)
+    monkeypatch.setattr(sources._RowBuilder, "by_columns", lambda *_: None)
     assert rows(tmp_path, text, **how) == quickly
 
 

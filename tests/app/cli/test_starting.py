@@ -11,7 +11,7 @@ import pytest
 from kotoba_server.settings import child_environment
 
 HEAVY: Final = {
-    "kotoba_server.settings": "models of all settings of a node; `kotoba_server.client_settings` has those of a client",
+    "kotoba_server.settings": "the server's settings; a client needs only `client_settings`",
     "cluster_core.cluster": "a whole node",
     "cluster_core.graph": "what reads entities and CIDs",
     "cryptography": "certificates",
@@ -50,5 +50,8 @@ def test_nothing_heavy_is_imported(command: str) -> None:
 
 
 def test_a_node_loads_numpy_only_for_a_restore() -> None:
-    program = "import sys, cluster_core.cluster, kotoba_server.gateway.main; sys.exit('numpy' in sys.modules)"
+    program = (
+        "import sys, cluster_core.cluster, kotoba_server.gateway.main; "
+        "sys.exit('numpy' in sys.modules)"
+    )
     subprocess.run([sys.executable, "-c", program], env=child_environment(), check=True)

@@ -66,7 +66,7 @@ CHUNK_ROWS: Final = PAGE_ROWS_MAX
 PAGES_AT_ONCE: Final = 64
 """Segments in flight. Leaders combine the keys of half as many into one piece."""
 
-_FEW_ROWS: Final = 500
+_BATCH_ROWS: Final = 500
 """Rows validated together; this many stay in the CPU cache."""
 
 _TOO_LATE: Final = ("opening", "done")
@@ -84,7 +84,7 @@ _Shape = tuple[_Labels, tuple[str, ...]]
 _SHAPES_MAX: Final = 2_048
 
 
-class _Made(NamedTuple):
+class _Encoded(NamedTuple):
     """The encoded rows of a chunk. ``nodes`` are the named nodes that the ledger still lacks."""
 
     blocks: list[bytes]
@@ -92,7 +92,7 @@ class _Made(NamedTuple):
     nodes: list[tuple[Key, bytes]]
     errors: list[RowError]
 
-    def add(self, more: _Made) -> None:
+    def add(self, more: _Encoded) -> None:
         self.blocks.extend(more.blocks)
         self.digests.extend(more.digests)
         self.nodes.extend(more.nodes)
@@ -151,8 +151,8 @@ class BulkLoad:
             raise
         except CommandFailed as error:
             raise CommandFailed(
-                f"{error}. Until this load ends the cluster stays shut; --again begins it anew, "
-                "also of files that you have mended",
+                f"{error}. Until this load ends the cluster stays closed; --again restarts it, "
+                "also with corrected files",
                 exit_code=error.exit_code,
             ) from None
         await self._finish()
@@ -168,23 +168,23 @@ class BulkLoad:
 
     async def carry(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
         """Send a chunk. Its rows are validated before the first ``await``, hence in chunk order."""
-        pages, arrived = self._pages_of(file, key, chunk)
+        pages, arrived = self._segments_of(file, key, chunk)
         for page in pages:
             path = f"{self._path}/pages"
             await self._api.request("PUT", path, body=page, content_type="application/zstd")
         return arrived
 
-    def _pages_of(
+    def _segments_of(
         self, file: int, key: str | None, chunk: list[Rows]
     ) -> tuple[list[bytes], Arrived]:
         """Encode a chunk and empty it, because live row objects slow down all other work."""
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
-        made = _Made([], [], [], [])
+        made = _Encoded([], [], [], [])
         chunk.reverse()
         while chunk:
             rows = chunk.pop()
-            for begin in range(0, len(rows), _FEW_ROWS):
-                few = rows[begin : begin + _FEW_ROWS]
+            for begin in range(0, len(rows), _BATCH_ROWS):
+                few = rows[begin : begin + _BATCH_ROWS]
                 made.add(self._by_columns(file, few, stem) or self._row_by_row(file, few, stem))
         pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
         total = archived.sum_of_digests(made.digests)
@@ -192,33 +192,33 @@ class BulkLoad:
 
     # Columnar path, five times as fast, for batches in which no row can fail
 
-    def _by_columns(self, file: int, rows: Rows, stem: bytes) -> _Made | None:
-        sheet = rows if isinstance(rows, ColumnBatch) else ColumnBatch.of(rows)
-        if sheet is None or (self._unique and not sheet.has_edges) or not self._fits(sheet):
+    def _by_columns(self, file: int, rows: Rows, stem: bytes) -> _Encoded | None:
+        batch = rows if isinstance(rows, ColumnBatch) else ColumnBatch.of(rows)
+        if batch is None or (self._unique and not batch.has_edges) or not self._fits(batch):
             return None
-        ends = list(map(self._ledger.digests, sheet.named)) if sheet.has_edges else []
-        columns = {name: _values_in(column) for name, column in sheet.properties.items()}
+        ends = list(map(self._ledger.digests, batch.named)) if batch.has_edges else []
+        columns = {name: _values_in(column) for name, column in batch.properties.items()}
         if not all(map(all, ends)) or not all(columns.values()):
             return None
-        forms = {labels: _form(labels) for labels in set(sheet.labels)}
-        nonces = [stem + line.to_bytes(_LINE_BYTES) for line in sheet.lines]
-        parts = zip(nonces, *ends, encode_columns(columns, len(sheet)), strict=True)
-        blocks = list(map(mod, map(forms.get, sheet.labels), parts))
+        forms = {labels: _form(labels) for labels in set(batch.labels)}
+        nonces = [stem + line.to_bytes(_LINE_BYTES) for line in batch.lines]
+        parts = zip(nonces, *ends, encode_columns(columns, len(batch)), strict=True)
+        blocks = list(map(mod, map(forms.get, batch.labels), parts))
         if not _are_within_limits(max(map(len, blocks)), columns):
             return None
-        made = _Made(blocks, [sha256(block).digest() for block in blocks], [], [])
-        if sheet.has_edges or not sheet.named:
+        made = _Encoded(blocks, [sha256(block).digest() for block in blocks], [], [])
+        if batch.has_edges or not batch.named:
             return made
-        are_new = self._ledger.enter_all(sheet.named[0], file, sheet.lines, made.digests)
+        are_new = self._ledger.enter_all(batch.named[0], file, batch.lines, made.digests)
         return made if are_new else None
 
-    def _fits(self, sheet: ColumnBatch) -> bool:
+    def _fits(self, batch: ColumnBatch) -> bool:
         """Validate labels and names. If a row with all properties passes, one with fewer does
         too.
         """
-        names = tuple(sheet.properties)
+        names = tuple(batch.properties)
         try:
-            for labels in set(sheet.labels):
+            for labels in set(batch.labels):
                 if (labels, names) not in self._shapes:
                     self._checked((labels, names), _example(labels, names))
         except RequestError:
@@ -227,11 +227,11 @@ class BulkLoad:
 
     # Row-by-row path
 
-    def _row_by_row(self, file: int, rows: Rows, stem: bytes) -> _Made:
-        made = _Made([], [], [], [])
+    def _row_by_row(self, file: int, rows: Rows, stem: bytes) -> _Encoded:
+        made = _Encoded([], [], [], [])
         ends = self._ends_of(rows := list(rows))
         for row in rows:
-            block = self._judged(file, row, ends, stem + row.line.to_bytes(_LINE_BYTES))
+            block = self._encode_row(file, row, ends, stem + row.line.to_bytes(_LINE_BYTES))
             if isinstance(block, RowError):
                 made.errors.append(block)
                 continue
@@ -251,7 +251,7 @@ class BulkLoad:
             ends.update(zip(named.keys, self._ledger.digests(named), strict=True))
         return ends
 
-    def _judged(self, file: int, row: Row, ends: _Ends, nonce: bytes) -> bytes | RowError:
+    def _encode_row(self, file: int, row: Row, ends: _Ends, nonce: bytes) -> bytes | RowError:
         try:
             if isinstance(row, EdgeRow):
                 return self._edge(row, ends[row.source], ends[row.target], nonce)
@@ -279,7 +279,7 @@ class BulkLoad:
             keys = sorted(unique_keys(self._unique, row.labels, properties))
             first = self._ledger.take_all(keys, file, row.line)
             if first is not None:
-                return _twin(file, row.line, first)
+                return _duplicate_key_error(file, row.line, first)
         return block
 
     def _edge(
@@ -350,5 +350,5 @@ def _unique_among(indexes: list[dict[str, Any]]) -> UniqueIndexes:
     return found
 
 
-def _twin(file: int, line: int, first: Place) -> RowError:
+def _duplicate_key_error(file: int, line: int, first: Place) -> RowError:
     return RowError(line, "already_exists", f"{first.seen_from(file)} has the same unique values")

@@ -90,7 +90,7 @@ def parse_column(text: str) -> Column:
     name, colon, rest = text.strip().rpartition(":")
     if not colon:
         if not rest:
-            raise BadColumn("a column has no name; give it one, or say :IGNORE")
+            raise BadColumn("a column has no name; give it one, or use :IGNORE")
         return Column("property", rest)
     found = _FIELD.fullmatch(rest)
     if found is None:
@@ -112,8 +112,8 @@ def parse_column(text: str) -> Column:
 def _unknown(text: str, rest: str) -> BadColumn:
     kinds = ", ".join(_CONVERSIONS)
     return BadColumn(
-        f"{text!r}: {rest!r} is no type; known are {kinds}, each also with [], and :ID, :LABEL, "
-        ":START_ID, :END_ID, :TYPE, :IGNORE"
+        f"{text!r}: {rest!r} is not a type; the types are {kinds}, each also with [], and :ID, "
+        ":LABEL, :START_ID, :END_ID, :TYPE, :IGNORE"
     )
 
 
@@ -125,7 +125,7 @@ def _int(text: str) -> int:
         return int(text)
     if _INT.fullmatch(text) and INT_MIN <= (number := int(text)) <= INT_MAX:
         return number
-    raise BadValue(f"{text[:80]!r} is no 64-bit int")
+    raise BadValue(f"{text[:80]!r} is not a 64-bit integer")
 
 
 def _float(text: str) -> float:
@@ -134,7 +134,7 @@ def _float(text: str) -> float:
     except ValueError:
         number = math.nan
     if not math.isfinite(number) or "_" in text:
-        raise BadValue(f"{text[:80]!r} is no finite float")
+        raise BadValue(f"{text[:80]!r} is not a finite number")
     return number
 
 
@@ -153,7 +153,7 @@ def _bytes(text: str) -> dict[str, Any]:
     try:
         raw = b64decode(text + "=" * (-len(text) % 4), validate=True)
     except (Base64Error, ValueError):
-        raise BadValue(f"{text[:80]!r} is no base64") from None
+        raise BadValue(f"{text[:80]!r} is not base64") from None
     return {"/": {"bytes": b64encode(raw).decode().rstrip("=")}}
 
 
@@ -161,7 +161,7 @@ def _link(text: str) -> dict[str, str]:
     try:
         parse_any_cid(text)
     except InvalidRequest:
-        raise BadValue(f"{text[:80]!r} is no CID") from None
+        raise BadValue(f"{text[:80]!r} is not a CID") from None
     return {"/": text}
 
 
@@ -195,7 +195,7 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
         return _scalar(column.kind, field)
     items: Sequence[Any] = field.split(list_delimiter) if isinstance(field, str) else field
     if not isinstance(items, list):
-        raise BadValue(f"{field!r} is no list")
+        raise BadValue(f"{field!r} is not a list")
     return [_scalar(column.kind, item) for item in items]
 
 

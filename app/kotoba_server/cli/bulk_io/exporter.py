@@ -153,7 +153,7 @@ class Exporter:
                 yield document["rows"]
             if document["cursor"] is None:
                 if document["truncated"]:
-                    why = f"the cluster cut an answer short ({document['bound']})"
+                    why = f"the cluster truncated a response ({document['bound']})"
                     raise CommandFailed(f"{why}: not everything can be exported")
                 return
             query["cursor"] = document["cursor"]

@@ -119,12 +119,12 @@ class Ledger:
             self._db.execute("BEGIN IMMEDIATE")
         except sqlite3.DatabaseError as error:
             busy = "locked" in str(error)
-            why = "another import uses it" if busy else f"this is no state file ({error})"
+            why = "another import uses it" if busy else f"this is not a state file ({error})"
             raise LedgerFailed(f"{path}: {why}") from None
         if self._fact("format") is None:
             self._begin()
         if self._fact("format") != _FORMAT:
-            raise LedgerFailed(f"{path}: of another version of kotoba")
+            raise LedgerFailed(f"{path}: written by another version of kotoba")
         self._commit()
 
     def _begin(self) -> None:
@@ -150,12 +150,14 @@ class Ledger:
     def bind(self, cluster_id: str) -> None:
         """Bind the ledger to a cluster. Raises LedgerFailed if it belongs to another."""
         if self._fact("update") is not None:
-            raise LedgerFailed(f"{self.path} is of an import with --update; use another --state")
+            raise LedgerFailed(
+                f"{self.path} belongs to an import with --update; use another --state"
+            )
         known = self._fact("cluster")
         if known is not None and known != cluster_id:
             raise LedgerFailed(
-                f"{self.path} is of an import into another cluster ({known[:12]}). To import into "
-                "this one from the start, add --again"
+                f"{self.path} belongs to an import into another cluster ({known[:12]}). To import "
+                "into this one from the start, add --again"
             )
         self._set("cluster", cluster_id)
 
@@ -166,7 +168,9 @@ class Ledger:
         repeated.
         """
         if self._fact("update") is None and self._fact("cluster") is not None:
-            raise LedgerFailed(f"{self.path} is of an import without --update; use another --state")
+            raise LedgerFailed(
+                f"{self.path} belongs to an import without --update; use another --state"
+            )
         if self._fact("update") != update:
             self.forget()
             self._set("update", update)
@@ -180,7 +184,7 @@ class Ledger:
         """Raise LedgerFailed if an import without --bulk has used this ledger."""
         has_files = self._db.execute("SELECT 1 FROM files").fetchone() is not None
         if has_files and self._fact("initial") is None:
-            raise LedgerFailed(f"{self.path} is of an import without --bulk, which goes on")
+            raise LedgerFailed(f"{self.path} belongs to an import without --bulk, which goes on")
 
     @property
     def next_import_id(self) -> str:
@@ -216,7 +220,7 @@ class Ledger:
             self.forget()  # it has sent nothing
         else:
             raise LedgerFailed(
-                f"{self.path} is of a first load that is not done: go on with --bulk, or, where "
+                f"{self.path} belongs to an unfinished bulk load: resume it with --bulk or, if "
                 "that was given up, add --again"
             )
 
@@ -295,7 +299,7 @@ class Ledger:
             known = self._db.execute("SELECT 1 FROM files WHERE identity = ?", (identity,))
             if known.fetchone() is None:
                 break
-        instead = "begin anew with --again" if self._is_bulk_load else "use another --state"
+        instead = "restart with --again" if self._is_bulk_load else "use another --state"
         raise LedgerFailed(
             f"{self.path}: {name} was begun and is not finished; go on with the same files and "
             f"options as before, or {instead}"

@@ -55,7 +55,7 @@ class Merges:
         label = next((one for one in row.labels if one in self._node_keys), None)
         if label is None:
             labels = ", ".join(row.labels) or "none"
-            why = f"no unique index tells whose row this is (labels: {labels}); see --node-key"
+            why = f"no unique index identifies this row's node (labels: {labels}); see --node-key"
             return RowError(row.line, "missing_key", why)
         key = _values(self._node_keys[label], row.properties)
         try:

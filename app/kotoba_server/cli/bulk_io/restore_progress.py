@@ -24,7 +24,7 @@ _POLL_S_MAX: Final = 2.0
 """Each poll is a line in the audit log, so polling slows down while the state stays the same."""
 _ENDS: Final = ("done", "given_up", "damaged", "differs")
 """States that a restore does not leave by itself."""
-_UNITS: Final = {"loading": "pages", "checking": "partitions"}
+_UNITS: Final = {"loading": "segments", "checking": "partitions"}
 _GIVE_UP: Final = "kotoba restore --give-up empties the cluster"
 
 
@@ -80,7 +80,7 @@ def require_done(status: Status) -> None:
             )
         case "differs":
             raise CommandFailed(
-                f"the cluster stays shut: {problem}. kotoba restore --force opens it with "
+                f"the cluster stays closed: {problem}. kotoba restore --force opens it with "
                 f"{counts_of(status)}, {_GIVE_UP}"
             )
         case "given_up":

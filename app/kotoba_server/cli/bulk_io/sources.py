@@ -193,19 +193,19 @@ class Reading:
         while True:
             line = self._lines.number + 1
             if line > singly_until and (ahead := self._lines.ahead()):
-                if rows := build.usual(line, ahead):
+                if rows := build.by_columns(line, ahead):
                     yield rows, self._lines.passed(ahead)
                     continue
                 singly_until = line + len(ahead)
             try:
                 fields = next(reader, None)
             except csv.Error as error:
-                self._lines.was_broken()
-                yield self._one(BadRow(line, f"no CSV: {error}"))
+                self._lines.had_invalid_utf8()
+                yield self._one(BadRow(line, f"invalid CSV: {error}"))
                 continue
             if fields is None:
                 return
-            if self._lines.was_broken():
+            if self._lines.had_invalid_utf8():
                 yield self._one(BadRow(line, _NO_UTF8))
             elif fields:
                 yield self._one(build.row(line, fields))
@@ -224,7 +224,7 @@ class Reading:
         build = _DocumentRows(self._source)
         for text in self._lines:
             line = self._lines.number
-            if self._lines.was_broken():
+            if self._lines.had_invalid_utf8():
                 yield self._one(BadRow(line, _NO_UTF8))
             elif text.strip():
                 try:
@@ -291,7 +291,7 @@ class _Lines:
         self.number, self.bytes = self.number + len(lines), ends[-1]
         return ends
 
-    def was_broken(self) -> bool:
+    def had_invalid_utf8(self) -> bool:
         """Return whether a line since the previous call was invalid UTF-8."""
         broken, self._broken = self._broken, False
         return broken
@@ -315,7 +315,7 @@ def _check_delimiter(source: Source, only_column: str) -> None:
     for other, typed in ((";", "';'"), ("\t", "tab")):
         if other in only_column:
             raise BadSource(
-                f"{source.path}: its only column is {only_column[:40]!r}; say --delimiter {typed}"
+                f"{source.path}: its only column is {only_column[:40]!r}; use --delimiter {typed}"
             )
 
 
@@ -352,9 +352,9 @@ def _check_columns(source: Source, columns: Sequence[Column]) -> None:
     roles = [column.role for column in columns]
     for role, name in _HEADER_OF.items():
         if role in roles and role not in _BELONGS[source.kind]:
-            raise BadSource(f"{source.path}: {name} does not belong into a file of {source.kind}")
+            raise BadSource(f"{source.path}: {name} does not belong in a file of {source.kind}")
         if roles.count(role) > 1 and role != "label":
-            raise BadSource(f"{source.path}: {name} stands more than once in the header")
+            raise BadSource(f"{source.path}: {name} occurs more than once in the header")
     if source.kind == "edges":
         missing = [_HEADER_OF[role] for role in ("start", "end") if role not in roles]
         advice = _HOW_TO_MAP if missing else ""
@@ -385,7 +385,7 @@ class _RowBuilder:
             return BadRow(line, f"has {len(fields)} fields, the header has {len(columns)}")
         return _assemble(self._source, line, zip(columns, fields, strict=True))
 
-    def usual(self, first: int, lines: list[bytes]) -> ColumnBatch | None:
+    def by_columns(self, first: int, lines: list[bytes]) -> ColumnBatch | None:
         """Parse lines by column, with the result of :meth:`row` in a sixth of the time.
 
         Returns None unless every line is a complete, valid row with all its names.
@@ -399,11 +399,11 @@ class _RowBuilder:
                 return None
             if not all(all(texts[self._places[role]]) for role in _NAMING & self._places.keys()):
                 return None
-            return self._sheet(range(first, first + len(lines)), texts)
+            return self._column_batch(range(first, first + len(lines)), texts)
         except (csv.Error, ValueError, BadValue):
             return None
 
-    def _sheet(self, lines: range, texts: list[tuple[str, ...]]) -> ColumnBatch:
+    def _column_batch(self, lines: range, texts: list[tuple[str, ...]]) -> ColumnBatch:
         source, columns = self._source, self._columns
         places = [self._places[role] for role in ("id", "start", "end") if role in self._places]
         named = tuple(Names(columns[place].space, texts[place]) for place in places)
@@ -460,7 +460,7 @@ class _DocumentRows:
             key = None if cid is None else ("", str(cid))
             labels = document.get("labels", [])
             if not isinstance(labels, list):
-                return BadRow(line, "labels are no list", key)
+                return BadRow(line, "labels are not a list", key)
             return NodeRow(line, key, [*self._source.labels, *labels], properties)
         source, target = document.get("source_cid"), document.get("target_cid")
         label = document.get("label") or next(iter(self._source.labels), None)

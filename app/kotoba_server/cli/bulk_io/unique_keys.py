@@ -99,7 +99,7 @@ def _label_with_key(
         if label in keys:
             return label
     if not row.labels:
-        raise _refused(source, "its nodes have no label; say --nodes LABEL=FILE")
+        raise _refused(source, "its nodes have no label; use --nodes LABEL=FILE")
     for label in row.labels:
         if label in indexes:
             several = " or ".join(
@@ -156,9 +156,9 @@ async def _ready(
         if index["state"] == "ready":
             return
         if index["state"] == "conflicted":
-            twins = "; ".join(" and ".join(pair) for pair in index["twins"])
+            duplicates = "; ".join(" and ".join(pair) for pair in index["twins"])
             raise CommandFailed(
-                f"{told} cannot be built while nodes have the same value ({twins}); tell them "
+                f"{told} cannot be built while nodes have the same value ({duplicates}); tell them "
                 f"apart, or take it back: {drop}"
             )
         if index["partitions_done"] > done:

@@ -41,9 +41,9 @@ def seconds_of(span: str, option: str) -> int:
     return int(found[1]) * _UNITS_S[found[2]]
 
 
-def back_up(url: str, wish: _Json, *, wait: bool, as_json: bool) -> None:
+def back_up(url: str, body: _Json, *, wait: bool, as_json: bool) -> None:
     """Start a backup and optionally wait for it. Raises CommandFailed if it fails."""
-    job = request(url, "POST", _PATH, body=wish, answer_s=PATIENCE_S)
+    job = request(url, "POST", _PATH, body=body, answer_s=PATIENCE_S)
     backup = job["backups"][0]
     if wait:
         try:
@@ -57,7 +57,7 @@ def back_up(url: str, wish: _Json, *, wait: bool, as_json: bool) -> None:
     if as_json:
         print_json({"job": job["id"], "target": job["target"], **backup})
         return
-    print(_result(job, backup) if wait else f"it is decided, and {_GOES_ON}")
+    print(_result(job, backup) if wait else f"it is accepted, and {_GOES_ON}")
     if job["every_s"]:
         print(f"job {job['id']}: {_schedule(job)}, until kotoba backups --stop {job['id']}")
     if job["doubt"]:
@@ -121,7 +121,7 @@ def show_jobs(url: str, *, as_json: bool, watch: bool) -> None:
 def _page(answer: _Json) -> RenderableType:
     if not answer["jobs"]:
         how = [f"kotoba backup {target} --every 1m --full-every 1d" for target in answer["targets"]]
-        none = "start the nodes with --backup-targets, which says where they may write them"
+        none = "start the servers with --backup-targets, which says where they may write them"
         return page([Notice("this cluster makes no backups", "yellow", how[:1] or [none])])
     made = table("job", "backup", "until", "state", "rows", "size", right=("rows", "size"))
     for job in answer["jobs"]:

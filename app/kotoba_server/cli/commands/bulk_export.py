@@ -39,7 +39,7 @@ def export_files(
     """Export to the given files; at least one is required."""
     targets = [target for target in (nodes, edges, car) if target is not None]
     if not targets:
-        raise Misused("nothing to export: say --nodes, --edges or --car FILE")
+        raise Misused("nothing to export: give --nodes, --edges or --car FILE")
     if car == _STDOUT:
         raise CommandFailed("--car needs a file: its root is written last, in front", exit_code=2)
     if len({Path(target).resolve() for target in targets}) < len(targets):

@@ -191,7 +191,7 @@ def _sources(options: ImportOptions) -> list[Source]:
     if not options.list_delimiter:
         raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
     if not sources:
-        raise Misused("nothing to import: say --nodes FILE or --edges FILE")
+        raise Misused("nothing to import: give --nodes FILE or --edges FILE")
     return sources
 
 
@@ -223,7 +223,7 @@ class _Keys(NamedTuple):
 
 def _keys(options: ImportOptions) -> _Keys:
     if options.update and options.initial:
-        raise Misused("say --bulk for a cluster without data, or --update for one with")
+        raise Misused("use --bulk for an empty cluster, or --update for one with data")
     if not options.update and (options.node_keys or options.edge_keys):
         raise Misused("--node-key and --edge-key go with --update")
     return _Keys(
@@ -247,7 +247,7 @@ def _key(option: str, text: str) -> tuple[str, list[Column]]:
 def _source(kind: Kind, text: str, options: ImportOptions, columns: Mapping[str, str]) -> Source:
     labels, path = _labels_and_path(kind, text)
     if path.exists() and not path.is_file():
-        why = "no regular file; it has to be read more than once"
+        why = "not a regular file; it has to be read more than once"
         raise CommandFailed(f"cannot read {path}: {why}", exit_code=2)
     try:
         with path.open("rb"):
@@ -257,7 +257,7 @@ def _source(kind: Kind, text: str, options: ImportOptions, columns: Mapping[str,
         raise CommandFailed(f"cannot read {path}: {why}", exit_code=2) from None
     known = guess_format(path)
     if options.format is None and known is None:
-        raise CommandFailed(f"{path}: say --format csv or --format ndjson", exit_code=2)
+        raise CommandFailed(f"{path}: give --format csv or --format ndjson", exit_code=2)
     guessed, delimiter = known or ("csv", ",")
     return Source(
         path=path,

@@ -37,7 +37,7 @@ _PEER_PORT: Final = 7080
 _CLUSTER_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,32}")
 _AUTHORITY_OF: Final = "kotoba authority of "
 _ADMIN_KEY: Final = (
-    "all nodes get the same admin.key; to make one: openssl rand -hex 32 > admin.key"
+    "all servers get the same admin.key; to make one: openssl rand -hex 32 > admin.key"
 )
 
 
@@ -157,7 +157,7 @@ def make_certificates(
     is set. Raises CommandFailed.
     """
     if len({node.node_id for node in nodes}) < len(nodes):
-        raise CommandFailed("--node: a node is named twice", exit_code=2)
+        raise CommandFailed("--node: a server is named twice", exit_code=2)
     there = [name for node in nodes for name in _names(node.node_id) if (out / name).exists()]
     if there and not renew:
         raise CommandFailed(f"{out / there[0]} is there already; --renew replaces it")
@@ -256,16 +256,16 @@ def _next_steps(out: Path, nodes: Sequence[NodeSpec], *, renew: bool) -> str:
     if renew:
         return (
             f"new certificates for {named} are in {out}: copy each pair over the old one, and the "
-            "running node takes it up within seconds"
+            "running server loads it within seconds"
         )
     where = _addresses(nodes)
     needs_key = not all(_is_loopback(node.hosts[0]) for node in nodes)
     lines = [
         f"certificates for {named} are in {out}",
-        f"{out}/ca.key makes nodes of this cluster: keep it where no node runs",
+        f"{out}/ca.key can add servers to this cluster: keep it where no server runs",
         *([_ADMIN_KEY] if needs_key else []),
         "",
-        "copy ca.crt and a node's own two files to it, and start it there:",
+        "copy ca.crt and a server's own two files to it, and start it there:",
     ]
     for node, (address, peer_address) in zip(nodes, where, strict=True):
         others = ",".join(peers for _, peers in where if peers != peer_address)

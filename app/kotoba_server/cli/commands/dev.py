@@ -41,7 +41,7 @@ def dev(nodes: int, port: int, data_dir: Path | None, bolt_port: int | None = No
     try:
         bolt_port = bolt_port or (_BOLT_PORT if are_free(_BOLT_PORT, nodes) else free_run(nodes))
         with LocalCluster(nodes, port=port, folder=data_dir, bolt_port=bolt_port) as cluster:
-            console.print(f"starting {nodes} node{'s' * (nodes > 1)} …")
+            console.print(f"starting {nodes} server{'s' * (nodes > 1)} …")
             seconds = _wait_ready(cluster, stopped)
             if not stopped.is_set():
                 _introduce(console, cluster, seconds)
@@ -109,7 +109,7 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
     console.print(table)
     console.print(_how_to_join(cluster), markup=False, soft_wrap=True)
     console.print(
-        "\nTry, in another terminal (a write goes to any node; -L follows the redirect to the "
+        "\nTry, in another terminal (a write goes to any server; -L follows the redirect to the "
         "leader):\n"
     )
     for line in (
@@ -153,12 +153,12 @@ def _watch(cluster: LocalCluster, stopped: threading.Event) -> None:
         for node in cluster.dead():
             if node.node_id not in reported:
                 reported.add(node.node_id)
-                print(_obituary(node), file=sys.stderr)
+                print(_exit_report(node), file=sys.stderr)
         if len(reported) == len(cluster.nodes):
-            raise CommandFailed("every node has died")
+            raise CommandFailed("every server has died")
 
 
-def _obituary(node: LocalNode) -> str:
+def _exit_report(node: LocalNode) -> str:
     code = node.process.poll() if node.process is not None else None
     how = f"was killed by signal {-code}" if code is not None and code < 0 else f"ended ({code})"
     return f"{node.node_id} {how}; its last lines:\n{node.log_tail()}"

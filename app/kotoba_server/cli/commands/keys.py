@@ -29,7 +29,9 @@ def create(url: str, name: str, role: str, expires: str | None) -> None:
     until = f", until {made['expires_at']}" if made["expires_at"] else ""
     print(f"{role} key {made['id']} of {name}{until}; it is not shown again", file=sys.stderr)
     if api_key() is None:
-        print("from now on everybody needs a key: set KOTOBA_API_KEY to this one", file=sys.stderr)
+        print(
+            "from now on every client needs a key: set KOTOBA_API_KEY to this one", file=sys.stderr
+        )
 
 
 def show(url: str, *, as_json: bool) -> None:
@@ -40,7 +42,7 @@ def show(url: str, *, as_json: bool) -> None:
         return
     if not answer["keys"]:
         console().print(
-            "there are no keys: everybody may do everything; the first is made with\n"
+            "there are no keys: every client may do everything; the first is made with\n"
             "  kotoba keys create NAME --role admin"
         )
         return

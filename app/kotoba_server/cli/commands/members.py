@@ -18,8 +18,8 @@ __all__ = ["change", "give_up", "keep", "list_members", "remove"]
 
 _POLL_S: Final = 0.5
 
-SAID_WHEN_REMOVED: Final = "this node was removed from its cluster"
-"""The start of the error with which a removed server refuses all requests."""
+SAID_WHEN_REMOVED: Final = "was removed from its cluster"
+"""Part of the error with which a removed server refuses all requests."""
 
 Member = dict[str, Any]
 
@@ -68,12 +68,12 @@ def _silence(silent: list[Member], members: list[Member]) -> Notice:
     who, first = names([one["node_id"] for one in silent]), silent[0]
     if 2 * len(silent) >= len(members) > 2:
         return Notice(
-            f"{who} do not answer this node: is it cut off, or are they down?",
+            f"{who} do not answer this server: is it cut off, or are they down?",
             "red",
             (
                 "ask one of them:",
                 f"kotoba --url http://{first['address']} members",
-                "if they are lost for good: kotoba-cluster recover --help",
+                "if they are permanently lost: kotoba-cluster recover --help",
             ),
         )
     verb = "do" if len(silent) > 1 else "does"
@@ -81,7 +81,7 @@ def _silence(silent: list[Member], members: list[Member]) -> Notice:
         f"{who} {verb} not answer, for {duration(first['silent_s'])}",
         "red",
         (
-            "start it again; if the machine or its disk is gone for good:",
+            "start it again; if the machine or its disk is permanently lost:",
             f"kotoba members remove {first['node_id']} --force",
         ),
     )
@@ -155,7 +155,7 @@ def _table(members: list[Member]) -> RenderableType:
 
 
 def _count(members: list[Member]) -> str:
-    return f"{len(members)} node{'s' * (len(members) != 1)}"
+    return f"{len(members)} server{'s' * (len(members) != 1)}"
 
 
 def _replicas(count: int) -> str:
@@ -198,7 +198,7 @@ def _removal(member: Member) -> Notice:
         return Notice(f"{name} is removed: it can be switched off")
     follow = "how far it is: kotoba members --watch"
     if member["state"] == "lost":
-        again = "started with an empty data folder and --peers of any member, it joins anew"
+        again = "started with an empty data folder and --peers of any member, it joins again"
         return Notice(f"{name} is forced out; others replace it", advice=(again, follow))
     left = _replicas(member["replicas"])
     return Notice(

@@ -83,7 +83,7 @@ def _row(partition: dict[str, Any], heard: dict[str, str], move: dict[str, Any] 
         leader = None
     notes = [
         f"{names(silent)} silent" if silent else "",
-        f"{names(differing)} made anew" if differing else "",
+        f"{names(differing)} being rebuilt" if differing else "",
         "" if move is None else move_text(move),
     ]
     troubles = (leader is None, bool(differing), bool(silent), move is not None)
@@ -127,7 +127,7 @@ def lead(url: str, partition: int, name: str) -> None:
 def locate(url: str, cid: str) -> None:
     """Print the partition and the servers that hold a CID."""
     found = request(url, "GET", f"{_PATH}/of", parameters={"key": cid})
-    leader = found["leader"] or "nobody"
+    leader = found["leader"] or "no server"
     console().print(
         f"partition {found['partition']}, at {names(found['preferred'])}; led by {leader}"
     )

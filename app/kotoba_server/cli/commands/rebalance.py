@@ -37,7 +37,7 @@ def rebalance(
 def _page(status: dict[str, Any]) -> RenderableType:
     notices = [notice(status)]
     if status["leader_zones"]:
-        notices.append(Notice(f"leaders stand in {', then '.join(status['leader_zones'])}"))
+        notices.append(Notice(f"leaders are placed in {', then '.join(status['leader_zones'])}"))
     if not status["moving"]:
         return page(notices)
     made = table("partition", "from", "to", "how far", right=("partition",))
@@ -63,9 +63,9 @@ def notice(status: dict[str, Any]) -> Notice:
         return Notice(f"{still}: {time_left if seconds is None else f'about {time_left}'}", "cyan")
     if status["stranded"]:
         return Notice(
-            f"{status['stranded']} partitions are stuck at a node that leaves or is gone",
+            f"{status['stranded']} partitions are stuck at a server that leaves or is gone",
             "red",
-            ("start another node, for them to move to; who is gone: kotoba members",),
+            ("start another server for them to move to; who is gone: kotoba members",),
         )
     return Notice("every replica is where it belongs", "green")
 

@@ -55,10 +55,10 @@ async def _recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
     async with _store(data_dir) as engine:
         recovery_plan = await _planned([await inspect(engine, _now())])
         _show(recovery_plan, as_json=as_json)
-        if _may_go_on(yes=yes, as_json=as_json):
+        if _confirm(yes=yes, as_json=as_json):
             await rewrite(engine, recovery_plan)
             if not as_json:
-                _say_how_to_go_on(recovery_plan)
+                _print_next_steps(recovery_plan)
 
 
 def inspect_node(data_dir: Path) -> None:
@@ -75,7 +75,7 @@ def make_plan(files: Sequence[Path], out: Path, *, yes: bool, as_json: bool) -> 
     """Write the plan that :func:`apply_plan` reads."""
     recovery_plan = _run(_planned([_read(file, StoreInspection) for file in files]))
     _show(recovery_plan, as_json=as_json)
-    if not _may_go_on(yes=yes, as_json=as_json):
+    if not _confirm(yes=yes, as_json=as_json):
         return
     write_privately()
     try:
@@ -96,9 +96,9 @@ def apply_plan(file: Path, data_dir: Path) -> None:
             return await rewrite(engine, recovery_plan)
 
     if _run(carry_out()):
-        _say_how_to_go_on(recovery_plan)
+        _print_next_steps(recovery_plan)
     else:
-        console().print("this was done before: start the node as ever")
+        console().print("this was done before: start the server as usual")
 
 
 # Stores and files
@@ -115,7 +115,7 @@ def _run(work: Coroutine[Any, Any, T]) -> T:
 async def _store(data_dir: Path) -> AsyncIterator[Engine]:
     """Open a store. Raises CommandFailed if there is none, or if a server is using it."""
     if not has_data(data_dir) and not (data_dir / IDENTITY_COPY).exists():
-        raise CommandFailed(f"--data-dir: there is no data of a node in {data_dir}", exit_code=2)
+        raise CommandFailed(f"--data-dir: there is no data of a server in {data_dir}", exit_code=2)
     write_privately()
     try:
         if needs_migration(data_dir):
@@ -127,7 +127,7 @@ async def _store(data_dir: Path) -> AsyncIterator[Engine]:
             yield engine
     except StorageFailed as error:
         runs = "another process" in error.detail
-        raise CommandFailed(f"{error}{'; stop the node first' if runs else ''}") from None
+        raise CommandFailed(f"{error}{'; stop the server first' if runs else ''}") from None
     finally:
         give_to_owner(data_dir)  # a failed open also creates files
 
@@ -162,17 +162,17 @@ def _read(file: Path, kind: type[T]) -> T:
 # Planning
 
 
-async def _planned(remains: Sequence[StoreInspection]) -> RecoveryPlan:
+async def _planned(inspections: Sequence[StoreInspection]) -> RecoveryPlan:
     """Make the plan. Raises CommandFailed if a server that it gives up still responds."""
-    recovery_plan = plan(remains)
+    recovery_plan = plan(inspections)
     alive = await asyncio.gather(
         *(asyncio.to_thread(listens_at, one.address) for one in recovery_plan.gone)
     )
     for one, answers in zip(recovery_plan.gone, alive, strict=True):
         if answers:
             raise CommandFailed(
-                f"{one.name} is not lost, for somebody answers at {one.address}: start this node "
-                f"as ever, so that they go on together; or stop {one.name} first"
+                f"{one.name} is not lost, because a server responds at {one.address}: start this "
+                f"server as usual, so that they go on together; or stop {one.name} first"
             )
     return recovery_plan
 
@@ -180,12 +180,14 @@ async def _planned(remains: Sequence[StoreInspection]) -> RecoveryPlan:
 # Output and confirmation
 
 
-def _may_go_on(*, yes: bool, as_json: bool) -> bool:
+def _confirm(*, yes: bool, as_json: bool) -> bool:
     """Ask for confirmation; with ``as_json``, return ``yes``. Raises CommandFailed on a refusal."""
     if yes or as_json:
         return yes
     if not sys.stdin.isatty():
-        raise CommandFailed("nothing was changed, for nobody can be asked: add --yes to go on")
+        raise CommandFailed(
+            "nothing was changed, because stdin is not a terminal: add --yes to go on"
+        )
     if console().input("\ntype yes to go on: ").strip() != "yes":
         raise CommandFailed("nothing was changed")
     return True
@@ -198,7 +200,7 @@ def _show(recovery_plan: RecoveryPlan, *, as_json: bool) -> None:
     out = console()
     names = ", ".join(member.node_id for member in recovery_plan.initial_cluster.members)
     if recovery_plan.gone:
-        out.print(f"{names} will be a new cluster, and these nodes are given up for good:\n")
+        out.print(f"{names} will be a new cluster, and these servers are given up permanently:\n")
         for one in recovery_plan.gone:
             out.print(f"  {one.name}  {one.address}")
         out.print(
@@ -213,9 +215,9 @@ def _show(recovery_plan: RecoveryPlan, *, as_json: bool) -> None:
 
 
 def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
-    if any(fate.loss != "nothing" for fate in recovery_plan.partitions):
+    if any(one.loss != "nothing" for one in recovery_plan.partitions):
         yield (
-            "Of a transaction or an edge a part may be lost; writes that were refused may be there."
+            "Part of a transaction or an edge may be lost; writes that were refused may be there."
         )
     if recovery_plan.decisions in ("damaged parts", "everything"):
         yield "API keys and index definitions may be lost. A cluster without keys is open to all."
@@ -225,16 +227,16 @@ def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
         )
 
 
-def _table(fates: Iterable[PartitionPlan]) -> Table:
+def _table(partitions: Iterable[PartitionPlan]) -> Table:
     """Build the table, with one row for partitions with the same outcome."""
     rows: dict[tuple[str, str, bool], list[PartitionPlan]] = {}
-    for fate in fates:
-        rows.setdefault((fate.node, fate.loss, fate.differs), []).append(fate)
+    for one in partitions:
+        rows.setdefault((one.node, one.loss, one.differs), []).append(one)
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
     for name in ("partitions", "go on at", "what may be lost"):
         table.add_column(name)
     for (node, _, _), alike in rows.items():
-        table.add_row(_ranges([fate.partition for fate in alike]), node, _loss(alike))
+        table.add_row(_ranges([one.partition for one in alike]), node, _loss(alike))
     return table
 
 
@@ -245,7 +247,7 @@ def _loss(alike: Sequence[PartitionPlan]) -> Text:
     elif first.loss == "everything":
         said = Text("everything: nothing is left, and they begin empty", "red")
     else:
-        since = min(fate.written_at for fate in alike)
+        since = min(one.written_at for one in alike)
         said = Text(f"what was written after {rfc3339(since)}" if since else "any write", "yellow")
         if first.loss == "damaged parts":
             said = Text("records in unreadable blocks, and ", "red") + said
@@ -273,22 +275,23 @@ def _document(recovery_plan: RecoveryPlan) -> dict[str, Any]:
         "decisions_lost": recovery_plan.decisions,
         "partitions": [
             {
-                "partition": fate.partition,
-                "node_id": fate.node,
-                "learners": fate.learners,
-                "lost": fate.loss,
-                "written_at": rfc3339(fate.written_at) if fate.written_at else None,
-                "differs": fate.differs,
+                "partition": one.partition,
+                "node_id": one.node,
+                "learners": one.learners,
+                "lost": one.loss,
+                "written_at": rfc3339(one.written_at) if one.written_at else None,
+                "differs": one.differs,
             }
-            for fate in recovery_plan.partitions
+            for one in recovery_plan.partitions
         ],
     }
 
 
-def _say_how_to_go_on(recovery_plan: RecoveryPlan) -> None:
-    (first, *_) = recovery_plan.initial_cluster.members
+def _print_next_steps(recovery_plan: RecoveryPlan) -> None:
+    cluster = recovery_plan.initial_cluster
+    (first, *_) = cluster.members
     console().print(
-        f"\nthis node belongs to cluster {recovery_plan.initial_cluster.cluster_id[:12]} now: start it as "
-        "ever. New nodes join when they start with empty folders and "
+        f"\nthis server belongs to cluster {cluster.cluster_id[:12]} now: start it as usual. "
+        "New servers join when they start with empty folders and "
         f"--peers={first.address_for_peers}"
     )

@@ -59,13 +59,13 @@ def show(url: str, *, as_json: bool) -> None:
 
 
 def _watched(url: str, status: Status) -> Status:
-    async def look_on() -> Status:
+    async def poll() -> Status:
         with metered() as meter:
             async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
                 return await watch(api, meter, status)
 
     try:
-        return asyncio.run(look_on())
+        return asyncio.run(poll())
     except CommandFailed as error:
         if not (status["api_keys"] and api_key() is None and str(error).startswith("unauthorized")):
             raise
@@ -86,15 +86,15 @@ def _print(status: Status, *, as_json: bool) -> None:
     if as_json:
         print_json(status)
         return
-    console().print(_told(status), markup=False)
+    console().print(_status_line(status), markup=False)
     if status["problem"]:
         console().print(status["problem"], style="yellow", markup=False)
 
 
-def _told(status: Status) -> str:
+def _status_line(status: Status) -> str:
     match status["state"]:
         case "done" if status["nodes"] is None:
-            return "the cluster is open, for who has one of these API keys"
+            return "the cluster is open to clients with one of these API keys"
         case "done":
             return f"opened with {counts_of(status)}, as of {_moment(status)}"
         case "given_up":
@@ -108,7 +108,7 @@ def _told(status: Status) -> str:
 
 def _what(status: Status) -> str:
     if status["initial"]:
-        return "a first load, whose pages kotoba import --bulk sends"
+        return "a bulk load, whose segments kotoba import --bulk sends"
     return f"cluster {status['cluster'][:12]} as of {_moment(status)}"
 
 

@@ -24,7 +24,7 @@ _INTERRUPTED: Final = 130
 _LOOK_EVERY_S: Final = 0.1
 _PATIENCE_S: Final = 30.0
 """Time for which a problem may persist before the command stops waiting."""
-_LASTING: Final = ("open", "following", "stopped", "fenced", "promoted")
+_STABLE_STATES: Final = ("open", "following", "stopped", "fenced", "promoted")
 
 Status = dict[str, Any]
 
@@ -43,14 +43,14 @@ def show(url: str, *, as_json: bool) -> None:
 def change(url: str, how: str, *, as_json: bool) -> None:
     """Request a state change, and return when the cluster reaches a stable state."""
     method, path = ("DELETE", PATH) if how == "empty" else ("POST", f"{PATH}/{how}")
-    status = _awaited(url, request(url, method, path), lambda now: now["state"] in _LASTING)
+    status = _awaited(url, request(url, method, path), lambda now: now["state"] in _STABLE_STATES)
     _print(status, as_json=as_json)
     if how == "switch" and status["state"] != "open":
         raise CommandFailed(f"there was no switch: {status['switch_refused'] or status['state']}")
 
 
 def _awaited(url: str, status: Status, is_over: Callable[[Status], bool]) -> Status:
-    async def look_on(status: Status) -> Status:
+    async def poll(status: Status) -> Status:
         now = asyncio.get_running_loop().time
         since = now()
         async with Api(url, patience_s=_PATIENCE_S) as api:
@@ -63,7 +63,7 @@ def _awaited(url: str, status: Status, is_over: Callable[[Status], bool]) -> Sta
         return status
 
     try:
-        return asyncio.run(look_on(status))
+        return asyncio.run(poll(status))
     except KeyboardInterrupt:
         why = "interrupted; the cluster goes on, and kotoba standby status shows it"
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
@@ -73,13 +73,13 @@ def _print(status: Status, *, as_json: bool) -> None:
     if as_json:
         print_json(status)
         return
-    for line in _told(status):
+    for line in _status_lines(status):
         console().print(line, markup=False)
     if status["problem"]:
         console().print(status["problem"], style="yellow", markup=False)
 
 
-def _told(status: Status) -> list[str]:
+def _status_lines(status: Status) -> list[str]:
     other = status["source"] or f"the cluster {status['cluster']}"
     match status["state"]:
         case "copying":
@@ -93,19 +93,19 @@ def _told(status: Status) -> list[str]:
         case "fenced":
             return [f"fenced at {_moment(status['fenced_at'])}, for a switch to {other}"]
         case "open" | "promoted" if status["unplanned"]:
-            return _told_of_loss(status)
+            return _failover_lines(status)
         case "open":
             return ["open: this cluster takes writes"]
         case state:
             return [state.replace("_", " ")]
 
 
-def _told_of_loss(status: Status) -> list[str]:
+def _failover_lines(status: Status) -> list[str]:
     applied, seen = (wall_of(parse_timestamp(status[name] or status["applied"])) for name in _TIMES)
     lines = [
-        f"open: this cluster takes writes, and has all of its source up to {status['applied']}",
+        f"open: this cluster takes writes, and has all of its primary up to {status['applied']}",
         f"that is {_moment(status['applied'])}, {max(0, seen - applied) / 1000:,.1f} s before the "
-        "source was last heard; what it wrote later is not here",
+        "primary was last heard; what it wrote later is not here",
     ]
     if status["state"] == "promoted":
         return [

@@ -55,7 +55,7 @@ def _settled(answer: ApiResponse) -> str | None:
     return None
 
 
-def _nobody(why: str) -> None:
+def _ignore(why: str) -> None:
     pass
 
 
@@ -67,7 +67,7 @@ class Api:
     """
 
     def __init__(
-        self, url: str, *, patience_s: float, waiting: Callable[[str], None] = _nobody
+        self, url: str, *, patience_s: float, waiting: Callable[[str], None] = _ignore
     ) -> None:
         self.cluster_id = ""
         self.retried = 0

@@ -34,7 +34,7 @@ def read_json(text: str) -> Any:
     except json.JSONDecodeError as error:
         raise BadJson(f"no JSON: {error}") from None
     except RecursionError:
-        raise BadJson("lists or objects in one another, too many") from None
+        raise BadJson("lists or objects are nested too deeply") from None
     return document
 
 
@@ -42,7 +42,7 @@ def _once_each(pairs: list[tuple[str, Any]]) -> None:
     names = [name for name, _ in pairs]
     if len(set(names)) != len(names):
         twice = next(name for name in names if names.count(name) > 1)
-        raise BadJson(f"the key {twice[:80]!r} stands twice in one object")
+        raise BadJson(f"the key {twice[:80]!r} occurs twice in one object")
 
 
 def _int64(text: str) -> None:

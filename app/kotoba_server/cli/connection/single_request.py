@@ -22,7 +22,7 @@ _PROBE_S: Final = 1.0
 """The client adds another second for the network."""
 
 _ADVICE: Final = {
-    "unauthorized": "; set KOTOBA_API_KEY, or say kotoba --key-file FILE",
+    "unauthorized": "; set KOTOBA_API_KEY, or use kotoba --key-file FILE",
     "no_leader": "; who is missing: kotoba members",
     "forbidden": "; an admin makes one: kotoba keys create NAME --role ROLE",
 }
@@ -46,11 +46,11 @@ def first_in_reach(urls: Sequence[str]) -> str:
 
 def listens_at(address: str) -> bool:
     """Return whether a server of any cluster listens there, even one too busy to respond."""
-    anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
     for scheme in ("http", "https"):
         try:
-            if b"is_live" in _probe(f"{scheme}://{address}", "/livez", anybody):
+            if b"is_live" in _probe(f"{scheme}://{address}", "/livez", unverified):
                 return True
         except Unreachable as error:
             if isinstance(error.why, httpx.ReadTimeout | httpx.WriteTimeout):
@@ -114,7 +114,7 @@ def failure_line(error: KotobaError) -> str:
     told = [mistake for mistake in problem.errors or () if mistake.why not in problem.detail]
     where = "; ".join(f"{mistake.where}: {mistake.why}" for mistake in told[:3])
     return (
-        f"{problem.code or 'no answer of a node'}: {problem.detail}"
+        f"{problem.code or 'not a kotoba response'}: {problem.detail}"
         + (f" ({where})" if where else "")
         + (f" (retry in {error.retry_after_s:g} s)" if error.retry_after_s else "")
         + _ADVICE.get(problem.code, "")
@@ -127,5 +127,5 @@ def _unreachable(url: str, why: Exception) -> str:
         return f"the certificate of {url} is not trusted: {reason}; --tls-ca names its authority"
     reason = re.sub(r"^\[Errno -?\d+\] ", "", str(why)) or type(why).__name__
     asked = isinstance(why, httpx.TimeoutException)
-    hint = "" if asked else "; does a node run there? --url asks another one"
+    hint = "" if asked else "; is a server running there? --url selects another one"
     return f"cannot reach {url}: {reason.lower()}{hint}"

@@ -62,10 +62,10 @@ def demo() -> int:
                 raise
     except (DemoFailed, ClusterFailed, KotobaError) as error:
         console.print(f"\n[bold red]The demo failed:[/] {escape(str(error))}")
-        console.print(f"The nodes are stopped; their logs and data are in {cluster.folder}.")
+        console.print(f"The servers are stopped; their logs and data are in {cluster.folder}.")
         return 1
     console.print(
-        f"\nAll nodes are stopped and the temporary folder is gone, after {_seconds(began)} in all."
+        f"\nAll servers are stopped and the temporary folder is gone, after {_seconds(began)}."
         "\nA cluster to play with: [bold]kotoba-cluster dev[/]"
     )
     return 0
@@ -98,7 +98,7 @@ class _Story:
     # Chapters
 
     async def _form(self, db: AsyncClient) -> ClusterStatus:
-        self._chapter("Three nodes form a cluster")
+        self._chapter("Three servers form a cluster")
         began = time.monotonic()
         await asyncio.to_thread(self.cluster.wait_ready)
         self._say(f"ready in {_seconds(began)}, from three empty folders")
@@ -127,7 +127,7 @@ class _Story:
         return graph
 
     async def _load(self, db: AsyncClient, graph: CodeGraph) -> Cids:
-        self._chapter("Loading it through the public API, six connections to all nodes")
+        self._chapter("Loading it through the public API, six connections to all servers")
         with self._progress("nodes", len(graph.vertices)) as advance:
             cids = await load_vertices(db, graph, advance)
         with self._progress("edges", len(graph.edges)) as advance:

@@ -33,7 +33,7 @@ _HELP: Final = """\
 A semicolon ends a statement, and so does an empty line. Tab completes, Ctrl-R searches what you
 typed before, Ctrl-C drops a statement, Ctrl-D leaves.
 
-  :param name=value   what $name stands for: JSON, or else a string
+  :param name=value   set $name to JSON, or else a string
   :params             show them
   :exit
 """
@@ -72,11 +72,11 @@ def converse(runner: Runner, url: str) -> int:
             return 0
         if typed.strip().rstrip(";") in (":exit", ":quit", "exit", "quit"):
             return 0
-        _obey(runner, typed)
+        _execute(runner, typed)
         names.forget()
 
 
-def _obey(runner: Runner, typed: str) -> None:
+def _execute(runner: Runner, typed: str) -> None:
     command, _, rest = typed.strip().rstrip(";").partition(" ")
     try:
         if command == ":param":

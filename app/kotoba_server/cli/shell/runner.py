@@ -28,7 +28,9 @@ from kotoba_server.command_errors import Misused
 
 __all__ = ["Runner"]
 
-_NOT_KNOWN: Final = "; if the statement writes, look whether it has, before you run it again"
+_NOT_KNOWN: Final = (
+    "; if the statement writes, check whether it took effect before you run it again"
+)
 
 
 class Runner:
