@@ -114,7 +114,7 @@ def test_the_services_work_as_they_are_written(composed: Composed, tmp_path: Pat
             services.do("certs")  # as at each start
         for node in ("node1", "node2", "node3"):
             services.start(node)
-        wait_for(services, "node1", "3 nodes, all well")
+        wait_for(services, "node1", "3 servers, all well")
         if is_secure:
             services.do("metrics-key")
             key = services.path("tls") / "metrics.key"
@@ -122,7 +122,7 @@ def test_the_services_work_as_they_are_written(composed: Composed, tmp_path: Pat
             assert "healthy" in seen
         for node in ("node4", "node5"):
             services.start(node)
-        wait_for(services, "node5", "5 nodes, all well")
+        wait_for(services, "node5", "5 servers, all well")
         assert set(services.stop().values()) == {0}
 
 

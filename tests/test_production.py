@@ -93,5 +93,5 @@ def test_three_machines_of_many_cores_are_one_cluster(tmp_path: Path) -> None:
             shell.run(own.replace(f"address={HOSTS[0]}", f"address={host}") + " &")
         wait_until_ready(shell, *(f"{host}:{port}" for host in HOSTS for port in range(8080, 8084)))
         client = "kotoba --url=https://10.0.0.3:8083 --tls-ca=certs/ca.crt --key-file=admin.key"
-        shell.do_until(f"{client} members", "12 nodes, all well")
+        shell.do_until(f"{client} members", "12 servers, all well")
         shell.do("test -d /var/lib/kotoba/db1-4")

@@ -67,8 +67,8 @@ BAD: list[tuple[Callable[[Path], TlsFiles], str]] = [
     (lambda folder: files(folder, key="node2.key"), "node2.key is not the key of .*node1.crt"),
     (lambda folder: files(folder, "node2.crt", "node2.key"), "names node2, not node1"),
     (lambda folder: files(folder, cert="gone.crt"), "--tls-cert: cannot read .*: no such file"),
-    (lambda folder: files(folder, cert="node1.key"), "no certificate and key in PEM"),
-    (of_a_client, "names no node"),
+    (lambda folder: files(folder, cert="node1.key"), "not a PEM certificate and key"),
+    (of_a_client, "names no server"),
     (with_a_password, "has a password"),
     (no_pem, "--tls-ca: .* has no certificate"),
 ]

@@ -126,7 +126,7 @@ def test_three_grow_to_five_are_watched_upgraded_and_stopped(shell: Shell, proje
     cypher("neo4j://127.0.0.1:7687", "CREATE (:Stone {weight: 3})-[:ON]->(:Stone {weight: 5})")
 
     do(shell, "Grow to five")
-    shell.do_until("kotoba members", "5 nodes, all well")
+    shell.do_until("kotoba members", "5 servers, all well")
     shell.do_until("kotoba rebalance", "every replica is where it belongs")
     for port in range(7687, 7692):
         assert cypher(f"bolt://127.0.0.1:{port}", WEIGHTS) == [[3, 5]]
@@ -199,7 +199,7 @@ def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
     healthy = f"docker ps --quiet --filter label={LABEL} --filter health=healthy"
     shell.do_until(f"{healthy} | wc -l", "3")
     client = "kotoba --url https://127.0.0.3:8080 --tls-ca certs/ca.crt --key-file admin.key"
-    shell.do_until(f"{client} members", "3 nodes, all well")
+    shell.do_until(f"{client} members", "3 servers, all well")
 
 
 def here(command: str, tls: Path) -> str:

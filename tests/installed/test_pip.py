@@ -48,7 +48,7 @@ def test_the_readme_installs_a_cluster_with_its_dashboard_and_clients(shell: She
     for command in install:
         do(shell, command)
     shell.run(f"{dev} &")
-    shell.do_until("kotoba members", "3 nodes, all well")
+    shell.do_until("kotoba members", "3 servers, all well")
     assert "<script" in shell.do("curl -sf -H 'Accept: text/html' http://127.0.0.1:8080/")
     assert "42" in shell.do("kotoba cypher 'RETURN 6 * 7'")
     shell.do("python -I -c 'import kotoba_client'")
@@ -60,7 +60,7 @@ def test_the_readme_begins_with_a_demo_and_goes_on_with_a_cluster(shell: Shell) 
     assert "nothing acknowledged is missing" in do(shell, demo.text)
     shell.do(activate.text)
     shell.run(f"{dev.text} &")
-    shell.do_until("kotoba members", "3 nodes, all well")
+    shell.do_until("kotoba members", "3 servers, all well")
     assert "<script" in shell.do("curl -sf -H 'Accept: text/html' http://127.0.0.1:8080/")
     shell.do("kill %1 && wait %1")
 

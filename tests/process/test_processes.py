@@ -128,7 +128,7 @@ def test_three_machines_with_tls_outlive_one_of_them(tmp_path: Path) -> None:
         first = cluster.nodes["node1"].process
         assert first is not None
         first.send_signal(signal.SIGHUP)
-        eventually(lambda: output(cluster).count("took up the certificate") == 2, WITHIN_S)
+        eventually(lambda: output(cluster).count("reloaded the certificate") == 2, WITHIN_S)
 
         cluster.kill("node1")
         eventually(lambda: not any(map(_listens, cluster.urls[:2])), WITHIN_S, "no orphans")

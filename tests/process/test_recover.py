@@ -32,9 +32,9 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
         for number in range(THINGS):
             create(nodes[number % 3])
         until(lambda: count(nodes[0], "eventual") == THINGS)
-        assert "stop the node first" in refusal(nodes[0])
+        assert "stop the server first" in refusal(nodes[0])
         cluster.stop("node1")
-        assert "node2 is not lost, for somebody answers" in refusal(nodes[0])
+        assert "node2 is not lost, because a server responds" in refusal(nodes[0])
         for node in nodes[1:]:
             cluster.kill(node.node_id)
         ports = [int(node.address.partition(":")[2]) for node in nodes]

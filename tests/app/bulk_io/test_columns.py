@@ -37,11 +37,11 @@ def test_a_header_says_what_a_column_is(text: str, column: Column) -> None:
     ("text", "said"),
     [
         ("", "no name"),
-        ("home:point", "'point' is no type"),
+        ("home:point", "'point' is not a type"),
         (":int", "no name"),
         (":LABEL(x)", "have a space"),
-        ("x:ID[]", "is no type"),
-        ("x:int(y)", "is no type"),
+        ("x:ID[]", "is not a type"),
+        ("x:int(y)", "is not a type"),
     ],
 )
 def test_a_header_that_says_nothing_is_refused(text: str, said: str) -> None:

@@ -201,7 +201,7 @@ def test_a_missing_current_block_is_an_error(graph: FakeNode, tmp_path: Path) ->
 def test_a_cut_answer_is_an_error(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
     node.answers = [page([], truncated=True, bound="scanned")]
     assert run(client_app, "kotoba", ["--url", node.url, "export", "--nodes=-"]) == 1
-    assert "cut an answer short (scanned)" in capsys.readouterr().err
+    assert "truncated a response (scanned)" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

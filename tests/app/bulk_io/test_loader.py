@@ -470,7 +470,7 @@ def test_a_state_is_used_by_one_at_a_time(tmp_path: Path) -> None:
     ledger.close()
     Ledger(tmp_path / "state").close()
     (tmp_path / "else").write_text("something else, long enough to be no database" * 99)
-    with pytest.raises(LedgerFailed, match="no state file"):
+    with pytest.raises(LedgerFailed, match="not a state file"):
         Ledger(tmp_path / "else")
 
 

@@ -111,7 +111,7 @@ def test_the_second_row_of_a_name_names_both_lines(merges: Merges) -> None:
         (BadRow(2, "no CSV"), "unreadable", "no CSV"),
         (edge(2, space=""), "unknown_key", "no node is called 'a@x'"),
         (edge(2, space="Plate"), "unknown_key", "no node is called 'a@x' in Plate"),
-        (edge(2, space="User"), "unreadable", "'a@x' is no 64-bit int"),
+        (edge(2, space="User"), "unreadable", "'a@x' is not a 64-bit integer"),
         (edge(2, "WROTE"), "missing_key", "has no role"),
     ],
 )

@@ -101,7 +101,7 @@ def test_a_row_that_spans_lines_is_named_by_its_first(tmp_path: Path) -> None:
     text = 'name,age:int\n"a\nb",1\nc,x\n\n"d",2\n'
     found = rows(tmp_path, text)
     assert found[0] == NodeRow(2, None, [], {"name": "a\nb", "age": 1})
-    assert found[1] == BadRow(4, "age: 'x' is no 64-bit int")
+    assert found[1] == BadRow(4, "age: 'x' is not a 64-bit integer")
     assert found[2] == NodeRow(6, None, [], {"name": "d", "age": 2})
 
 
@@ -112,16 +112,16 @@ def test_what_is_wrong_with_a_row_ends_with_it(tmp_path: Path) -> None:
     whys = [row.why for row in found if isinstance(row, BadRow)]
     assert whys[0] == "has 1 fields, the header has 2"
     assert whys[1] == "not UTF-8"
-    assert whys[2].startswith("no CSV: ")
+    assert whys[2].startswith("invalid CSV: ")
     assert found[-1] == NodeRow(5, None, [], {"name": "good", "age": 3})
 
 
 def test_a_bad_row_keeps_its_name_wherever_that_stands(tmp_path: Path) -> None:
-    bad = BadRow(2, "age: 'x' is no 64-bit int", ("", "p1"))
+    bad = BadRow(2, "age: 'x' is not a 64-bit integer", ("", "p1"))
     assert rows(tmp_path, "age:int,:ID\nx,p1\n") == [bad]
     assert rows(tmp_path, ":ID,age:int\np1,x\n") == [bad]
     text = '{"cid":"c1","labels":1,"properties":{}}\n'
-    assert rows(tmp_path, text, "a.ndjson") == [BadRow(1, "labels are no list", ("", "c1"))]
+    assert rows(tmp_path, text, "a.ndjson") == [BadRow(1, "labels are not a list", ("", "c1"))]
 
 
 def test_a_quote_that_never_ends_is_one_bad_row(tmp_path: Path) -> None:
@@ -164,15 +164,15 @@ def test_a_file_without_a_header_gets_one(tmp_path: Path) -> None:
     ("text", "kind", "said"),
     [
         ("", "nodes", "has no header"),
-        ("name;born\nAda;1815\n", "nodes", "say --delimiter ';'"),
-        ("name\tborn\n", "nodes", "say --delimiter tab"),
+        ("name;born\nAda;1815\n", "nodes", "use --delimiter ';'"),
+        ("name\tborn\n", "nodes", "use --delimiter tab"),
         ("a,a\n", "nodes", "two columns are the property 'a'"),
-        (":ID,x:ID\n", "nodes", ":ID stands more than once"),
-        (":START_ID\n", "nodes", ":START_ID does not belong into a file of nodes"),
-        (":ID\n", "edges", ":ID does not belong into a file of edges"),
+        (":ID,x:ID\n", "nodes", ":ID occurs more than once"),
+        (":START_ID\n", "nodes", ":START_ID does not belong in a file of nodes"),
+        (":ID\n", "edges", ":ID does not belong in a file of edges"),
         (":START_ID,:TYPE\n", "edges", "no :END_ID"),
         (":START_ID,:END_ID\n", "edges", "no :TYPE"),
-        ("a:point\n", "nodes", "is no type"),
+        ("a:point\n", "nodes", "is not a type"),
     ],
 )
 def test_a_header_that_makes_no_rows_is_refused(
@@ -199,8 +199,8 @@ def test_flat_objects_have_columns_for_keys(tmp_path: Path) -> None:
         ('{"a": 9223372036854775808}', "9223372036854775808 is an int outside of 64 bits"),
         ('{"a": [-100000000000000000000]}', "-100000000000000000000 is an int outside of 64 bits"),
         ('{"id:ID": 100000000000000000001}', "100000000000000000001 is an int outside of 64 bits"),
-        ('{"a": 1, "a": 2}', "the key 'a' stands twice in one object"),
-        ('{"properties": {"a": 1, "a": 2}}', "the key 'a' stands twice in one object"),
+        ('{"a": 1, "a": 2}', "the key 'a' occurs twice in one object"),
+        ('{"properties": {"a": 1, "a": 2}}', "the key 'a' occurs twice in one object"),
         ('{"a": 1, "a:int": 2}', "a: two columns are this property"),
         ('{":ID": 1, "id:ID": 2}', "id: another column is :ID too"),
         ('{"id:ID": "a", ":LABEL": 5}', ":LABEL: neither a string nor a list of strings"),
@@ -211,7 +211,7 @@ def test_flat_objects_have_columns_for_keys(tmp_path: Path) -> None:
         ('{"a": NaN}', "no JSON: "),
         ('{"a": 1e400}', "no JSON: "),
         ('{"a": "\\ud800"}', "no JSON: "),
-        ('{"a": ' + "[" * 1010 + "]" * 1010 + "}", "lists or objects in one another, too many"),
+        ('{"a": ' + "[" * 1010 + "]" * 1010 + "}", "lists or objects are nested too deeply"),
     ],
 )
 def test_an_object_that_would_lose_something_or_names_nothing_is_one_bad_row(

@@ -213,11 +213,11 @@ def test_a_changed_file_without_update_is_told_what_to_type(
 def test_the_states_of_imports_and_updates_are_not_mixed_up(node: FakeNode, folder: Folder) -> None:
     plain = ImportOptions(nodes=[f"Person={folder / 'people.csv'}"], edges=[], state=folder / "s")
     assert import_files(node.url, plain) == 0
-    with pytest.raises(CommandFailed, match="of an import without --update"):
+    with pytest.raises(CommandFailed, match="belongs to an import without --update"):
         update(node, folder, state=folder / "s")
     node.failing = lambda one: "internal"
     with pytest.raises(CommandFailed):
         update(node, folder, state=folder / "t", errors_max=0)
     other = ImportOptions(nodes=[f"Person={folder / 'people.csv'}"], edges=[], state=folder / "t")
-    with pytest.raises(CommandFailed, match="of an import with --update"):
+    with pytest.raises(CommandFailed, match="belongs to an import with --update"):
         import_files(node.url, other)

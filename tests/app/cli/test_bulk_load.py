@@ -120,10 +120,10 @@ def test_a_first_load_is_begun_anew_of_a_file_that_was_mended(
     people.write_text(":ID,age:int\np1,one\np2,two\n")
     load = ["import", "--bulk", f"--nodes=Person={people}", "--errors-max=1"]
     assert kotoba(url, *load) == 1
-    assert "stays shut; --again begins it anew" in " ".join(capsys.readouterr().err.split())
+    assert "stays closed; --again restarts it" in " ".join(capsys.readouterr().err.split())
     people.write_text(":ID,age:int\np1,1\np2,2\n")
     assert kotoba(url, *load) == 2
-    assert "begin anew with --again" in " ".join(capsys.readouterr().err.split())
+    assert "restart with --again" in " ".join(capsys.readouterr().err.split())
     other = [*load, f"--state={tmp_path / 'other'}", "--again"]
     assert kotoba(url, *other) == 1, "it is not this one's to give up"
     assert kotoba(url, *load, "--again") == 0
@@ -151,7 +151,7 @@ def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixt
     assert httpx.put(f"{url}/v1/loads/other").status_code == 409
     assert httpx.post(f"{url}/v1/loads/mine/finish", json={"sum": "0" * 64}).status_code == 202
     assert kotoba(url, "restore", "--watch") == 1
-    assert "stays shut: the sum" in capsys.readouterr().err
+    assert "stays closed: the sum" in capsys.readouterr().err
     assert send("mine", page).status_code == 422
     assert kotoba(url, "restore", "--force") == 0
     assert len(found(url, "find_nodes")) == 1

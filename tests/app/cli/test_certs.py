@@ -96,7 +96,7 @@ def contents(folder: Path) -> dict[str, bytes]:
         (["--node=node1"], "--node: must be like node1=10.0.0.1"),
         (["--node=a b=10.0.0.1"], "letters, digits"),
         (["--node=node1=ä.example"], "--node: "),
-        (["--node=a=10.0.0.1", "--node=a=10.0.0.2"], "a node is named twice"),
+        (["--node=a=10.0.0.1", "--node=a=10.0.0.2"], "a server is named twice"),
         (["--node=a=10.0.0.1", "--cluster=a/b"], "--cluster: must be letters"),
     ],
 )

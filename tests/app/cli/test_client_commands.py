@@ -281,7 +281,7 @@ def test_a_list_is_a_batch_and_failures_in_it_are_a_failure(
     ("text", "why"),
     [
         ('{"a": 100000000000000000000}', "100000000000000000000 is an int outside of 64 bits"),
-        ('{"a": 1, "a": 2}', "the key 'a' stands twice in one object"),
+        ('{"a": 1, "a": 2}', "the key 'a' occurs twice in one object"),
         ("{", "no JSON: "),
         ('{"a": ' + "[" * 300 + "]" * 300 + "}", "Recursion limit reached"),
     ],

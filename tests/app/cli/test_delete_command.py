@@ -69,7 +69,7 @@ def test_what_to_delete_is_said_once(
     node: FakeNode, arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert delete(node, *arguments) == 2
-    assert "say one of --label LABEL, --edges LABEL and --all" in capsys.readouterr().err
+    assert "give exactly one of --label LABEL, --edges LABEL and --all" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("option", ["--label", "--edges"])

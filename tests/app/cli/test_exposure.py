@@ -80,7 +80,7 @@ def test_listening_everywhere_is_no_loopback_whatever_is_advertised(
         check=False,
     )
     assert ended.returncode == 2
-    assert ended.stderr.startswith("kotoba-cluster: other machines would reach this node: add --")
+    assert ended.stderr.startswith("kotoba-cluster: other machines would reach this server: add --")
     assert ended.stderr.count("\n") == 1
     assert not list(tmp_path.iterdir()), "no store was made"
 

@@ -44,7 +44,7 @@ def test_bad_rows_are_listed_and_the_exit_code_tells(
             "file": str(people),
             "line": 3,
             "code": "unreadable",
-            "detail": "age: 'x' is no 64-bit int",
+            "detail": "age: 'x' is not a 64-bit integer",
         },
         {
             "file": str(knows),
@@ -109,7 +109,7 @@ def test_a_header_that_makes_no_sense_is_exit_code_2(
 ) -> None:
     people.write_text("born:point\nx\n")
     assert kotoba(node, "import", f"--nodes={people}") == 2
-    assert "'point' is no type" in capsys.readouterr().err
+    assert "'point' is not a type" in capsys.readouterr().err
     assert node.keys == []
 
 
@@ -132,7 +132,7 @@ def test_a_pipe_is_refused_before_its_rows_are_lost(
     options = ("--format=csv", "--node-header=name", f"--state={tmp_path / 'state'}")
     assert kotoba(node, "import", f"--nodes=/dev/fd/{reader}", *options) == 2
     os.close(reader)
-    assert "no regular file; it has to be read more than once" in capsys.readouterr().err
+    assert "not a regular file; it has to be read more than once" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("option", ["--state", "--errors-file"])
@@ -152,7 +152,7 @@ def test_again_deletes_no_file_that_is_none_of_ours(
 ) -> None:
     text = knows.read_text()
     assert kotoba(node, "import", f"--nodes={people}", f"--state={knows}", "--again") == 2
-    assert "this is no state file" in capsys.readouterr().err
+    assert "this is not a state file" in capsys.readouterr().err
     assert knows.read_text() == text
 
 

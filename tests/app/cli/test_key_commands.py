@@ -42,7 +42,7 @@ def test_a_new_key_is_alone_on_stdout(capsys: pytest.CaptureFixture[str]) -> Non
     assert kotoba("keys", "create", "shop", "--role", "writer", "--expires", "90d") == 0
     printed = capsys.readouterr()
     assert printed.out == "kotoba_new\n"
-    assert "everybody needs a key" in printed.err
+    assert "every client needs a key" in printed.err
     asked = json.loads(route.calls[0].request.content)
     assert (asked["name"], asked["role"]) == ("shop", "writer")
     until = datetime.fromisoformat(asked["expires_at"]) - datetime.now(UTC)

@@ -91,7 +91,7 @@ def test_members_that_all_answer_are_not_all_well_while_replicas_are_missing(cap
     respx.get(f"{URL}/v1/members").respond(json=listed(member("node1"), member("node2")))
     assert kotoba("members") == 0
     assert lines_of(capsys)[:2] == [
-        "2 nodes, but the cluster is not healthy",
+        "2 servers, but the cluster is not healthy",
         "  56 partitions are under-replicated",
     ]
 
@@ -115,7 +115,7 @@ def test_when_all_is_well_the_list_says_so(capsys: pytest.CaptureFixture[str]) -
     respx.get(f"{URL}/v1/members").respond(json=answer)
     assert kotoba("members") == 0
     assert lines_of(capsys) == [
-        "2 nodes, all well",
+        "2 servers, all well",
         "",
         "node   address     state   heard  leads  replicas",
         "node1  node1:8080  active  now       21        64",
@@ -133,7 +133,7 @@ def test_what_is_wrong_comes_first_and_then_what_to_do(capsys: pytest.CaptureFix
     lines = lines_of(capsys)
     assert lines[:4] == [
         "node3 does not answer, for 4 min",
-        "  start it again; if the machine or its disk is gone for good:",
+        "  start it again; if the machine or its disk is permanently lost:",
         "  kotoba members remove node3 --force",
         "",
     ]
@@ -195,7 +195,9 @@ def test_a_node_that_hears_few_others_may_be_the_one_that_is_cut_off(
     respx.get(f"{URL}/v1/members").respond(json=listed(member("node1"), *silent))
     assert kotoba("members") == 0
     lines = lines_of(capsys)
-    assert lines[0] == ("node2 and node3 do not answer this node: is it cut off, or are they down?")
+    assert lines[0] == (
+        "node2 and node3 do not answer this server: is it cut off, or are they down?"
+    )
     assert lines[2] == "  kotoba --url http://node2:8080 members"
 
 
@@ -311,7 +313,7 @@ def test_partitions_with_trouble_come_first(capsys: pytest.CaptureFixture[str]) 
     ]
     assert [line.split()[0] for line in lines[5:]] == ["3", "2", "1", "0"]
     assert lines[5].split() == ["3", "none", "node3", "node1", "node2", "node3", "silent"]
-    assert lines[6].endswith("node2 made anew")
+    assert lines[6].endswith("node2 being rebuilt")
 
 
 @respx.mock
@@ -368,7 +370,7 @@ def test_something_is_found_by_its_cid(capsys: pytest.CaptureFixture[str]) -> No
         ),
         ({"replicas_left": 9, "paused": True}, "paused: 9 replicas still to move"),
         ({"paused": True}, "paused: nothing is to move"),
-        ({"stranded": 64}, "64 partitions are stuck at a node that leaves or is gone"),
+        ({"stranded": 64}, "64 partitions are stuck at a server that leaves or is gone"),
     ],
 )
 def test_how_much_there_is_to_do(
@@ -429,5 +431,5 @@ def test_on_a_terminal_the_last_answer_stays_while_there_is_no_newer_one(
     )
     assert kotoba("members", "--watch") == 0
     last = capsys.readouterr().out.rpartition("this is how it was")[2]
-    assert "1 node, all well" in last
+    assert "1 server, all well" in last
     assert "node1:8080" in last

@@ -51,12 +51,12 @@ def kotoba(url: str, *arguments: str) -> str:
 
 def test_who_leaves_may_be_asked_how_far_that_is(cluster: LocalCluster) -> None:
     first, second = cluster.urls
-    assert "2 nodes, all well" in kotoba(first, "members")
+    assert "2 servers, all well" in kotoba(first, "members")
     until = time.monotonic() + START_S
     while "every replica is where it belongs" not in kotoba(second, "rebalance"):
         assert time.monotonic() < until
     said = kotoba(second, "members", "remove", "node2", "--wait-s", str(START_S))
     assert said == "node2 is removed: it can be switched off\n"
-    assert "1 node, all well" in kotoba(first, "members")
+    assert "1 server, all well" in kotoba(first, "members")
     assert httpx.get(f"{second}/v1/members").status_code == 503
     cluster.stop("node2")

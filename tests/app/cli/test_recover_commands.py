@@ -60,12 +60,12 @@ def test_one_command_is_enough_for_one_survivor(
     assert f"0 node1 what was written after {rfc3339(WRITTEN_AT)}" in lines
     assert "1-2 node1 everything: nothing is left, and they begin empty" in lines
     assert "API keys that were revoked" in shown.out
-    assert "nothing was changed, for nobody can be asked" in shown.err
+    assert "nothing was changed, because stdin is not a terminal" in shown.err
     assert recover(folder, "--json") == 0
     assert cluster_of(nodes[0]) == before
     assert json.loads(capsys.readouterr().out)["partitions"][0]["lost"] == "last writes"
     assert recover(folder, "--yes") == 0
-    assert "start it as ever" in capsys.readouterr().out
+    assert "start it as usual" in capsys.readouterr().out
     assert cluster_of(nodes[0]) != before
     assert recover(folder, "--yes") == 1
     assert "nothing is lost: node1 can go on" in capsys.readouterr().err
@@ -142,7 +142,7 @@ def test_nobody_is_given_up_who_lives(
     file.write_text(with_address(remains, "node4", living))
     assert recover("plan", file, f"--out={plan}", "--yes") == 1
     said = capsys.readouterr().err
-    assert f"node4 is not lost, for somebody answers at {living}" in said
+    assert f"node4 is not lost, because a server responds at {living}" in said
     with socket.socket() as other:  # something else that listens there is no node
         other.bind(("127.0.0.1", 0))
         file.write_text(with_address(remains, "node4", f"127.0.0.1:{other.getsockname()[1]}"))
@@ -153,7 +153,7 @@ def test_nobody_is_given_up_who_lives(
     ("arguments", "said"),
     [
         ((), "recover needs --data-dir"),
-        (("--data-dir=nowhere", "--yes"), "there is no data of a node in nowhere"),
+        (("--data-dir=nowhere", "--yes"), "there is no data of a server in nowhere"),
         (("--yes", "inspect", "--data-dir=nowhere"), "options of recover inspect come after"),
         (("plan", "missing.json", "--out=plan.json"), "cannot read missing.json"),
         (("plan", "other.json", "--out=plan.json"), "is not what recover inspect prints"),

@@ -90,7 +90,7 @@ def test_no_node_with_data_is_left_behind(given: dict[str, object], tmp_path: Pa
 def test_nor_is_a_single_node(tmp_path: Path) -> None:
     store_in(tmp_path)
     check_folders(machine(data_dir=tmp_path, processes=None))
-    with pytest.raises(SettingError, match="a node without --processes"):
+    with pytest.raises(SettingError, match="a server without --processes"):
         check_folders(machine(data_dir=tmp_path))
 
 
