@@ -90,7 +90,7 @@ class Backups:
         self._table = JobTable(
             meta, self.pins, clock, config.backup, initial_cluster, self._look_at_jobs
         )
-        self._means = RunnerContext(
+        self._context = RunnerContext(
             cluster_id=initial_cluster.cluster_id,
             table=self._table,
             pins=self.pins,
@@ -118,9 +118,9 @@ class Backups:
         the probe.
         """
         wish.check()
-        target = self._means.targets.permit(wish.target)
+        target = self._context.targets.permit(wish.target)
         if all(job.target != target for job in self._table.known()):
-            await self._means.targets.open(target).folders("")
+            await self._context.targets.open(target).folders("")
         job = await self._table.ask(msgspec.structs.replace(wish, target=target), deadline())
         return self._status(job)
 
@@ -135,7 +135,7 @@ class Backups:
         return list(map(self._status, self._table.known()))
 
     def _status(self, job: BackupJob) -> BackupJobStatus:
-        return job_status(job, self._count, self._means.clock.latest)
+        return job_status(job, self._count, self._context.clock.latest)
 
     async def page(
         self,
@@ -154,13 +154,13 @@ class Backups:
             why = "must be the cursor of the previous page, sent with the same upto"
             raise invalid([{"where": "cursor", "why": why}])
         closed = self._closed.among(range(1, self._count + 1))
-        span = Span(self._means.cluster_id, after, closed if upto is None else upto)
+        span = Span(self._context.cluster_id, after, closed if upto is None else upto)
         if not closed or max(span.upto, after or 0) > closed:
             raise Unavailable(f"data is final only up to {format_timestamp(closed)}")
         if (after or 0) > span.upto:
             raise invalid([{"where": "after", "why": "must not be above upto"}])
         step = SegmentRequest("send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time)
-        reading, own = self._means.reading, self._means.router.node_id
+        reading, own = self._context.reading, self._context.router.node_id
         trouble: KotobaError = Unavailable(f"no server with partition {partition} is reachable")
         for node in sorted(reading.readers(partition), key=lambda node: node != own):
             try:
@@ -212,14 +212,14 @@ class Backups:
                 del self._running[job_id]
         if led is None or self._tasks is None:
             return
-        now = self._means.clock.latest
+        now = self._context.clock.latest
         for job_id, job in jobs.items():
             if job_id not in self._running and (job.current or (job.due and job.due <= now)):
                 self._running[job_id] = led, self._tasks.create_task(self._run_job(led, job_id))
 
     async def _run_job(self, led: Evaluation, job_id: str) -> None:
         try:
-            await BackupRunner(self._means, led, job_id).run()
+            await BackupRunner(self._context, led, job_id).run()
         except KotobaError as error:
             log.debug("the job %s will be retried: %s", job_id, error.detail)
         except Exception:

@@ -28,7 +28,7 @@ from cluster_core.errors import (
 )
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import added
-from cluster_core.jobs.backup.job_table import Copied
+from cluster_core.jobs.backup.job_table import PartitionProgress
 from cluster_core.jobs.backup.jobs import BackupJob
 from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest, SegmentResult
 from cluster_core.replication.router import Router
@@ -76,7 +76,7 @@ class BackupCopier:
         router: Router,
         job: BackupJob,
         span: Span,
-        copied: list[Copied],
+        copied: list[PartitionProgress],
         patience_s: float,
     ) -> None:
         self.copied = copied
@@ -104,10 +104,12 @@ class BackupCopier:
         for partition in partitions:
             while (position := self.copied[partition].position) is not None:
                 step = replace(self._step, partition=partition, position=position)
-                self.copied[partition] = _with(self.copied[partition], await self._insist(step))
+                self.copied[partition] = _with(
+                    self.copied[partition], await self._with_retries(step)
+                )
                 self.troubles.pop(partition, None)
 
-    async def _insist(self, step: SegmentRequest) -> SegmentResult:
+    async def _with_retries(self, step: SegmentRequest) -> SegmentResult:
         patience = RetryBudget(self._patience_s)
         while True:
             try:
@@ -163,9 +165,9 @@ class BackupCopier:
             raise
 
 
-def _with(copied: Copied, piece: SegmentResult) -> Copied:
+def _with(copied: PartitionProgress, piece: SegmentResult) -> PartitionProgress:
     total = added(int.from_bytes(copied.sum, "big"), int.from_bytes(piece.sum, "big"))
-    return Copied(
+    return PartitionProgress(
         copied.span,
         piece.position,
         copied.pages if piece.name is None else (*copied.pages, piece.name),

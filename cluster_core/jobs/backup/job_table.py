@@ -27,7 +27,7 @@ from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 from cluster_core.topology.membership.bootstrap import InitialCluster
 
-__all__ = ["JOBS_MAX", "Copied", "JobTable"]
+__all__ = ["JOBS_MAX", "JobTable", "PartitionProgress"]
 
 JOBS_MAX: Final = 16
 """Each job takes its own share of a core."""
@@ -37,7 +37,7 @@ LEASE_INTERVALS: Final = 3
 _JOBS: Final = b"backups"
 
 
-class Copied(msgspec.Struct, array_like=True, frozen=True):
+class PartitionProgress(msgspec.Struct, array_like=True, frozen=True):
     """The progress of one partition. ``position`` is that of its next segment, or None when
     done.
     """
@@ -54,7 +54,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_job: Final = msgspec.msgpack.Decoder(BackupJob).decode
 _decode_jobs: Final = msgspec.msgpack.Decoder(dict[str, BackupJob]).decode
 _decode_wish: Final = msgspec.msgpack.Decoder(BackupRequest).decode
-_decode_copied: Final = msgspec.msgpack.Decoder(Copied).decode
+_decode_copied: Final = msgspec.msgpack.Decoder(PartitionProgress).decode
 
 
 class JobTable:
@@ -112,20 +112,20 @@ class JobTable:
                 jobs[job.id] = msgspec.structs.replace(job, chain=None)
         return jobs
 
-    def copied(self, evaluation: Evaluation, job_id: str, span: Span) -> list[Copied]:
+    def copied(self, evaluation: Evaluation, job_id: str, span: Span) -> list[PartitionProgress]:
         """Return the progress of each partition."""
         values = (
             evaluation.plain(_copied_key(job_id, partition)) for partition in self._partitions
         )
         found = (value and _decode_copied(value) for value in values)
-        return [one if one and one.span == span else Copied(span) for one in found]
+        return [one if one and one.span == span else PartitionProgress(span) for one in found]
 
     async def change(
         self,
         led: Evaluation,
         job_id: str,
         change: Callable[[BackupJob, Timestamp], BackupJob],
-        copied: Mapping[int, Copied] = {},
+        copied: Mapping[int, PartitionProgress] = {},
     ) -> BackupJob:
         """Commit ``change`` to a job, provided that the leadership ``led`` still holds.
 

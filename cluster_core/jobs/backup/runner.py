@@ -29,7 +29,7 @@ from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Mani
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, BackupCopier, RetryBudget
-from cluster_core.jobs.backup.job_table import Copied, JobTable
+from cluster_core.jobs.backup.job_table import JobTable, PartitionProgress
 from cluster_core.jobs.backup.jobs import Backup, BackupJob
 from cluster_core.jobs.backup.pins import Pins, collected
 from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest
@@ -64,29 +64,29 @@ class RunnerContext:
 class BackupRunner:
     """Runs one job for as long as the meta leadership ``led`` lasts."""
 
-    def __init__(self, means: RunnerContext, led: Evaluation, id: str) -> None:
-        self._means = means
+    def __init__(self, context: RunnerContext, led: Evaluation, id: str) -> None:
+        self._context = context
         self._led = led
         self._id = id
 
     async def run(self) -> None:
         """Run until no backup is due. Raises NoLeader and similar errors."""
-        while job := self._means.table.newest(self._led).get(self._id):
+        while job := self._context.table.newest(self._led).get(self._id):
             if job.current is not None:
                 await self._advance(job, job.current)
-            elif job.due is not None and job.due <= self._means.clock.now():
+            elif job.due is not None and job.due <= self._context.clock.now():
                 await self._change(BackupJob.scheduled)
             else:
                 return
 
     async def _advance(self, job: BackupJob, backup: Backup) -> None:
-        node = self._means.router.node_id
+        node = self._context.router.node_id
         try:
             if self._led.mode.name == "restoring":
                 raise HistoryLost("the cluster is being restored")
-            if backup.span is not None and backup.span.cluster != self._means.cluster_id:
+            if backup.span is not None and backup.span.cluster != self._context.cluster_id:
                 raise HistoryLost("the cluster was recovered from a loss meanwhile")
-            repository = BackupRepository(self._means.targets.open(job.target))
+            repository = BackupRepository(self._context.targets.open(job.target))
             if backup.state == "queued":
                 await self._change(BackupJob.started)
             elif backup.span is None:
@@ -113,18 +113,18 @@ class BackupRunner:
             await self._change(lambda job, now: job.failed(why, now, node))
 
     async def _change(self, change: Callable[[BackupJob, Timestamp], BackupJob]) -> None:
-        await self._means.table.change(self._led, self._id, change)
+        await self._context.table.change(self._led, self._id, change)
 
     async def _note(self, detail: str) -> None:
-        job = self._means.table.newest(self._led).get(self._id)
+        job = self._context.table.newest(self._led).get(self._id)
         if job and job.current and job.current.detail != detail:
             await self._change(lambda job, _: job.noted(detail=detail))
 
     # Starting.
 
     async def _plan(self, job: BackupJob, backup: Backup, repository: BackupRepository) -> None:
-        means = self._means
-        kept_since = await means.pins.hold(means.pins.newest(self._led), self._deadline())
+        context = self._context
+        kept_since = await context.pins.hold(context.pins.newest(self._led), self._deadline())
         # After a restore, the meta group opens before the partitions do.
         kept_since = max(kept_since, self._led.mode.begins)
         if backup.after is not None and backup.after < kept_since:
@@ -138,7 +138,7 @@ class BackupRunner:
         )
         await self._change(
             lambda job, now: job.noted(detail=None).planned(
-                means.cluster_id, now, may_go_on=may_go_on
+                context.cluster_id, now, may_go_on=may_go_on
             )
         )
 
@@ -151,13 +151,13 @@ class BackupRunner:
         retry.
         """
         patience = RetryBudget(self._patience_s if backup.rows or backup.partitions_done else 0)
-        await self._insist(patience, lambda: self._begin(job, span, repository))
+        await self._with_retries(patience, lambda: self._begin(job, span, repository))
         copied = await self._copy(job, span)
-        return await self._insist(
+        return await self._with_retries(
             RetryBudget(self._patience_s), lambda: self._end(copied, repository)
         )
 
-    async def _insist(self, patience: RetryBudget, act: Callable[[], Awaitable[_T]]) -> _T:
+    async def _with_retries(self, patience: RetryBudget, act: Callable[[], Awaitable[_T]]) -> _T:
         while True:
             try:
                 return await act()
@@ -169,15 +169,17 @@ class BackupRunner:
     async def _begin(self, job: BackupJob, span: Span, repository: BackupRepository) -> None:
         """Write ``job.json`` and check that all servers see it, so that the target is shared."""
         await repository.begin(span)
-        reading, look = self._means.reading, SegmentRequest("look", span, job.target, job.share)
+        reading, look = self._context.reading, SegmentRequest("look", span, job.target, job.share)
         for node in reading.nodes():
             with suppress(RetryError, OutcomeUnknown):  # it checks before its first write
                 await reading.ask(node, look, within(STEP_S))
 
-    async def _copy(self, job: BackupJob, span: Span) -> list[Copied]:
-        means = self._means
-        noted = means.table.copied(self._led, self._id, span)
-        copying = BackupCopier(means.reading, means.router, job, span, [*noted], self._patience_s)
+    async def _copy(self, job: BackupJob, span: Span) -> list[PartitionProgress]:
+        context = self._context
+        noted = context.table.copied(self._led, self._id, span)
+        copying = BackupCopier(
+            context.reading, context.router, job, span, [*noted], self._patience_s
+        )
         work = asyncio.ensure_future(copying.run())
         try:
             told = None
@@ -193,7 +195,7 @@ class BackupRunner:
             await asyncio.gather(work, return_exceptions=True)
 
     async def _note_progress(
-        self, noted: list[Copied], copied: list[Copied], trouble: str | None
+        self, noted: list[PartitionProgress], copied: list[PartitionProgress], trouble: str | None
     ) -> None:
         def change(job: BackupJob, now: Timestamp) -> BackupJob:
             return job.noted(
@@ -204,9 +206,9 @@ class BackupRunner:
             )
 
         new = {partition: one for partition, one in enumerate(copied) if one != noted[partition]}
-        await self._means.table.change(self._led, self._id, change, new)
+        await self._context.table.change(self._led, self._id, change, new)
 
-    async def _end(self, copied: list[Copied], repository: BackupRepository) -> Manifest:
+    async def _end(self, copied: list[PartitionProgress], repository: BackupRepository) -> Manifest:
         """Write the manifest. If a previous leader already wrote one, that manifest stands."""
         span = copied[0].span
         manifest = await repository.manifest(span.folder)
@@ -219,17 +221,17 @@ class BackupRunner:
                 rows=sum(one.rows for one in copied),
                 size=sum(one.size for one in copied),
                 indexes=_indexes(self._led, span.upto),
-                api_keys=tuple(map(_archived, await self._means.api_keys(self._deadline()))),
+                api_keys=tuple(map(_archived, await self._context.api_keys(self._deadline()))),
             )
             await repository.finish(manifest)
         return manifest
 
     @property
     def _patience_s(self) -> float:
-        return self._means.config.backup.patience_ms / 1000
+        return self._context.config.backup.patience_ms / 1000
 
     def _deadline(self) -> float:
-        return in_ms(self._means.config.limits.timeout_ms)
+        return in_ms(self._context.config.limits.timeout_ms)
 
 
 async def _has(repository: BackupRepository, span: Span) -> bool:

@@ -29,7 +29,7 @@ __all__ = ["carried_over"]
 
 Pairs = list[tuple[bytes, bytes]]
 
-_MADE_ANEW: Final = frozenset(
+_RECREATED: Final = frozenset(
     keys.state(META_GROUP, name)
     for name in (INITIAL_CLUSTER, MEMBERS, APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE)
 )
@@ -45,7 +45,7 @@ def carried_over(
     state = {
         key: value
         for key, value in before
-        if key not in _MADE_ANEW and key[2:3] not in (keys.PLACEMENT, keys.INDEX)
+        if key not in _RECREATED and key[2:3] not in (keys.PLACEMENT, keys.INDEX)
     }
     declared = [decode_definition(value) for key, value in before if key[2:3] == keys.INDEX]
     last = state.get(keys.state(META_GROUP, LAST_INDEX_STATE), b"")

@@ -106,7 +106,9 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
         for number in range(len(old.groups))
     ]
     members = tuple(_members(list(survivors.values())))
-    fates = tuple(_fates(groups, [one.node_id for one in members if one.role != "witness"]))
+    fates = tuple(
+        _plan_partitions(groups, [one.node_id for one in members if one.role != "witness"])
+    )
     source = next(iter(groups[META_GROUP].heirs()), None)
     decisions = groups[META_GROUP].loss(source)
     if {decisions, *(fate.loss for fate in fates)} == {"nothing"}:
@@ -218,7 +220,9 @@ def _gone(remains: Sequence[StoreInspection]) -> Iterator[LostMember]:
 # Groups.
 
 
-def _fates(groups: Sequence[SurvivingGroup], voters: Sequence[NodeName]) -> Iterator[PartitionPlan]:
+def _plan_partitions(
+    groups: Sequence[SurvivingGroup], voters: Sequence[NodeName]
+) -> Iterator[PartitionPlan]:
     """Plan each partition. Among equal candidates, choose the server with the fewest so far."""
     burden = Counter[NodeName]()
     for number, group in enumerate(groups):

@@ -148,9 +148,9 @@ class IngestDriver:
                 if stuck[0] != self.applied():
                     stuck = (self.applied(), now())
                 if not isinstance(error, _PASSING) or now() > stuck[1] + PASSING_S:
-                    await self._complain(job, error)
+                    await self._record_problem(job, error)
 
-    async def _complain(self, before: Job, error: KotobaError) -> None:
+    async def _record_problem(self, before: Job, error: KotobaError) -> None:
         """Record the error in the job. The step is retried regardless."""
         job = self.applied()
         assert job is not None
@@ -229,8 +229,10 @@ class IngestDriver:
         pages = [(backup.span, name) for backup in backups for name in backup.pages]
         if chain != job.chain:
             total = sum_bytes(sum(sums_of(backups)))
-            anew = replace(job, chain=chain, total=total, done=0, count=len(pages), tally=Tally())
-            job = await self._note(job, replace(anew, base=backups[0].span.upto))
+            restarted = replace(
+                job, chain=chain, total=total, done=0, count=len(pages), tally=Tally()
+            )
+            job = await self._note(job, replace(restarted, base=backups[0].span.upto))
         job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
         await self._note(job, replace(job, state="checking", done=0, count=self._partitions.count))
 
@@ -305,9 +307,9 @@ class IngestDriver:
         gap = job.as_of, draft.timestamp
         draft.enter(mode.copied(job.as_of, job.source) if job.source else mode.restored(gap))
         for index in job.tally.twins:  # a normal backfill reports the duplicates
-            twinned = evaluation.definitions[index]
-            drop_in(draft, twinned)
-            declare_in(draft, evaluation, twinned)
+            conflicted = evaluation.definitions[index]
+            drop_in(draft, conflicted)
+            declare_in(draft, evaluation, conflicted)
         return replace(job, state="opening")
 
     def _finish(self, job: Job, evaluation: Evaluation, draft: Draft) -> Job:

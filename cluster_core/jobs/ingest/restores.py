@@ -236,7 +236,7 @@ class Restores:
                 case "finish":
                     return _finished(job, asked, self.partitions.count)
                 case obstacle:
-                    return _insisted(job, obstacle)
+                    return _forced(job, obstacle)
 
         return await self._change(changed)
 
@@ -284,7 +284,7 @@ def begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) 
     return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
 
 
-def _insisted(job: Job, seen: Obstacle) -> Job:
+def _forced(job: Job, seen: Obstacle) -> Job:
     """Force the job past the obstacle that the operator has seen, and no other."""
     if job.state != seen:
         raise InvalidRequest(f"the state of the restore is {job.state}, not {seen}")

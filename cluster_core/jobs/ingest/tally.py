@@ -127,13 +127,13 @@ class RecordCounter:
         heads = matrix_of(records, sum(EDGE_RECORD_HEAD))
         forms = heads[:, 0] * _are_newest(ids)  # 0 unless live
         tally, are_counted = Tally(), forms == 0
-        for form, fields, short_way in (
+        for form, fields, count_batch in (
             (EDGE, EDGE_RECORD_HEAD, self._count_edges),
             (VERTEX, VERTEX_RECORD_HEAD, self._count_vertices),
         ):
             sizes = numbers_in(cut(heads, *fields)[-1])
             for size, at in places_by(sizes * ((forms == form) & (sizes <= LABEL_BYTES_MAX))):
-                counted, are_usual = short_way(chosen(records, at), size, ids[at], times[at])
+                counted, are_usual = count_batch(chosen(records, at), size, ids[at], times[at])
                 are_counted[at] = are_usual
                 tally += counted
         at = np.flatnonzero(~are_counted)

@@ -122,13 +122,13 @@ class StandbyDriver:
             except KotobaError as error:
                 lasts_at = lasts_at or within(PASSING_S)
                 if within(0) >= lasts_at:
-                    await self._complain(state, error)
+                    await self._record_problem(state, error)
                 await asyncio.sleep(RETRY_S)
             except Exception:
                 report_failure(log, "standby replication failed and will be retried")
                 await asyncio.sleep(PASSING_S)
 
-    async def _complain(self, state: FollowState, error: KotobaError) -> None:
+    async def _record_problem(self, state: FollowState, error: KotobaError) -> None:
         standby_state = self._standby_states.applied()
         if standby_state.state == state and standby_state.problem != error.detail:
             log.warning("%s, and held up: %s", state, error)

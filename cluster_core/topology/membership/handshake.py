@@ -68,9 +68,9 @@ def judge(
         raise Refused(f"{theirs.node_id} is not a member of this cluster")
     if theirs.store_id != store_id:
         raise Refused(f"the cluster knows {theirs.node_id} with another store than this one")
-    nobody_understands = too_old(theirs.node_id, theirs.protocols, ours.node_id, ours.protocols)
-    if nobody_understands is not None:
-        raise Refused(nobody_understands)
+    incompatibility = too_old(theirs.node_id, theirs.protocols, ours.node_id, ours.protocols)
+    if incompatibility is not None:
+        raise Refused(incompatibility)
     return min(theirs.protocols.newest, ours.protocols.newest)
 
 

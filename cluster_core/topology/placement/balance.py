@@ -19,8 +19,8 @@ import msgspec
 
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.topology.placement.layout import Holder, Layout, Nodes, Wanted
-from cluster_core.topology.placement.load_balancing import level_leaders, level_replicas
-from cluster_core.topology.placement.rereplication import mend, redirect
+from cluster_core.topology.placement.load_balancing import balance_leaders, balance_replicas
+from cluster_core.topology.placement.rereplication import redirect, rereplicate
 from cluster_core.topology.placement.table import GroupTable
 
 __all__ = [
@@ -51,8 +51,8 @@ def next_wanted(
     slots = max(0, moves_max - len(layout.moving - layout.stuck))
     return [
         *redirect(layout),
-        *islice(chain(mend(layout), level_replicas(layout)), slots),
-        *islice(level_leaders(layout, leader_zones), moves_max),
+        *islice(chain(rereplicate(layout), balance_replicas(layout)), slots),
+        *islice(balance_leaders(layout, leader_zones), moves_max),
     ]
 
 
@@ -61,9 +61,9 @@ def resting_places(
 ) -> Mapping[GroupId, Wanted]:
     """Return the final placement, assuming that the members do not change."""
     layout = Layout(holders, tables, replication_factor)
-    while [*redirect(layout), *mend(layout), *level_replicas(layout)]:
+    while [*redirect(layout), *rereplicate(layout), *balance_replicas(layout)]:
         layout.arrive()
-    for wanted in level_leaders(layout, leader_zones=()):
+    for wanted in balance_leaders(layout, leader_zones=()):
         layout.want(wanted)
     return layout.groups
 

@@ -17,10 +17,10 @@ from cluster_core.topology.placement.loads import Hop, Loads, next_hop
 from cluster_core.topology.placement.shares import shares
 from cluster_core.topology.placement.zones import is_within
 
-__all__ = ["level_leaders", "level_replicas"]
+__all__ = ["balance_leaders", "balance_replicas"]
 
 
-def level_replicas(layout: Layout) -> Iterator[Wanted]:
+def balance_replicas(layout: Layout) -> Iterator[Wanted]:
     replicas = _Replicas(layout)
     while hop := next_hop(layout.replicas, layout.nodes.places, replicas.takers):
         after = _after(replicas.best(hop), hop)
@@ -88,7 +88,7 @@ class _Replicas:
         return nodes & self._zones.open_beside(others, len(wanted.voters))
 
 
-def level_leaders(layout: Layout, leader_zones: Sequence[str]) -> Iterator[Wanted]:
+def balance_leaders(layout: Layout, leader_zones: Sequence[str]) -> Iterator[Wanted]:
     """Move leaders to the first of ``leader_zones`` (zones or regions) with a voter, then balance.
 
     Balancing waits until replicas have settled, since moving a replica may move its leadership.

@@ -14,7 +14,7 @@ from typing import Final
 
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.topology.placement.layout import Holder, Layout, Nodes
-from cluster_core.topology.placement.rereplication import mended
+from cluster_core.topology.placement.rereplication import repaired
 from cluster_core.topology.placement.table import initial_group
 from cluster_core.topology.placement.zones import Zone, is_within
 
@@ -41,7 +41,7 @@ def next_voters(
 ) -> list[NodeId]:
     """Return the next desired voters in leader preference order, sorted by ``leader_zones``."""
     layout = Layout(holders, {_ALONE: initial_group(voters, len(voters))}, VOTERS_MAX)
-    after = list(mended(layout, _ALONE).voters)
+    after = list(repaired(layout, _ALONE).voters)
     while len(after) > _most(layout.nodes, voters):
         after.remove(_superfluous(layout.nodes, after))
     zones = {node: one.zone for node, one in layout.nodes.holders.items()}
@@ -51,8 +51,8 @@ def next_voters(
 def _most(nodes: Nodes, voters: Sequence[NodeId]) -> int:
     """Return the most voters allowed: an odd number of the remaining members if they are few."""
     remaining = nodes.who("place", "keeps", "full", "silent")
-    somebody_leaves = not (nodes.staying | nodes.dead).issuperset(voters)
-    if len(remaining) < len(voters) and (somebody_leaves or len(voters) > 3):
+    voter_leaves = not (nodes.staying | nodes.dead).issuperset(voters)
+    if len(remaining) < len(voters) and (voter_leaves or len(voters) > 3):
         return max(1, len(remaining) - 1 + len(remaining) % 2)
     return VOTERS_MAX if nodes.zones.have_room(remaining, len(voters)) else 3
 

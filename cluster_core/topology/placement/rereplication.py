@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.topology.placement.layout import Layout, Nodes, Wanted
 
-__all__ = ["mend", "mended", "redirect"]
+__all__ = ["redirect", "repaired", "rereplicate"]
 
 
 def redirect(layout: Layout) -> Iterator[Wanted]:
@@ -23,10 +23,10 @@ def redirect(layout: Layout) -> Iterator[Wanted]:
     witnesses = layout.nodes.witnesses
     for group in [group for group in layout.groups if group in layout.moving]:
         if not (layout.staying(group) | witnesses).issuperset(layout.groups[group].nodes):
-            yield from _mend(layout, group)
+            yield from _repair(layout, group)
 
 
-def mend(layout: Layout) -> Iterator[Wanted]:
+def rereplicate(layout: Layout) -> Iterator[Wanted]:
     """Yield repairs, for the most endangered partitions first."""
     broken = [
         wanted
@@ -36,16 +36,16 @@ def mend(layout: Layout) -> Iterator[Wanted]:
         and not _is_whole(layout.nodes, wanted)
     ]
     for wanted in sorted(broken, key=lambda wanted: _urgency(layout.nodes, wanted)):
-        yield from _mend(layout, wanted.group)
+        yield from _repair(layout, wanted.group)
 
 
-def _mend(layout: Layout, group: GroupId) -> Iterator[Wanted]:
-    after = mended(layout, group)
+def _repair(layout: Layout, group: GroupId) -> Iterator[Wanted]:
+    after = repaired(layout, group)
     if layout.want(after):
         yield after
 
 
-def mended(layout: Layout, group: GroupId) -> Wanted:
+def repaired(layout: Layout, group: GroupId) -> Wanted:
     """Return the repaired placement of ``group``."""
     return _Rereplication(layout, layout.groups[group]).done()
 

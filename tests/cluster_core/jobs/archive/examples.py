@@ -1,4 +1,4 @@
-"""Rows and backups to try things on."""
+"""Example rows and backups for tests."""
 
 from __future__ import annotations
 

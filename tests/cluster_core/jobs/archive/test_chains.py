@@ -1,4 +1,4 @@
-"""Which backups a moment takes, and which may go."""
+"""Tests of backup chains: selection for a point in time, and expiry."""
 
 from __future__ import annotations
 

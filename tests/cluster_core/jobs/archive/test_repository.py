@@ -1,4 +1,4 @@
-"""Backups in a target, of memory and in a real folder; and which targets are allowed."""
+"""Tests of the backup repository, in memory and in a folder, and of the target allow-list."""
 
 from __future__ import annotations
 

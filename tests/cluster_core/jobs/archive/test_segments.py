@@ -1,4 +1,4 @@
-"""Rows and pages: what is written is read, and nothing else is."""
+"""Tests of row and segment encoding: round trips, and rejection of invalid input."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Buckets with good and malformed settings, against a stub on loopback."""
+"""Tests of object store targets with valid and malformed settings, against a loopback stub."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is wrong with backups whose every file has its hash."""
+"""Tests of backup verification for faults that file hashes cannot detect."""
 
 from __future__ import annotations
 

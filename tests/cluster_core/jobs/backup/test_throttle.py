@@ -1,4 +1,4 @@
-"""Work at a pace takes its share, by a clock that the test moves."""
+"""Tests of the CPU throttle, with a fake clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stores of nodes that have founded a cluster together, and are off."""
+"""Test fixtures: the stores of stopped servers that bootstrapped a cluster together."""
 
 from __future__ import annotations
 

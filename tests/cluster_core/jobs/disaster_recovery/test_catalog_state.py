@@ -1,4 +1,4 @@
-"""What the meta group of a recovered cluster begins with."""
+"""Tests of the meta group's initial state after a disaster recovery."""
 
 from __future__ import annotations
 

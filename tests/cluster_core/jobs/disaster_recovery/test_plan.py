@@ -1,4 +1,4 @@
-"""The plan that is made of all remains together."""
+"""Tests of the disaster recovery planner."""
 
 from __future__ import annotations
 

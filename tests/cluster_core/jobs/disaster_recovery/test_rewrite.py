@@ -1,4 +1,4 @@
-"""A survivor's store becomes that of a founder."""
+"""Tests of applying a recovery plan to a survivor's store."""
 
 from __future__ import annotations
 

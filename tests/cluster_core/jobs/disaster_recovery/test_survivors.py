@@ -1,4 +1,4 @@
-"""Which replica of a group may go on by itself."""
+"""Tests of choosing the surviving replica that continues a group."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No more is under way than is allowed, and one."""
+"""Tests of the bound on bytes in flight."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs that were gathered in any order come out as one, from wherever the merge goes on."""
+"""Tests of the external merge sort, with runs in any order and resumption at any key."""
 
 from __future__ import annotations
 

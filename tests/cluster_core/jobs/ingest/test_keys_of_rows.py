@@ -1,4 +1,4 @@
-"""From rows to entries of logs: the short ways lead where the long ones do."""
+"""Tests of ingest encoding and counting: the vectorized and row-by-row paths must agree."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pairs do what a list of them would."""
+"""Tests of PairBatch against a plain list of pairs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A store has the replicas that are recorded in it, and no others."""
+"""Tests of local replica records: a store has exactly the replicas recorded in it."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Nodes that form a cluster under random schedules: lost and late answers, crashes, wiped disks,
-changed lists."""
+"""Random bootstrap schedules: lost and late responses, crashes, wiped disks, changed peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Founding nodes found one cluster, or say what is in the way."""
+"""Tests of cluster bootstrap and of its reports of misconfiguration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node is suspected, failed and recovered at the times the configuration says."""
+"""Tests of the failure detector's timeouts for suspicion, failure and recovery."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Forming under random schedules (``forming_schedules.py``).
+"""Tests of cluster bootstrap under random schedules (``forming_schedules.py``).
 
 Whatever happens, no store is ever in two founded clusters; and once it stops happening, nodes with
 equal lists found one.

@@ -1,4 +1,4 @@
-"""Members that hear each other, or do not, come to one opinion of who is there."""
+"""Tests of SWIM gossip: members converge on which servers are alive."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A hello is judged by what the cluster knows, and a refusal tells nobody any ids."""
+"""Tests of the peer handshake, including that refusals reveal no ids."""
 
 from __future__ import annotations
 

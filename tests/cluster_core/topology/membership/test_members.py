@@ -1,4 +1,4 @@
-"""The member list as a pure value: who comes, goes, and may have whose name."""
+"""Tests of the member list: joining, leaving and reusing names."""
 
 from __future__ import annotations
 

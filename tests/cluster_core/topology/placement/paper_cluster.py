@@ -1,4 +1,4 @@
-"""A cluster on paper: members and partition tables, and a mover that is done in a moment."""
+"""A model cluster for placement tests: members, partition tables and instant moves."""
 
 from __future__ import annotations
 

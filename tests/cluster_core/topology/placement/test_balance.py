@@ -1,4 +1,4 @@
-"""The balancer, asked again and again, while members come and go."""
+"""Tests of the replica balancer while members join and leave."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How even it is, in a number."""
+"""Tests of the distribution statistics."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A new cluster is placed so that its balancer has nothing to do."""
+"""Tests of initial placement: a new cluster needs no rebalancing."""
 
 from __future__ import annotations
 

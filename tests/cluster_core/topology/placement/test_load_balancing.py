@@ -1,4 +1,4 @@
-"""Who leads, and who has what, where zones have a say in it."""
+"""Tests of leader and replica balancing under zone constraints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hops towards an even load."""
+"""Tests of the search for hops that even out the load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The nodes of a machine are a zone (``--processes``): what that promises."""
+"""Tests of placement when the servers of a machine form a zone (``--processes``)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One, three or five members vote in the meta group."""
+"""Tests of choosing one, three or five voters for the meta group."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a partition gets as members come, fall silent and leave."""
+"""Tests of re-replication as members join, fall silent and leave."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Placement is a balanced, stable function of the set of nodes."""
+"""Tests of consistent hashing with bounded loads: balance and stability."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What part of all replicas a node is to have."""
+"""Tests of weighted replica shares."""
 
 from __future__ import annotations
 

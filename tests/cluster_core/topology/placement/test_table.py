@@ -1,4 +1,4 @@
-"""The table of a group's replicas, and the steps by which a group comes to what it wants."""
+"""Tests of the partition table and of the configuration changes that it leads to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which nodes must not have a majority together."""
+"""Tests of zone and region constraints on voters."""
 
 from __future__ import annotations
 
