@@ -35,9 +35,9 @@ async def test_what_cannot_be_is_said() -> None:
                 await cluster.change_member("node1", zone=zone)
             with pytest.raises(InvalidRequest, match="zone must be a zone"):
                 KotobaCluster("node1", ClusterConfig(zone=zone))
-        with pytest.raises(NotFound, match="no node node2"):
+        with pytest.raises(NotFound, match="no server node2"):
             await cluster.add_node("node2")
-        with pytest.raises(NotFound, match="no node node2"):
+        with pytest.raises(NotFound, match="no server node2"):
             await cluster.is_node_responsible("node2", KEY)
         with pytest.raises(InvalidRequest, match="node1 is healthy"):
             await cluster.handle_node_failure("node1")

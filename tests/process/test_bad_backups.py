@@ -150,7 +150,7 @@ def test_a_follower_is_not_followed_and_its_backup_outlasts_its_target(
     (source, follower), target = sites, tmp_path / "backups"
     follower.does("standby", source.cluster.urls[0])
     eventually(lambda: follower.does("standby", "status").startswith("following"), WITHIN_S, "it")
-    assert "follows this one" in source.refuses("standby", follower.cluster.urls[0])
+    assert "this cluster has a standby" in source.refuses("standby", follower.cluster.urls[0])
     source.add()
 
     source.cluster.pause("node1")

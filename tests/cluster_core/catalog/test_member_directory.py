@@ -15,7 +15,7 @@ async def test_who_has_a_newer_list_may_be_a_member_that_we_have_not_heard_of() 
     async with single_node(ClusterConfig(partition_count=1)) as cluster:
         ours = cluster.node.member_directory.hello()
         stranger = replace(ours, node_id="node2", store_id="another", address="node2:1")
-        with pytest.raises(Refused, match="node2 is no member of this cluster"):
+        with pytest.raises(Refused, match="node2 is not a member of this cluster"):
             cluster.lifecycle.on_hello(stranger)
         with pytest.raises(Unavailable, match="node1 has not yet learned that node2 is a member"):
             cluster.lifecycle.on_hello(replace(stranger, members=ours.members + 1))

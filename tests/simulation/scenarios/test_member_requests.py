@@ -115,7 +115,7 @@ def test_what_cannot_be_is_refused_in_a_sentence_and_changes_nothing() -> None:
             await node.ask(lambda cluster: cluster.change_member("node2", role="witness"))
         with pytest.raises(InvalidRequest, match="node2 is healthy"):
             await node.ask(lambda cluster: cluster.remove_member("node2", force=True))
-        with pytest.raises(NotFound, match="there is no node node9"):
+        with pytest.raises(NotFound, match="there is no server node9"):
             await node.ask(lambda cluster: cluster.remove_member("node9"))
         with pytest.raises(
             InvalidRequest, match="no server in the zone mars; zones with servers: none"

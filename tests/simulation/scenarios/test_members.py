@@ -92,7 +92,7 @@ def test_who_may_not_leave_stays_and_is_told_why() -> None:
             await one.ask(
                 lambda cluster: cluster.node.members.leave(other.name, force=True, deadline=9)
             )
-        with pytest.raises(NotFound, match="there is no node node9"):
+        with pytest.raises(NotFound, match="there is no server node9"):
             await one.ask(lambda cluster: cluster.node.members.keep("node9", 9))
         assert one.cluster.node.members.applied.version == 0
 

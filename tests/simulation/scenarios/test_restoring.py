@@ -149,7 +149,7 @@ def test_a_damaged_page_keeps_the_cluster_shut(then: str) -> None:
             await require_graph(node, past.graph(past.times[-1]))
             return
         await node.ask(lambda cluster: cluster.insist_on_restore("damaged"))
-        assert "passed over (1); the sum" in (await come_to(world, "differs")).problem
+        assert "skipped (1); the checksum" in (await come_to(world, "differs")).problem
         with pytest.raises(InvalidRequest, match="not damaged"):
             await node.ask(lambda cluster: cluster.insist_on_restore("damaged"))
         await node.ask(lambda cluster: cluster.insist_on_restore("differs"))

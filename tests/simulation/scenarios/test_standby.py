@@ -88,7 +88,7 @@ def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
         pair.cut()
         await update(source, vertex, n=2)
         await asyncio.sleep(5.0)  # longer than history is kept
-        with pytest.raises(Unavailable, match="has not come as far"):
+        with pytest.raises(Unavailable, match="has not reached the backup"):
             await read(
                 follower, vertex, consistency="eventual", max_staleness_ms=900, timeout_ms=99
             )
@@ -113,7 +113,7 @@ def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:
         await follower.ask(lambda cluster: cluster.back_up(pair.second.target.url))
         await asyncio.sleep(10)
         (job,) = await follower.ask(KotobaCluster.backup_jobs)
-        assert "follows another" in (job.backups[0].detail or "")
+        assert "this standby has not reached" in (job.backups[0].detail or "")
         await follower.ask(KotobaCluster.promote)
         await asyncio.sleep(5)
         (job,) = await follower.ask(KotobaCluster.backup_jobs)

@@ -37,7 +37,7 @@ async def test_links_are_checked(changes: list[Row], told: str) -> None:
 async def test_a_page_that_no_manifest_names_is_missed() -> None:
     repository = BackupRepository(MemoryTarget())
     full = await shelve(repository, None, 10, [ADA, BOB])
-    with pytest.raises(BackupDamaged, match="do not add up"):
+    with pytest.raises(BackupDamaged, match="do not match its checksum"):
         await verify(repository, Chain((replace(full, pages=full.pages[1:]),), 10))
 
 

@@ -23,7 +23,7 @@ def test_a_peer_with_its_store_is_accepted() -> None:
     [
         ({"cluster_id": "another"}, "store of b", None, "another cluster"),
         ({"node_id": "a", "store_id": "store of a"}, "store of a", None, "called a itself"),
-        ({}, None, None, "no member"),
+        ({}, None, None, "not a member"),
         ({"store_id": "wiped"}, "store of b", None, "another store"),
         ({}, "store of b", "c", "certificate"),
     ],
