@@ -256,12 +256,18 @@ def members_status(node: Server, *, removed: bool = False) -> MembersStatus:
 
 
 def _partitions(node: Server) -> PartitionsStatus:
+    redundancy = redundancy_of(node)
+    moving = set(node.rebalancer.unfinished(node.member_directory.members))
+    if node.rebalancer.wanted.paused:
+        # Moves that only improve the balance will not start, so scripts must not wait for them.
+        under_way = {group for group, table in node.tables.items() if not table.settled}
+        moving &= under_way.union(redundancy.too_few_voters)
     return PartitionsStatus(
         partition_count=node.initial_cluster.partition_count,
         replication_factor=node.initial_cluster.replication_factor,
         without_leader=sum(leader is None for leader in leaders_of(node).values()),
-        under_replicated=len(redundancy_of(node).under_replicated),
-        moving=len(node.rebalancer.unfinished(node.member_directory.members)),
+        under_replicated=len(redundancy.under_replicated),
+        moving=len(moving),
         variance=distribution_of(node).variance,
     )
 

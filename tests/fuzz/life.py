@@ -10,13 +10,15 @@ from functools import partial
 from itertools import pairwise
 from typing import Final
 
+import msgspec
 import pytest
 
+from cluster_core.catalog.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, partition_of
 from cluster_core.coordinator.changefeed import feed
-from cluster_core.errors import KotobaError
+from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.keyed_operations import MergeNode
 from cluster_core.graph.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.scan.plan import Count
@@ -68,6 +70,7 @@ async def live(world: World) -> None:
     await _differ(world)
     await _lose_sight_of_the_leader(world)
     await _change_the_members(world)
+    await _not_leading(world).ask(_prepare_and_replace)
     await _mend(world, vertices)
     await world.nodes[1].stop()
     await settle(world, 1)
@@ -138,6 +141,18 @@ async def _change_the_members(world: World) -> None:
     newcomer = await join(world, _not_leading(world))
     for node in world.nodes:
         await node.ask(partial(_call_members, name=newcomer.name))
+
+
+async def _prepare_and_replace(cluster: KotobaCluster) -> None:
+    """Send the requests of an upgrade and of a store repair, in forms that change nothing."""
+    node = cluster.node
+    version = node.cluster_version.current.to_bytes(4)
+    await node.rpc.request(min(node.peers_up), PREPARE, version, deadline=within(5))
+    stranger = msgspec.msgpack.encode(
+        [node.initial_cluster.cluster_id, "stranger", "store", "test"]
+    )
+    with suppress(Refused):
+        await node.replacements.serve(stranger, None)
 
 
 async def _call_members(cluster: KotobaCluster, *, name: NodeName) -> None:

@@ -100,7 +100,7 @@ async def _answer_to(port: int, pieces: list[bytes]) -> bytes | None:
             writer.write(piece)
             await asyncio.sleep(0.001)
         writer.write_eof()
-        return await reader.read()
+        return re.sub(rb"\r\ndate: [^\r]+", b"\r\ndate: <DATE>", await reader.read())
     except OSError:
         return None
     finally:

@@ -84,6 +84,13 @@ def _fits(operator: Operator, value: Datum) -> bool:
     return type(value) is list if operator == "in" else operator == "eq" or type(value) is not list
 
 
+def _is_storable(value: Datum, bytes_max: int) -> bool:
+    """Return whether a stored property can be equal to ``value``."""
+    if isinstance(value, str | bytes) and len(value) > bytes_max:
+        return False
+    return value is not None and problem_of(value) is None
+
+
 def _is_exact(comparison: Where) -> bool:
     assert isinstance(comparison, Comparison)
     value = comparison.value
@@ -209,7 +216,7 @@ class Seek(Stage):
                             yield batch
                 continue
             size = sum(map(run.handle, values))
-            if size <= most and all(it is not None and problem_of(it) is None for it in values):
+            if size <= most and all(_is_storable(it, limits.entity_bytes_max) for it in values):
                 asking.append((row, values))
                 asked_bytes += size
             await run.spend(1 + min(size, most) // ITEM_BYTES)

@@ -264,7 +264,7 @@ def test_a_failed_sync_is_final_for_the_process_which_passes_requests_on() -> No
         await broken.stop()
         broken.start()
 
-    run(scenario, 12, complaint="the disk of this node takes nothing: the disk failed")
+    run(scenario, 12, complaint="this server stops using its store: the disk failed")
 
 
 def test_others_replace_what_was_on_a_disk_that_failed() -> None:
@@ -293,7 +293,7 @@ def test_others_replace_what_was_on_a_disk_that_failed() -> None:
     run(
         scenario,
         13,
-        complaint="the disk of this node takes nothing",
+        complaint="this server stops using its store",
         nodes=4,
         config=replace(SIM_CONFIG, replication=replication),
     )
