@@ -129,9 +129,7 @@ class Outbox:
         )
 
     def refuse(self, message: Message, term: int) -> None:
-        """Send the current ``term`` to a stale leader or candidate (§5.1). This promises
-        nothing.
-        """
+        """Send the current ``term`` to a stale leader or candidate, at once (§5.1)."""
         if isinstance(message, Append | SnapshotOffer):
             refused = message.prev_index if isinstance(message, Append) else message.index
             self.messages.append(

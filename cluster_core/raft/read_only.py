@@ -39,9 +39,7 @@ class ReadRounds:
 
     def __init__(self) -> None:
         self.latest = 0
-        """The number of the latest round. Never reused, so responses from old terms are
-        harmless.
-        """
+        """The latest round number. Never reused, so responses from old terms are harmless."""
         self._waiting: list[int] = []
         self._rounds: deque[_Round] = deque()
 

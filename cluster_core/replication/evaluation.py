@@ -74,9 +74,7 @@ class Evaluation:
         self._owners: dict[bytes, Digest | None] = {}
         """The digest of the former entity, for each ENTITY tombstone in ``_versions``."""
         self._passed: dict[bytes, bytes] = {}
-        """The start key for a scan of a vertex's edges. No live edge, stored or in flight, precedes
-        it.
-        """
+        """The start key for scans of a vertex. No live edge, stored or in flight, precedes it."""
         self._plain: dict[bytes, tuple[bytes | None, int]] = {}
         self._intents: dict[bytes, Intent] = {}
         self._flight: deque[Draft] = deque()

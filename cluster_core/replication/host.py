@@ -260,9 +260,7 @@ class ReplicationHost:
     # Replacing a replica by a snapshot.
 
     def withdraw(self, replica: Replica) -> None:
-        """Stop serving from ``replica`` but keep its Raft, until :meth:`renew` or
-        :meth:`discard`.
-        """
+        """Stop serving from ``replica``. Its Raft runs until :meth:`renew` or :meth:`discard`."""
         assert self.find(replica.group) is replica
         self.replicas.pop(replica.group, None)
         self.joining.pop(replica.group, None)

@@ -135,9 +135,7 @@ class Replica:
         self.holds = holds
         self.commands_applied = 0
         self.dedupe_refused: frozenset[bytes] = frozenset()
-        """The clients that get no more idempotency records, as of the last sweep
-        (``txn/idempotency.py``).
-        """
+        """Clients over their quota of idempotency records (``txn/idempotency.py``)."""
         self._engine = engine
         self._record_cache = record_cache
         self._clock = clock
@@ -439,9 +437,7 @@ class Replica:
         return [(key[len(prefix) :], value) for key, value in self.scan(table)]
 
     def durable(self, index: int) -> asyncio.Future[None]:
-        """A future that completes when ``index`` is durable locally, regardless of other
-        replicas.
-        """
+        """A future that completes when ``index`` is durable on the local disk."""
         return self._durable_waiters.wait(index)
 
     def persisted(self, index: int, term: int) -> None:

@@ -9,9 +9,7 @@ __all__ = ["leading"]
 
 
 def leading(pairs: Iterable[tuple[Any, Any]], size: int) -> tuple[list[bytes], list[bytes]]:
-    """The keys and values of ``pairs``, up to and including the pair that reaches ``size``
-    bytes.
-    """
+    """The keys and values of ``pairs``, through the pair that reaches ``size`` bytes."""
     keys: list[bytes] = []
     values: list[bytes] = []
     for key, value in pairs:

@@ -33,9 +33,7 @@ _U64: Final = Struct(">Q")
 _pack: Final = _U64.pack
 _unpack_from: Final = _U64.unpack_from
 SKIP_MAX: Final = 8
-"""Versions to step over before seeking. A seek costs about eight steps; RocksDB has the same
-default.
-"""
+"""Versions to step over before seeking. A seek costs about eight steps, as RocksDB also assumes."""
 
 
 def newest(engine: Engine, user_key: bytes) -> tuple[Timestamp, bytes] | None:

@@ -340,9 +340,7 @@ class RocksEngine:
         return self._families[family].property_int_value("rocksdb.live-sst-files-size") or 0
 
     def table_writer(self, family: int, path: str) -> SstFileWriter:
-        """A writer for an SST file outside the store, with bottommost compression. For
-        benchmarks.
-        """
+        """A writer for an external SST file, with bottommost compression. For benchmarks."""
         writer = SstFileWriter(FAMILY_OPTIONS[family](Cache(1 << 20), 1 << 20))
         writer.open(path)
         return writer

@@ -77,9 +77,7 @@ class Sources:
             raise NoLeader("this replica did not catch up in time; ask again") from None
 
     async def ask(self, node: NodeId, method: str, body: bytes) -> bytes:
-        """Read from the changefeed of ``node``. Raises HistoryCollected, HistoryLost or
-        NoLeader.
-        """
+        """Read changes from ``node``. Raises HistoryCollected, HistoryLost or NoLeader."""
         try:
             return await self._router.rpc.request(
                 node, method, body, deadline=within(REMOTE_TIMEOUT_S)

@@ -35,9 +35,7 @@ class Stored(NamedTuple):
 
 
 ReadCallback = Callable[[Stored | None, Timestamp], None]
-"""Called once, in a later turn, with the result and read timestamp. None means: use the general
-path.
-"""
+"""Called once, in a later turn, with the result and its timestamp, or None for the general path."""
 
 
 class PointReads:

@@ -29,9 +29,7 @@ from cluster_core.replication.clock_skew import Reading, VerifiedWallClock
 __all__ = ["StalenessBound"]
 
 QUESTIONS_MAX: Final = 64
-"""The number of recent beats that are tracked, about six seconds' worth. Responses to older ones
-are ignored.
-"""
+"""The number of beats tracked, about six seconds' worth. Responses to older ones are ignored."""
 
 KNOWN_MAX: Final = 1_024
 """The number of bounds kept: all of the last minute or two, and ever sparser older ones."""

@@ -142,7 +142,7 @@ def test_no_file_is_left_of_a_table_that_failed_or_was_under_way(tmp_path: Path)
     RocksEngine(tmp_path).close()
     (tmp_path / "7.table").write_bytes(b"of a crash")
     engine = RocksEngine(tmp_path)
-    with pytest.raises(StorageFailed, match="table file"):
+    with pytest.raises(StorageFailed, match="SST file"):
         table_of(engine, records(1)[::-1])
     ingest(engine, records(1))
     batch = engine.batch()
