@@ -81,9 +81,9 @@ def json_response(document: Any, *headers: tuple[bytes, bytes], status: int = 20
 
 def to_fastapi(response: HttpResponse) -> Response:
     """Convert a response for a FastAPI endpoint."""
-    response = Response(response.body, response.status)
-    response.raw_headers = response.headers
-    return response
+    converted = Response(response.body, response.status)
+    converted.raw_headers = response.headers
+    return converted
 
 
 def archive_response(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -> HttpResponse:
