@@ -8,45 +8,48 @@ CLIENTS_READY := $(CLIENTS)/.ready
 DASHBOARD := app/kotoba_server/gateway/page/index.html
 DASHBOARD_SOURCES := $(shell find clients/dashboard clients/typescript/src -name node_modules -prune -o -type f -print)
 
-# Tests start hundreds of processes: with this set, each would compile the whole project anew.
+# Tests start hundreds of processes, and with this set each would recompile the whole project.
 unexport PYTHONDONTWRITEBYTECODE
+
+FAST_TESTS := $(addprefix tests/cluster_core/,common cypher graph raft replication storage topology txn)
 
 SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-.PHONY: help demo test test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
+.PHONY: help demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
 
 help:
-	@echo "make demo    three nodes, a real graph, a killed leader: see it work (under 3 minutes)"
-	@echo "make test    the whole test suite (under 10 minutes)"
-	@echo "make test-operations   what takes longer: real nodes that come and go, a browser, mutants"
-	@echo "make test-install      what the documents say to install, the demo, the service of systemd; as root, in namespaces"
-	@echo "make test-containers   what they say to do with Docker, where an engine answers"
-	@echo "make lint    formatting, types, layers"
-	@echo "make sim     whole clusters under virtual time, through all faults: SEEDS=1000 FIRST=0"
-	@echo "make sim-ci  a minute of it with fresh seeds, and every seed that failed once"
-	@echo "make sim-mutants   each rule of safety broken on purpose: who notices, how soon"
-	@echo "make fuzz    what peers and clients should never send, to a real node: SECONDS=60 FIRST=0"
-	@echo "make tck     the scenarios of openCypher, strictly: TCK=<its folder> ONLY=clauses/match"
-	@echo "make soak    real processes killed, stopped and cut off for a minute each"
-	@echo "make bench   writes/s, reads/s, failover; beside etcd where it is installed"
-	@echo "make bench-graph   100,000 vertices and 500,000 edges: loading, traversals, look-ups"
-	@echo "make clients   what is generated of the clients for Python and TypeScript, written anew"
-	@echo "make dashboard   the page that nodes serve to browsers, built anew after a change"
-	@echo "make screenshots   the pictures of it in README.md and docs/, taken anew: five minutes"
-	@echo "make clean   remove .venv and caches"
+	@echo "make demo             start three servers, load a graph, kill the leader (under 3 minutes)"
+	@echo "make test-fast        unit tests of the core, without processes or simulation (under 1 minute)"
+	@echo "make test             all tests except the slow ones (under 5 minutes)"
+	@echo "make test-slow        the slow tests: real clusters, a browser, long simulations, mutants"
+	@echo "make test-install     installation with pip and systemd, other uvicorn versions (needs root)"
+	@echo "make test-containers  the Docker instructions, if an engine is running"
+	@echo "make lint             formatting, lints, types and import layers"
+	@echo "make sim              simulate clusters under all faults: SEEDS=1000 FIRST=0"
+	@echo "make sim-ci           simulate fresh seeds for a minute, and all regression seeds"
+	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
+	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
+	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match"
+	@echo "make soak             kill, pause and partition real processes, for a minute per test"
+	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
+	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
+	@echo "make clients          regenerate the OpenAPI document and the Python and TypeScript clients"
+	@echo "make dashboard        rebuild the dashboard"
+	@echo "make screenshots      retake the screenshots in README.md and docs/ (5 minutes)"
+	@echo "make clean            remove .venv and caches"
 
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' || \
-	  { echo "Python 3.11 to 3.14 is needed; say make PYTHON=/path/to/python3.11" >&2; exit 2; }
+	  { echo "Python 3.11 to 3.14 is needed; run make PYTHON=/path/to/python3.11" >&2; exit 2; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
 	@echo "setting up .venv (once; takes a minute)"
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt "pip>=25.1"
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt --group dev -e .
 	@touch $(READY)
 
-# Its own, with what the clients say that they need, and nothing else.
+# A separate environment that has only the clients' declared dependencies.
 $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json clients/dashboard/package-lock.json | $(READY)
 	@echo "setting up $(CLIENTS), with Node.js (once; half a minute)"
 	@$(PYTHON) -m venv --without-pip $(CLIENTS)
@@ -56,7 +59,7 @@ $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json 
 	  npm ci --prefix clients/$$package --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null || exit; done
 	@touch $(CLIENTS_READY)
 
-# Who installs the project gets it without this: clients/dashboard/hatch_build.py.
+# An installation builds the dashboard through clients/dashboard/hatch_build.py instead.
 $(DASHBOARD): $(DASHBOARD_SOURCES) | $(CLIENTS_READY)
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent build
 
@@ -64,13 +67,18 @@ demo: $(READY)
 	@$(BIN)/kotoba-cluster demo
 
 test: $(READY) $(CLIENTS_READY) $(DASHBOARD)
-	$(BIN)/python -m pytest -n 2 --dist worksteal -m "not operations"
+	$(BIN)/python -m pytest -n 2 --dist worksteal -m "not slow"
 
-test-operations: $(READY) $(CLIENTS_READY)
-	$(BIN)/python -m pytest -n 2 --dist worksteal -m operations
+test-fast: $(READY)
+	$(BIN)/python -m pytest -n 2 --dist worksteal -m "not (slow or process or simulation)" $(FAST_TESTS)
+
+test-slow: $(READY) $(CLIENTS_READY) $(DASHBOARD)
+	$(BIN)/python -m pytest -n 2 --dist worksteal -m slow
+
+test-operations: test-slow # its earlier name
 
 test-install: $(READY) $(CLIENTS_READY)
-	$(BIN)/python -m pytest -n 0 tests/installed/test_pip.py tests/installed/test_systemd.py
+	$(BIN)/python -m pytest -n 0 tests/installed/test_pip.py tests/installed/test_systemd.py tests/installed/test_uvicorn.py
 
 test-containers: $(READY)
 	$(BIN)/python -m pytest -n 0 tests/installed/test_containers.py
@@ -96,7 +104,7 @@ fuzz: $(READY)
 	  $(BIN)/python -m pytest -q -s --timeout 0 tests/fuzz
 
 tck: $(READY)
-	@$(BIN)/python -m tests.tck "$(or $(TCK),$(error say TCK=<the folder tck of openCypher>))" '$(value ONLY)'
+	@$(BIN)/python -m tests.tck "$(or $(TCK),$(error set TCK to the folder of the openCypher TCK))" '$(value ONLY)'
 
 soak: $(READY)
 	KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process

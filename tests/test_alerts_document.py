@@ -16,7 +16,7 @@ from tests.waiting import eventually
 
 __all__ = ["collector"]
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 DOCUMENT: Final = ROOT / "docs/alerts.md"
 OPTIONS: Final = "--address=127.0.0.1:8080 --admin-key-file=admin.key --backup-targets=$PWD/backups"

@@ -65,6 +65,7 @@ def test_every_old_keyword_is_in_its_signature(owner):
     assert aliases.PARAMETERS[owner].keys() <= declared.keys()
 
 
+@pytest.mark.slow
 def test_old_imports_come_first_in_a_program_without_warnings():
     program = """
         from app.internal.transport import HttpTransport

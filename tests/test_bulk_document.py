@@ -23,7 +23,7 @@ from tests.documents import (
     typed_in,
 )
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 DOCUMENT: Final = ROOT / "docs/bulk.md"
 PEOPLE: Final = "MATCH (p:Person) RETURN p.name, p.age ORDER BY p.name"

@@ -105,7 +105,7 @@ def test_what_is_mounted_from_this_folder_is_there(composed: Composed) -> None:
 
 @pytest.mark.process
 @pytest.mark.timeout(480)
-@pytest.mark.operations
+@pytest.mark.slow
 def test_the_services_work_as_they_are_written(composed: Composed, tmp_path: Path) -> None:
     is_secure = "certs" in composed.services
     with running(composed, tmp_path) as services:

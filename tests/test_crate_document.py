@@ -20,6 +20,7 @@ DOCUMENT: Final = ROOT / "docs" / "from-the-rust-crate.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_the_session_prints_what_is_shown(tmp_path: Path) -> None:
     ports = dict(zip(SHOWN_PORTS, free_ports(len(SHOWN_PORTS)), strict=True))

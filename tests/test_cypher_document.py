@@ -11,7 +11,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, run_program
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DOCUMENT: Final = ROOT / "docs" / "cypher.md"
 

@@ -95,8 +95,9 @@ CLAIMS: Final = (
 """A command belongs to the first that fits."""
 
 TOO_LONG: Final = {
+    "test-fast": "make test includes its tests",
     "sim": "make sim-ci plays fresh seeds for a minute, by the same program",
-    "sim-mutants": "make test-operations hunts the quick ones, and a test here types two",
+    "sim-mutants": "make test-slow hunts the quick ones, and a test here types two",
     "bench": "a measurement; tests/benchmarks has its load and its report",
     "bench-graph": "a measurement; tests/benchmarks has its graph and its report",
 }
@@ -150,7 +151,7 @@ def test_what_developers_make_is_made_by_ci_or_takes_too_long() -> None:
     assert TOO_LONG.keys() <= set(re.findall(r"^([\w-]+):", makefile, re.MULTILINE))
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("text", sorted(unclaimed(PYTHON)))
 def test_what_developers_run_succeeds(text: str) -> None:

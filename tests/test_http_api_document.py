@@ -31,6 +31,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
         yield three
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_the_session_gives_what_is_shown(cluster: LocalCluster, tmp_path: Path) -> None:
     ports = [int(node.address.rpartition(":")[2]) for node in cluster.nodes.values()]

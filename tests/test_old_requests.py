@@ -42,6 +42,7 @@ async def test_traversal_rows_have_via_unless_the_query_declines(cluster, client
     assert "via" not in row
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/v1/operations", "/v1/operations/batch", "/v1/transactions"])
 @pytest.mark.parametrize(
     "properties",
@@ -58,6 +59,7 @@ async def test_only_its_size_limits_the_lists_of_an_entity(client, path, propert
     assert (await client.get(f"/v1/nodes/{cid}")).json()["properties"] == properties | {"b": 1}
 
 
+@pytest.mark.slow
 async def test_only_its_size_limits_the_values_of_a_transaction(client):
     operations = [{"op": "create_node", "properties": {"v": EMBEDDING}}] * 200
     answer = await write(client, "/v1/transactions", {"operations": operations})

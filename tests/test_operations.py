@@ -13,7 +13,7 @@ from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable
 from tests.test_readme import NODE, wait_until_ready
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 SHOWN_PORTS: Final = (8080, 8081, 8082, 8083)
 LOOKS: Final = ("kotoba members", "kotoba rebalance", "kotoba issues")

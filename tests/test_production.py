@@ -56,6 +56,7 @@ def test_systemd_understands_the_unit(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_a_node_tells_systemd_when_it_serves_and_when_it_stops(tmp_path: Path) -> None:
     (port,) = free_ports(1)
@@ -80,7 +81,7 @@ def test_a_node_tells_systemd_when_it_serves_and_when_it_stops(tmp_path: Path) -
 
 
 @pytest.mark.process
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_three_machines_of_many_cores_are_one_cluster(tmp_path: Path) -> None:
     certs, start = typed_in(ROOT / "docs/production.md", under="Many cores")

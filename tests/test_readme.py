@@ -41,6 +41,7 @@ def ports() -> dict[int, int]:
     return dict(zip(SHOWN_PORTS, free_ports(len(SHOWN_PORTS)), strict=True))
 
 
+@pytest.mark.slow
 def test_the_session_gives_what_is_shown(tmp_path: Path, ports: dict[int, int]) -> None:
     started: set[int] = set()
     with Shell(tmp_path, ports) as shell:
@@ -57,6 +58,7 @@ def test_the_session_gives_what_is_shown(tmp_path: Path, ports: dict[int, int]) 
     assert log.count("ready in ") == 4, log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("program", "printed"), programs_of(README))
 def test_a_program_prints_what_is_shown(
     program: str, printed: str, tmp_path: Path, ports: dict[int, int]
@@ -64,6 +66,7 @@ def test_a_program_prints_what_is_shown(
     assert run_program(program, tmp_path, ports) == printed
 
 
+@pytest.mark.slow
 def test_own_data_are_loaded_by_one_command_and_asked_in_cypher(
     tmp_path: Path, ports: dict[int, int]
 ) -> None:
@@ -79,7 +82,7 @@ def test_own_data_are_loaded_by_one_command_and_asked_in_cypher(
         assert 'Mary ["Charles"]' in comparable(shell.run(state.strip()))
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_files_with_their_own_headers_are_refused_whole_until_they_are_mapped(
     tmp_path: Path, ports: dict[int, int]
 ) -> None:

@@ -49,6 +49,7 @@ def wait_until_ready(url: str, authority: Path) -> None:
         time.sleep(0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:`verify=<str>` is deprecated:DeprecationWarning")
 def test_its_commands_make_a_cluster_that_wants_keys(tmp_path: Path) -> None:
     public, internal = free_ports(2)

@@ -20,7 +20,7 @@ from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typ
 from tests.test_operations import port_of
 from tests.test_readme import NODE, wait_until_ready
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 SHOWN_PORTS: Final = (8080, 8081)
 

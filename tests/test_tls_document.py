@@ -12,7 +12,7 @@ import pytest
 from tests.documents import ROOT, typed_in
 from tests.machine import HOSTS, machine, wait_until_ready
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 DOCUMENT: Final = ROOT / "docs/tls.md"
 PRINTED_COMMAND: Final = re.compile(r"^kotoba(?:.*\\\n)*.*", re.MULTILINE)

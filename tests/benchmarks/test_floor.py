@@ -12,7 +12,7 @@ from benchmarks.run import Plan, run_rounds
 
 
 @pytest.mark.process
-@pytest.mark.operations
+@pytest.mark.slow
 def test_both_skeletons_are_written_and_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster, "READ_NAMES", 20)
     plan = Plan(seconds=1, rounds=1, connections=(3,), batch_connections=(), kills=0)

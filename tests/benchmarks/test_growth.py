@@ -10,7 +10,7 @@ from benchmarks.usage import PROC
 
 
 @pytest.mark.process
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.skipif(not PROC.is_dir(), reason="only Linux tells what a process takes")
 def test_a_cluster_is_filled_and_measured() -> None:
     (growth,) = grow([Size(4, 2_000)], seconds=1, rounds=1)

@@ -9,6 +9,7 @@ from benchmarks.scale import Idle, idle_lines, simulate, simulated_lines
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 def test_a_read_costs_the_same_in_a_larger_cluster() -> None:
     small, large = simulate(3, partitions=1), simulate(6, partitions=1)
     assert 2 < small.read < 3, "a follower asks its leader, a leader both followers"

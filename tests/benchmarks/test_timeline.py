@@ -20,7 +20,7 @@ def test_the_faster_follower_counts_and_half_a_write_does_not() -> None:
 
 
 @pytest.mark.process
-@pytest.mark.operations
+@pytest.mark.slow
 def test_real_writes_pass_every_step_in_order() -> None:
     writes = measure([2], seconds=1)[2]
     assert writes

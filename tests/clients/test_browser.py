@@ -49,7 +49,7 @@ PROGRAM: Final = """(async () => {
   return { written, changed, found: await client.findNodes("Person", { where }).count() };
 })()"""
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 class _Files(SimpleHTTPRequestHandler):

@@ -38,6 +38,7 @@ def address(tmp_path: Path) -> Iterator[str]:
         yield node.address
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "document", ["clients/python/README.md", "docs/clients.md", "docs/modelling.md"]
 )
@@ -59,6 +60,7 @@ def test_a_wheel_has_all_of_the_python_client(tmp_path: Path) -> None:
         assert {path for path in ours if "__pycache__" not in path} <= set(packed.namelist())
 
 
+@pytest.mark.slow
 def test_what_is_generated_is_fresh(tmp_path: Path) -> None:
     run("python", CLIENTS / "generate.py", tmp_path)
     ours, fresh = generated_below(CLIENTS), generated_below(tmp_path)

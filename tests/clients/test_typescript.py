@@ -71,10 +71,12 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
         yield nodes
 
 
+@pytest.mark.slow
 def test_its_own_tests_pass(project: Path) -> None:
     run("node", "--test", *sorted((project / "out").glob("*.test.js")), cwd=project)
 
 
+@pytest.mark.slow
 def test_its_files_are_formatted() -> None:
     prettier = SOURCE / "node_modules" / "prettier" / "bin" / "prettier.cjs"
     run("node", prettier, "--check", ".", cwd=SOURCE)
@@ -91,6 +93,7 @@ def test_the_package_has_what_it_needs(project: Path) -> None:
     assert all(module.startswith("./") for module in imported), "a browser has no other"
 
 
+@pytest.mark.slow
 def test_the_readme_prints_what_it_shows(project: Path, cluster: LocalCluster) -> None:
     program = (project / "out" / "readme.js").read_text()
     for shown, node in zip(SHOWN_PORTS, cluster.nodes.values(), strict=True):
@@ -100,7 +103,7 @@ def test_the_readme_prints_what_it_shows(project: Path, cluster: LocalCluster) -
     assert printed == "".join(blocks_of(SOURCE / "README.md", "text"))
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_nothing_is_missed_or_doubled_while_nodes_are_killed(
     project: Path, cluster: LocalCluster
@@ -127,7 +130,7 @@ def test_nothing_is_missed_or_doubled_while_nodes_are_killed(
     assert all(line.endswith(" 0 missed, 0 doubled") for line in lines), said
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_backup_is_made_and_restored(project: Path, tmp_path: Path) -> None:
     options = {"partition_count": 4, "backup_targets": tmp_path}

@@ -12,7 +12,7 @@ from tests.documents import ROOT
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 AXE = ROOT / "clients/dashboard/node_modules/axe-core/axe.min.js"
 

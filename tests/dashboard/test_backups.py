@@ -15,7 +15,7 @@ from tests.dashboard.visit import Visitor
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from tests.dashboard.visit import Visitor, eventually
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SOON_MS = 5_000
 """It takes a fraction of a second; but nodes are busy. By silence alone it would take fifteen."""

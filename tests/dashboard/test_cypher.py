@@ -10,7 +10,7 @@ from tests.dashboard.visit import Visitor, drawn, eventually
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 def state(page: Any, statement: str) -> None:

@@ -13,6 +13,7 @@ expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not in
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.slow
 def test_a_sample_comes_and_goes_and_the_first_import_shows_by_itself(
     visitor: Visitor, cluster: LocalCluster
 ) -> None:

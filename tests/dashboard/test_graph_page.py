@@ -62,6 +62,7 @@ def select(page: Any, name: str, **how: Any) -> Any:
     return panel
 
 
+@pytest.mark.slow
 def test_it_says_first_that_all_is_well_and_what_is_there(page: Any) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("All is well")
     expect(page.get_by_text("All 3 members answer.")).to_be_visible()
@@ -70,6 +71,7 @@ def test_it_says_first_that_all_is_well_and_what_is_there(page: Any) -> None:
     assert {"Ada", "Grace", "Linus", MARKUP} <= set(drawn(page)["nodes"])
 
 
+@pytest.mark.slow
 def test_content_is_never_markup(page: Any) -> None:
     label(page, MARKUP).click()
     eventually(lambda: set(drawn(page)["nodes"]) == {MARKUP})
@@ -80,6 +82,7 @@ def test_content_is_never_markup(page: Any) -> None:
     assert page.locator("img, body script").count() == 0
 
 
+@pytest.mark.slow
 def test_questions_that_it_proposes_run(page: Any) -> None:
     page.get_by_role("button", name="Where do most KNOWS lead?").click()
     row = page.get_by_role("row").nth(1)
@@ -88,6 +91,7 @@ def test_questions_that_it_proposes_run(page: Any) -> None:
     expect(page.get_by_text("3 nodes, 2 edges")).to_be_visible()
 
 
+@pytest.mark.slow
 def test_a_query_is_written_run_corrected_and_found_again(page: Any) -> None:
     box = page.get_by_role("textbox", name="Query")
     box.fill('{"kind": "find_nodes", "labels": ["Person"], "colour": "red"}')
@@ -116,6 +120,7 @@ def test_a_query_is_written_run_corrected_and_found_again(page: Any) -> None:
     eventually(lambda: set(drawn(page)["nodes"]) == {"Ada"})
 
 
+@pytest.mark.slow
 def test_a_node_is_found_by_name_and_grows_by_a_double_click(page: Any) -> None:
     label(page, MARKUP).click()
     eventually(lambda: "Grace" not in drawn(page)["nodes"])
@@ -131,6 +136,7 @@ def test_a_node_is_found_by_name_and_grows_by_a_double_click(page: Any) -> None:
     expect(panel.get_by_role("button", name="KNOWS in")).to_contain_text("1 of 1")
 
 
+@pytest.mark.slow
 def test_a_node_is_changed_and_deleted(page: Any, db: Client) -> None:
     db.create_node("Draft", {"name": "Draft", "pages": 3, "old": True})
     label(page, "Draft").click()
@@ -155,6 +161,7 @@ def test_a_node_is_changed_and_deleted(page: Any, db: Client) -> None:
     expect(panel).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_changes_show_as_they_happen(page: Any, db: Client) -> None:
     db.create_node("Ship", {"name": "Argo"})
     latest = page.get_by_role("region", name="What happens now")
@@ -171,6 +178,7 @@ def test_changes_show_as_they_happen(page: Any, db: Client) -> None:
     expect(latest.get_by_role("button", name="Calypso")).to_be_visible()
 
 
+@pytest.mark.slow
 def test_all_of_it_is_done_with_the_keyboard(page: Any) -> None:
     picture = page.get_by_role("application")
     picture.focus()
@@ -186,6 +194,7 @@ def test_all_of_it_is_done_with_the_keyboard(page: Any) -> None:
     expect(panel).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_it_fits_a_phone(db: Client, visitor: Visitor) -> None:
     page = visitor.open(viewport={"width": 390, "height": 844}, has_touch=True, is_mobile=True)
     eventually(lambda: drawn(page)["nodes"])
@@ -206,6 +215,7 @@ def edit(page: Any, name: str) -> Any:
     return panel
 
 
+@pytest.mark.slow
 def test_an_edit_does_not_undo_what_another_has_written_meanwhile(page: Any, db: Client) -> None:
     made = db.create_node("Account", {"name": "Account", "balance": 1, "note": "old"})
     panel = edit(page, "Account")
@@ -219,6 +229,7 @@ def test_an_edit_does_not_undo_what_another_has_written_meanwhile(page: Any, db:
     assert find(db, "Savings").properties["balance"] == 2
 
 
+@pytest.mark.slow
 def test_an_edit_keeps_commas_in_labels_and_lines_in_texts(page: Any, db: Client) -> None:
     name = "Poem, short"
     db.create_node(name, {"name": name, "text": "one\ntwo"})
@@ -236,6 +247,7 @@ def test_an_edit_keeps_commas_in_labels_and_lines_in_texts(page: Any, db: Client
     expect(label(page, name)).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_an_edge_is_chosen_changed_and_deleted(page: Any, db: Client) -> None:
     made = db.create_edge("OWES", find(db, "Ada").cid, find(db, "Linus").cid, {"name": "a pint"})
     label(page, "OWES").click()
@@ -252,6 +264,7 @@ def test_an_edge_is_chosen_changed_and_deleted(page: Any, db: Client) -> None:
     expect(label(page, "OWES")).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_the_small_buttons_do_what_they_say(page: Any) -> None:
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     panel = select(page, "Ada")

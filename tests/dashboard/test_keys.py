@@ -11,7 +11,7 @@ from tests.dashboard.visit import Visitor, eventually
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 def test_the_first_key_closes_the_cluster_and_each_role_sees_what_it_may(

@@ -12,7 +12,7 @@ from tests.dashboard.visit import Visitor, drawn, eventually, place_of
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 NODES: Final = 2_000
 GROUP: Final = 100

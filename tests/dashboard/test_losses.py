@@ -14,7 +14,7 @@ from tests.dashboard.visit import Visitor
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 @pytest.fixture

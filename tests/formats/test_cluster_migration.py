@@ -101,6 +101,7 @@ def test_the_cluster_converges_with_every_acknowledged_write(tmp_path, name):
     play(1, scenario, nodes=facts["servers"], config=replace(SIM_CONFIG, replication=replication))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_converting_a_log_entry_commutes_with_applying_it(tmp_path, name):
     for late in unpack(name, tmp_path).glob("node?"):

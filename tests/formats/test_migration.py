@@ -58,6 +58,7 @@ def assert_refused_unchanged(folder, reason):
     assert (sorted(folder.iterdir()), files(folder)) == (names, before)
 
 
+@pytest.mark.slow
 async def test_every_answer_is_the_one_that_the_old_release_gave(folder, caplog):
     caplog.set_level(logging.INFO)
     for later_ms in (60_000, 120_000):
@@ -146,6 +147,7 @@ def assert_resumes(folder, old_files, migrated):
     return is_old
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shard", range(SHARDS))
 def test_a_kill_at_any_step_is_survived(folder, migrated, tmp_path, monkeypatch, shard):
     old_files, images = files(folder), {}
@@ -171,6 +173,7 @@ def test_a_kill_at_any_step_is_survived(folder, migrated, tmp_path, monkeypatch,
     assert [is_old for is_old, _ in itertools.groupby(usable)] == [True, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shard", range(SHARDS))
 def test_a_full_disk_at_any_step_is_survived(migrated, tmp_path, monkeypatch, shard):
     messages = []

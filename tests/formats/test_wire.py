@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.formats.wire import KEPT, examples, fields
 
 ADVICE = (
@@ -16,5 +18,6 @@ def test_examples_are_written_as_ever() -> None:
     assert examples().splitlines() == (KEPT / "bytes.txt").read_text().splitlines(), ADVICE
 
 
+@pytest.mark.slow
 def test_fields_are_where_they_were() -> None:
     assert fields().splitlines() == (KEPT / "fields.txt").read_text().splitlines(), ADVICE

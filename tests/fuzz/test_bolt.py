@@ -72,6 +72,7 @@ def _bytes_of(chance: random.Random, message: Message) -> bytes:
     return b""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [KEY, "wrong"], ids=["a key", "none"])
 async def test_messages_like_those_of_a_driver(key: str) -> None:
     async with serving(keys=True) as (cluster, _):

@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Any, Final
 
 import httpx
+import pytest
 
 from cluster_core.cluster import KotobaCluster
 from tests.fuzz.matching import Graph, Row, graph_by_chance, match_by_chance, rank_of
@@ -22,6 +23,7 @@ async def _fill(cluster: KotobaCluster, graph: Graph) -> None:
         await cluster.execute_cypher(text, timeout_ms=15_000)
 
 
+@pytest.mark.slow
 async def test_any_statement_is_answered_or_refused() -> None:
     async with (
         serving(keys=False) as (cluster, address),
@@ -87,6 +89,7 @@ def _about_shortest_paths(chance: random.Random, graph: Graph) -> tuple[str, lis
     return text, [*(set(paths) if name == "shortestPath" else paths)]
 
 
+@pytest.mark.slow
 async def test_patterns_match_what_trying_everything_finds() -> None:
     """In the store, where indexes and the optimizer have a say; and among a statement's changes."""
     async with serving(keys=False) as (cluster, _):

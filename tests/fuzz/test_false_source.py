@@ -24,7 +24,7 @@ from tests.simulation.harness.world import play
 from tests.simulation.schedules.standby import caught_up, come_to, insist, standby_state_of
 from tests.simulation.schedules.steps import create, settle
 
-pytestmark = [pytest.mark.simulation, pytest.mark.operations]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 INDEX: Final = IndexDefinition(1, "Thing", "n", IndexState.READY, 0)
 KEY: Final = ApiKey(id_of(bytes(32)), "admin", "admin", bytes(32), 1)

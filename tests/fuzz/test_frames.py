@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import httpx
 import msgspec
+import pytest
 
 from cluster_core.common.ports import Hello
 from cluster_core.errors import Refused, RequestError, RetryError, TooLarge
@@ -28,6 +29,7 @@ from tests.fuzz.runs import fuzz, serving
 CREATE: Final = CreateNode(labels=("Person",))
 
 
+@pytest.mark.slow
 async def test_streams() -> None:
     async def run(chance: random.Random) -> None:
         frames = [chance.randbytes(chance.choice((1, 9, 300))) for _ in range(9)]
@@ -42,6 +44,7 @@ async def test_streams() -> None:
     await fuzz(run)
 
 
+@pytest.mark.slow
 async def test_calls() -> None:
     async with serving(keys=False) as (cluster, at), httpx.AsyncClient(trust_env=False) as client:
         calls = Calls(ClusterSecret(""), client)

@@ -42,6 +42,7 @@ MORE: Final = {
 both = pytest.mark.parametrize("keys", [True, False], ids=["keys", "open"])
 
 
+@pytest.mark.slow
 @both
 async def test_bytes_on_a_socket(keys: bool) -> None:
     async with serving(keys=keys) as (_, address):
@@ -139,6 +140,7 @@ def _examples() -> Iterator[tuple[str, str, list[str], Any]]:
                 yield method, path, names, example["value"]
 
 
+@pytest.mark.slow
 @both
 async def test_requests_like_those_of_the_document(keys: bool) -> None:
     examples = [one for one in _examples() if keys or one[1] != "/v1/keys"]  # it would ask for them

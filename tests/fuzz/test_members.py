@@ -133,6 +133,7 @@ async def _hear_mutants(
         await fuzz(run)
 
 
+@pytest.mark.slow
 def test_members() -> None:
     async def scenario(world: World) -> None:
         with pytest.MonkeyPatch.context() as patch:
@@ -145,6 +146,7 @@ def test_members() -> None:
     play(1, scenario, nodes=4, config=LIFE)
 
 
+@pytest.mark.slow
 def test_members_that_restore_and_follow() -> None:
     async def scenario(world: World) -> None:
         with pytest.MonkeyPatch.context() as patch:
@@ -157,6 +159,7 @@ def test_members_that_restore_and_follow() -> None:
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_streams_of_raft_messages() -> None:
     """Frames that are broken, or come twice, between those that are well. What can be read and was
     never said is a lie, and members are believed."""

@@ -63,7 +63,7 @@ def node(certs: Path) -> Iterator[LocalCluster]:
 
 
 @pytest.mark.parametrize("role", ["admin", "reader", "nobody"])
-@pytest.mark.operations
+@pytest.mark.slow
 def test_the_node_does_what_the_document_says(
     node: LocalCluster, certs: Path, role: str, tmp_path: Path
 ) -> None:

@@ -50,6 +50,7 @@ async def test_promtool_finds_nothing_wrong(metrics: str) -> None:
         promtool("check", "config", "--syntax-only", configuration)
 
 
+@pytest.mark.slow
 @needs_prometheus
 def test_each_alert_fires_in_its_situation_and_in_no_other() -> None:
     situations = Path(__file__).with_name("alerts.yml")

@@ -20,7 +20,7 @@ __all__ = ["disk"]
 
 pytestmark = [
     pytest.mark.process,
-    pytest.mark.operations,
+    pytest.mark.slow,
     pytest.mark.timeout(240),
     needs_prometheus,
 ]

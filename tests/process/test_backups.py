@@ -19,7 +19,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typed_in
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DOCUMENT: Final = ROOT / "docs" / "backup.md"
 START_S: Final = 60.0

@@ -18,7 +18,7 @@ from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 WITHIN_S: Final = 120.0
 

@@ -11,7 +11,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, typed_in
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 COUNT = 60
 OPTIONS = {"partition_count": 4, "consistency_check_interval_ms": 1_000}

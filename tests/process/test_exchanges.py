@@ -12,7 +12,7 @@ import pytest
 from kotoba_client import Client, ClusterEvent
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -> None:

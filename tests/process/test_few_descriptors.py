@@ -31,6 +31,7 @@ def node(tmp_path: Path) -> Iterator[LocalNode]:
         yield node
 
 
+@pytest.mark.slow
 def test_idle_connections_leave_the_store_its_descriptors(node: LocalNode) -> None:
     """Its memory goes to files, which it opens for it; and who is new gets in."""
     with contextlib.ExitStack() as held:

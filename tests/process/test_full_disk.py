@@ -16,7 +16,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DISK_BYTES: Final = 160 << 20
 START_S: Final = 40.0

@@ -14,7 +14,7 @@ from benchmarks.turnover import let_go, until_at_rest
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.process.recorded import Recorder
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 START_S: Final = 40.0
 

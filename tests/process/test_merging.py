@@ -15,7 +15,7 @@ import pytest
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 KEYS: Final = 10_000
 READY_S: Final = 60.0

@@ -16,7 +16,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT
 from tests.process.recorded import Recorder
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 PREVIOUS = "bd8746e"
 PATIENCE_S = 120.0

@@ -47,7 +47,7 @@ def get(cluster: LocalCluster, url: str) -> httpx.Response:
     return httpx.get(url, verify=cluster.tls, timeout=WITHIN_S)
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_a_machine_is_one_service_and_starts_again_who_dies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -83,6 +83,7 @@ def test_a_machine_is_one_service_and_starts_again_who_dies(
     assert {one.get("process") for one in logged} == {None, "node1-1", "node1-2"}
 
 
+@pytest.mark.slow
 def test_where_one_cannot_start_none_runs(tmp_path: Path) -> None:
     port = free_run(2)
     with (
@@ -97,7 +98,7 @@ def test_where_one_cannot_start_none_runs(tmp_path: Path) -> None:
         os.kill(pids(cluster, "node1-1")[0], 0)
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_more_processes_join_and_fewer_are_refused(tmp_path: Path) -> None:
     port = free_run(2)
 
@@ -114,7 +115,7 @@ def test_more_processes_join_and_fewer_are_refused(tmp_path: Path) -> None:
         one.wait_ready(WITHIN_S)
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_three_machines_with_tls_outlive_one_of_them(tmp_path: Path) -> None:
     machines, certs = ["node1", "node2", "node3"], tmp_path / "certs"
     make_certificates(certs, [NodeSpec(f"{one}-{n}", (HOST,)) for one in machines for n in (1, 2)])

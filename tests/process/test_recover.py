@@ -16,7 +16,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
 from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable, typed_in
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 DOCUMENT: Final = ROOT / "docs/operations.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)

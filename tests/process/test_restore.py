@@ -12,7 +12,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.app.cli.test_bulk_processes import ROWS, kotoba, write_files
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 READY_S = 120.0
 

@@ -8,7 +8,7 @@ import pytest
 
 from benchmarks.rolling import measure_rolling
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 GAP_S: Final = 2.0
 """Far above what it takes (``python -m benchmarks.liveness`` says), for machines that do much else

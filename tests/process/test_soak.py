@@ -17,7 +17,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.process.recorded import Recorder
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SECONDS: Final = float(os.environ.get("KOTOBA_SOAK_SECONDS", "12"))
 START_S: Final = 40.0

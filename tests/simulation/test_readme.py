@@ -22,11 +22,13 @@ def page() -> dict[str, Any]:
     return defined
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_the_scenario_holds(page: dict[str, Any], seed: int) -> None:
     page["test_a_dead_leader_takes_no_acknowledged_write_along"](seed)
 
 
+@pytest.mark.slow
 def test_the_mutant_is_noticed(page: dict[str, Any]) -> None:
     (mutant,) = page["MUTANTS"]
     found = hunt(mutant)

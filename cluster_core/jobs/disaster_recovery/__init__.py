@@ -4,7 +4,7 @@ No protocol can decide this, because a partitioned minority looks the same from 
 survivors. An operator asserts that the lost servers will not return, and stops all survivors:
 
 1. Each survivor's store is *inspected* (``inspection.py``).
-2. A pure function *plans* the new cluster once, from all inspections (``plan.py``). The plan says
+2. A pure function *plans* the new cluster once, from all inspections (``planning.py``). The plan says
    which replicas continue and what may be lost.
 3. Each survivor's store is *rewritten* in one atomic write (``rewrite.py``), and starts normally.
 
@@ -39,7 +39,7 @@ or the remaining stores are abandoned.
 from __future__ import annotations
 
 from cluster_core.jobs.disaster_recovery.inspection import FORMAT, StoreInspection, inspect
-from cluster_core.jobs.disaster_recovery.plan import PartitionPlan, RecoveryPlan, plan
+from cluster_core.jobs.disaster_recovery.planning import PartitionPlan, RecoveryPlan, plan
 from cluster_core.jobs.disaster_recovery.rewrite import rewrite
 
 __all__ = [

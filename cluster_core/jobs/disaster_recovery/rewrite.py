@@ -10,7 +10,7 @@ from cluster_core.common.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.disaster_recovery.inspection import FORMAT, inspect
-from cluster_core.jobs.disaster_recovery.plan import RecoveryPlan
+from cluster_core.jobs.disaster_recovery.planning import RecoveryPlan
 from cluster_core.jobs.disaster_recovery.salvage import SALVAGED_KEY, read_salvaged
 from cluster_core.jobs.rebalance.local_replicas import (
     LocalReplicaRecord,

@@ -392,6 +392,7 @@ async def until_output_blocks(port: Port) -> None:
             await asyncio.sleep(0.1)
 
 
+@pytest.mark.slow
 async def test_a_slow_reader_gets_all_rows_and_counts_against_its_key():
     gateway = limited(key_bytes_per_s_max=1 << 40, key_reads_max=1)
     async with serving_bolt(gateway) as port:

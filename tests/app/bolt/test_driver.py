@@ -50,6 +50,7 @@ async def value_of(driver: AsyncDriver, statement: str, **parameters: Any) -> An
     return value
 
 
+@pytest.mark.slow
 async def test_the_password_is_the_api_key(url: str, driver: AsyncDriver) -> None:
     assert "Kotoba" in (await driver.get_server_info()).agent
     assert await driver.verify_authentication(("anybody", KEY))

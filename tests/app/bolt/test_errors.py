@@ -195,6 +195,7 @@ async def test_a_write_that_times_out_before_its_commit_is_not_in_doubt(session,
     assert raised.value.code == "Neo.ClientError.Transaction.TransactionTimedOut"
 
 
+@pytest.mark.slow
 async def test_a_timeout_after_a_committed_batch_does_not_claim_a_rollback(session):
     statement = """UNWIND [1, 4000000000] AS last
         CALL (last) { UNWIND range(1, last) AS j WITH count(j % 7) AS n CREATE (:Batch) }

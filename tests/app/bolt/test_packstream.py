@@ -39,6 +39,7 @@ def check(value: Any) -> None:
     assert repr(unpacked(packed(Structure(1, [value]))).fields) == repr([value])
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(VALUES)
 def test_values_are_written_as_the_driver_does_and_read_again(value: Any) -> None:

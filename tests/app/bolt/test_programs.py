@@ -20,7 +20,7 @@ from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
 
 KEY: Final = "k" * 64
 ACCOUNTS: Final = 20

@@ -78,6 +78,7 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
         return [*made, sorted(ledger.keyed_nodes())]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chunk_rows", [1, 3, 7, 50])
 def test_by_columns_as_row_by_row(tmp_path: Path, chunk_rows: int) -> None:
     by_columns, taken = BulkLoad._by_columns, []

@@ -175,6 +175,7 @@ async def test_operations_that_may_succeed_yet_are_sent_again_with_their_chunk(
     assert len(node.entities) == 10
 
 
+@pytest.mark.slow
 async def test_an_interruption_loses_nothing_and_doubles_nothing(
     node: FakeNode, tmp_path: Path, people: Source, knows: Source
 ) -> None:

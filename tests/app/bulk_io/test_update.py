@@ -74,6 +74,7 @@ def counts_in(text: str, name: str) -> list[int]:
     return [int(count) for count in re.findall(r" (\d+)", line)]
 
 
+@pytest.mark.slow
 def test_only_what_the_file_changed_is_written(
     node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
 ) -> None:

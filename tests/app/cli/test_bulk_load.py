@@ -50,6 +50,7 @@ def found(url: str, kind: str) -> list[dict[str, Any]]:
     return rows
 
 
+@pytest.mark.slow
 def test_a_row_fails_by_itself_among_chunks_that_are_judged_as_a_whole(
     url: str, tmp_path: Path
 ) -> None:
@@ -71,6 +72,7 @@ def test_a_row_fails_by_itself_among_chunks_that_are_judged_as_a_whole(
     assert [len(found(url, kind)) for kind in ("find_nodes", "find_edges")] == [38, 38]
 
 
+@pytest.mark.slow
 def test_a_first_load_is_interrupted_given_up_and_done(
     url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -113,6 +115,7 @@ def test_a_first_load_is_interrupted_given_up_and_done(
     assert kotoba(url, "import", f"--state={people}.kotoba-state", f"--edges=KNOWS={knows}") == 0
 
 
+@pytest.mark.slow
 def test_a_first_load_is_begun_anew_of_a_file_that_was_mended(
     url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -130,6 +133,7 @@ def test_a_first_load_is_begun_anew_of_a_file_that_was_mended(
     assert len(found(url, "find_nodes")) == 2
 
 
+@pytest.mark.slow
 def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixture[str]) -> None:
     as_of = parse_timestamp(httpx.put(f"{url}/v1/loads/mine").json()["as_of"])
 

@@ -28,7 +28,7 @@ KOTOBA = [sys.executable, "-c", "from kotoba_server.cli import client; client()"
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.operations
+@pytest.mark.slow
 def test_what_went_in_comes_out_and_goes_in_again(tmp_path: Path) -> None:
     people, knows = write_files(tmp_path)
     importing = ["import", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]

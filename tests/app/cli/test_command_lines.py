@@ -82,6 +82,7 @@ def _commands(command: Any, name: str) -> Iterator[tuple[str, Any]]:
         yield name, command
 
 
+@pytest.mark.slow
 def test_each_command_that_needs_arguments_has_an_example_in_its_help() -> None:
     for app, program in ((client_app, "kotoba"), (server_app, "kotoba-cluster")):
         for name, command in _commands(typer.main.get_command(app), program):
@@ -123,6 +124,7 @@ def test_the_help_of_the_client_teaches(command: str, capsys: pytest.CaptureFixt
     assert command in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
@@ -163,7 +165,7 @@ def test_the_client_reports_bad_input_in_one_line_and_exit_code_2(
     assert captured.err.count("\n") == 1
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_nobody_at_the_url_is_one_line_and_exit_code_1(
     capsys: pytest.CaptureFixture[str], unused_tcp_port: int
 ) -> None:

@@ -87,6 +87,7 @@ def proposed(shell: str, line: str, folder: Path) -> list[str]:
     return [one.partition(help_mark)[0] for one in done.stdout.splitlines()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", PRESS)
 def test_the_tab_key(shell: str, url: str, tmp_path: Path) -> None:
     def press(line: str) -> list[str]:
@@ -99,12 +100,14 @@ def test_the_tab_key(shell: str, url: str, tmp_path: Path) -> None:
     assert press("kotoba-cluster rec") == ["recover"]
 
 
+@pytest.mark.slow
 def test_bash_is_not_given_a_command_of_others(url: str, tmp_path: Path) -> None:
     """It puts into the line what it gets, as it is; the other shells quote."""
     line = f"kotoba --url {url} indexes drop "
     assert proposed("bash", line, tmp_path) == [r"Big\ \$\(rm\)"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", PRESS)
 def test_nobody_waits_where_there_is_no_cluster(shell: str, tmp_path: Path) -> None:
     line = "kotoba --url http://127.0.0.1:1 members remove "
@@ -112,6 +115,7 @@ def test_nobody_waits_where_there_is_no_cluster(shell: str, tmp_path: Path) -> N
     assert proposed(shell, line, tmp_path) in ([], [""], ["FILES"], ["people.csv"])
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(30)  # a command would wait for a minute
 def test_nor_for_a_node_that_is_frozen() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:

@@ -90,6 +90,7 @@ def test_a_temporary_folder_goes_with_the_cluster() -> None:
     assert not folder.exists()
 
 
+@pytest.mark.slow
 def test_nodes_end_when_their_parent_is_killed(tmp_path: Path) -> None:
     parent = f"""
 import sys, time

@@ -61,6 +61,7 @@ def test_what_is_bound_decides(bound: list[str], exposed: bool) -> None:
     assert is_exposed(bound) is exposed
 
 
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize("option", ["--address", "--peer-address", "--bolt-address"])
 def test_listening_everywhere_is_no_loopback_whatever_is_advertised(
@@ -85,6 +86,7 @@ def test_listening_everywhere_is_no_loopback_whatever_is_advertised(
     assert not list(tmp_path.iterdir()), "no store was made"
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_an_insecure_node_says_so_for_as_long_as_it_runs(tmp_path: Path) -> None:
     port = free_ports(1)[0]
@@ -112,6 +114,7 @@ def test_keys_are_worth_something_where_peers_prove_themselves() -> None:
     assert not is_open(peers=peers, tls_ca="ca.crt", peer_address="127.0.0.1:7080", **TLS)
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_a_node_says_that_there_is_a_way_past_its_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -128,6 +131,7 @@ def test_a_node_says_that_there_is_a_way_past_its_keys(
         assert said.startswith("API keys without KOTOBA_CLUSTER_SECRET")
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_a_cluster_speaks_tls_with_its_clients_and_among_its_nodes(tmp_path: Path) -> None:
     certs = tmp_path / "certs"

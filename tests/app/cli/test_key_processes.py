@@ -16,7 +16,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.settings import child_environment
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 ADMIN = "0123456789abcdef" * 4
 CREATE = '{"op": "create_node", "labels": ["Person"]}'

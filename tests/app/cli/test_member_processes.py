@@ -14,7 +14,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.settings import child_environment
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 START_S = 60.0
 

@@ -30,7 +30,7 @@ def open_ones(folder: Path) -> list[Path]:
 
 
 @pytest.mark.process
-@pytest.mark.operations
+@pytest.mark.slow
 def test_the_data_of_a_node_is_closed_to_others_also_where_it_was_open(tmp_path: Path) -> None:
     with LocalCluster(1, folder=tmp_path, options={"partition_count": 2}) as cluster:
         (node,) = cluster.nodes.values()

@@ -15,7 +15,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SERVER = [sys.executable, "-m", "kotoba_server"]
 START_S = 30.0

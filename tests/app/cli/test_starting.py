@@ -49,6 +49,7 @@ def test_nothing_heavy_is_imported(command: str) -> None:
     assert done.stdout.splitlines()[-1:] == ["HEAVY"], done.stderr
 
 
+@pytest.mark.slow
 def test_a_node_loads_numpy_only_for_a_restore() -> None:
     program = (
         "import sys, cluster_core.cluster, kotoba_server.gateway.main; "

@@ -16,7 +16,7 @@ from kotoba_client import ByKey, Change, Client, Resolved
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 READY_S = 60.0
 COMMAND_S = 100.0

@@ -13,7 +13,7 @@ from kotoba_client import Client
 from kotoba_server.cli.demo.failover import Writers, measure_outage, missing_cids, partitions_led
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 START_S = 30.0
 BACK_S = 10.0

@@ -55,7 +55,7 @@ async def _until(condition: Callable[[], bool], seconds: float = 20.0) -> None:
         await asyncio.sleep(0.05)
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 async def test_a_reader_goes_on_at_another_node_and_misses_nothing() -> None:
     with LocalCluster(3, options={"history_retention_ms": 5_000}) as cluster:
         cluster.wait_ready()

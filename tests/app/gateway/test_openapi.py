@@ -41,10 +41,12 @@ def is_valid(document: dict[str, Any], name: str, value: dict[str, Any]) -> bool
     return bool(OAS31Validator(schema).is_valid(value))
 
 
+@pytest.mark.slow
 def test_the_exported_file_is_fresh() -> None:
     assert PATH.read_bytes() == openapi_text(), "run: make clients"
 
 
+@pytest.mark.slow
 def test_the_document_is_valid(document: dict[str, Any]) -> None:
     validate(document)
 

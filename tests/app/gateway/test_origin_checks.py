@@ -24,6 +24,7 @@ ROUTES = [
 ] + [("GET", path) for path in ("/", "/docs", "/redoc", "/openapi.json", "/docs-static/a.js")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "path"), ROUTES)
 @pytest.mark.parametrize(
     "headers",

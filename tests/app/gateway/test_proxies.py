@@ -17,6 +17,7 @@ def client_of(gateway):
     return httpx.AsyncClient(transport=httpx.ASGITransport(gateway), base_url="http://localhost")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept", ["/graph", ""], ids=["prefix kept", "prefix stripped"])
 async def test_links_have_the_root_path_and_lead_somewhere(database, kept):
     async with client_of(create_app(database, root_path="/graph")) as client:
@@ -67,6 +68,7 @@ async def test_the_audit_log_believes_only_a_trusted_proxy(database, caplog, tru
     assert [client.partition(":")[0] for client in clients] == [logged]
 
 
+@pytest.mark.slow
 def test_the_settings_refuse_what_would_be_ambiguous_or_is_malformed():
     assert NodeSettings(root_path="/a/b/").root_path == "/a/b"
     routes = [f"/{path.split('/')[1]}" for path in create_api().openapi()["paths"] if path != "/"]

@@ -107,6 +107,7 @@ async def test_a_malformed_operation_refuses_all_and_says_which(
     assert not database.calls
 
 
+@pytest.mark.slow
 async def test_too_many_operations_are_too_large(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:

@@ -36,6 +36,7 @@ def test_who_come_together_do_not_wait_a_turn_each() -> None:
     assert uvloop.run(turns_for(100)) < 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 @pytest.mark.parametrize("places", [1, 10], ids=["without room", "with room"])
 def test_who_comes_while_the_server_closes_is_not_forgotten(

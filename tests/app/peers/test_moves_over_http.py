@@ -6,6 +6,8 @@ import asyncio
 import random
 from pathlib import Path
 
+import pytest
+
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
@@ -79,6 +81,7 @@ def keys_of(one: KotobaCluster, group: GroupId) -> list[bytes]:
     return [key for key in found if key != keys.replica_record(group)]
 
 
+@pytest.mark.slow
 async def test_a_node_is_emptied_under_writes_and_stays_empty(tmp_path: Path) -> None:
     addresses = free_addresses(4)
     nodes = [node(number, addresses, tmp_path) for number in (1, 2, 3, 4)]

@@ -140,6 +140,7 @@ async def test_who_lets_wait_for_his_handshake_makes_room_for_a_peer(
             writer.close()
 
 
+@pytest.mark.slow
 async def test_a_member_cannot_be_another_one(
     folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -167,6 +168,7 @@ async def test_nothing_is_sent_to_a_member_at_the_place_of_another(
         assert a.events == []
 
 
+@pytest.mark.slow
 async def test_certificate_and_authority_are_exchanged_under_load(
     folder: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

@@ -7,6 +7,8 @@ import random
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, RaftConfig, ReplicationConfig
 from cluster_core.graph.operations import BatchOperation, CreateNode
@@ -47,6 +49,7 @@ async def write(cluster: KotobaCluster, count: int) -> list[bytes]:
     return made
 
 
+@pytest.mark.slow
 async def test_a_node_that_was_away_for_too_long_gets_one(tmp_path: Path) -> None:
     addresses = free_addresses(3)
     nodes = [node(number, addresses, tmp_path) for number in (1, 2, 3)]

@@ -60,6 +60,7 @@ def line(db: Client, label: str) -> list[str]:
     return [answer.cid for answer in db.transact([*nodes, *edges])[:LINE]]
 
 
+@pytest.mark.slow
 def test_an_entity_is_changed_and_remembered(db: Client) -> None:
     ann = db.create_node("Person", {"name": "Ann", "photo": b"\x00", "nick": "A"})
     changed = db.update_node(ann.cid, {"nick": None, "age": 30}, labels=["Person", "Admin"])
@@ -190,6 +191,7 @@ def test_dead_addresses_are_passed_over(cluster: LocalCluster) -> None:
         nobody.status()
 
 
+@pytest.mark.slow
 def test_another_cluster_at_an_address_that_nodes_name_is_left_alone(db: Client) -> None:
     """As behind a tunnel, where 127.0.0.1 is another machine than here."""
     with LocalCluster(1, options={"partition_count": 64}) as other:
@@ -234,6 +236,7 @@ def test_a_key_that_cannot_be_sent_is_refused_and_not_shown(db: Client) -> None:
         db.create_node(idempotency_key=as_in_a_file)
 
 
+@pytest.mark.slow
 def test_cypher_writes_once_and_gives_values_of_python(db: Client, label: str) -> None:
     statement = f"CREATE p = (a:{label} {{raw: $raw}})-[:TO]->() RETURN a, p, $odd AS odd"
     parameters = {"raw": b"\0", "odd": [float("-inf"), {"/": 1}, {"a": (1.0,)}]}

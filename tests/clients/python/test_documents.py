@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+import pytest
 
 import kotoba_client
 from kotoba_client import errors
@@ -21,6 +22,7 @@ SCHEMAS: dict[str, Any] = json.loads((ROOT / "openapi" / "openapi.json").read_te
 ]
 
 
+@pytest.mark.slow
 def test_what_is_generated_is_fresh(tmp_path: Path) -> None:
     subprocess.run([sys.executable, PACKAGE / "generate.py", tmp_path], check=True)
     fresh = {path.relative_to(tmp_path): path.read_text() for path in tmp_path.rglob("*.py")}

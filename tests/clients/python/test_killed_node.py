@@ -39,7 +39,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
         yield three
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_with_threads(cluster: LocalCluster) -> None:
     first, second, _ = cluster.nodes.values()
     followed: list[Change] = []
@@ -74,7 +74,7 @@ def test_with_threads(cluster: LocalCluster) -> None:
         assert numbers == list(range(NODES))
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 async def test_with_asyncio(cluster: LocalCluster) -> None:
     first, second, _ = cluster.nodes.values()
     async with AsyncClient(first.address, second.address, timeout_s=60) as db:

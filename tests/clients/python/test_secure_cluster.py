@@ -14,7 +14,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 KEY = "a" * 64
 START_S = 60.0
 
-pytestmark = [pytest.mark.process, pytest.mark.operations]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

@@ -98,6 +98,7 @@ async def test_a_name_is_for_several_keys_and_a_key_for_one() -> None:
             await node.create_key("two words", "reader", sha256(b"more").digest())
 
 
+@pytest.mark.slow
 async def test_a_cluster_that_is_founded_keeps_its_keys_whatever_a_node_is_given(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

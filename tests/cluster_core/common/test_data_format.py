@@ -86,6 +86,7 @@ def test_a_part_of_a_store_is_left_as_it_is(tmp_path: Path, left: str) -> None:
     assert contents(tmp_path) == before
 
 
+@pytest.mark.slow
 def test_a_node_says_it_in_one_line(tmp_path: Path) -> None:
     folder = folder_of(tmp_path / "node1", NEWER)
     before = contents(folder)

@@ -191,6 +191,7 @@ def bare_tasks(path):
     )
 
 
+@pytest.mark.slow
 def test_server_code_creates_no_unsupervised_task():
     roots = [ROOT / name for name in SERVER_CODE]
     paths = [path for root in roots for path in ([root] if root.is_file() else root.rglob("*.py"))]

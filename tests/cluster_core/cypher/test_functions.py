@@ -76,6 +76,7 @@ def _outcome(function: Callable[..., Datum], *arguments: Any) -> Datum:
     return value
 
 
+@pytest.mark.slow
 def test_a_function_gives_what_its_signature_says_or_refuses() -> None:
     chance = random.Random(0)
     for name, function in FUNCTIONS.items():

@@ -50,6 +50,7 @@ async def test_who_has_waited_longest_goes_first() -> None:
     assert order == [*"abcabc"]
 
 
+@pytest.mark.slow
 async def test_all_together_hold_no_more_than_a_few_of_the_largest() -> None:
     sorting = "UNWIND range(1, 12000) AS x WITH x ORDER BY -x RETURN count(x)"
     limits = LimitConfig(cypher_memory_bytes_max=4 << 20)

@@ -46,6 +46,7 @@ async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count)
             assert len(candidates) == 1 or 64 % partition_count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", ["(x:A)", "()-[x:T]->()"])
 async def test_every_element_is_found_by_its_id_or_its_cid(cluster, pattern):
     known = await rows(cluster, f"MATCH {pattern} RETURN id(x), elementId(x), x ORDER BY x.i")

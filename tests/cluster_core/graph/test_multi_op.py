@@ -157,6 +157,7 @@ def operations_of(
     return placed
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(plan=plans(), partition_count=st.sampled_from([1, 3, 16]))
 def test_together_is_the_same_as_one_after_the_other(

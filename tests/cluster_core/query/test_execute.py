@@ -326,6 +326,7 @@ async def test_a_cursor_belongs_to_its_query_and_its_time(cluster: TwoNodes) -> 
         await cluster.ask(FindNodes(cursor=cursor), at=cluster.now - 1)
 
 
+@pytest.mark.slow
 async def test_a_page_of_a_hub_reads_one_entry_more_than_it_shows(cluster: TwoNodes) -> None:
     hub, _ = star(cluster, 3_000)
     result = await cluster.ask(Neighbours(vertex=hub, limit=5))
@@ -334,6 +335,7 @@ async def test_a_page_of_a_hub_reads_one_entry_more_than_it_shows(cluster: TwoNo
     assert result.statistics.scanned < 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("return_", ["nodes", "edges"])
 @pytest.mark.parametrize("where_node", [None, Comparison("n", "ge", 5)])
 async def test_a_traversal_reads_little_more_of_a_hub_than_it_shows(
@@ -352,6 +354,7 @@ async def test_a_traversal_reads_little_more_of_a_hub_than_it_shows(
         assert result.statistics.scanned < 700
 
 
+@pytest.mark.slow
 async def test_a_traversal_stops_in_the_middle_of_a_hub_at_its_bounds(cluster: TwoNodes) -> None:
     hub, _ = star(cluster, 3_000)
     query = Traverse(start=(hub,), max_depth=1, limit=10_000)
@@ -363,6 +366,7 @@ async def test_a_traversal_stops_in_the_middle_of_a_hub_at_its_bounds(cluster: T
         await cluster.ask(query, timeout=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("direction", ["out", "in", "both"])
 async def test_a_path_does_not_read_a_hub_to_its_end(
     cluster: TwoNodes, direction: Direction
@@ -530,6 +534,7 @@ async def test_a_traversal_follows_no_more_edges_than_its_bound(cluster: TwoNode
     assert not (await cluster.ask(query, limits=LimitConfig(query_visited_max=60))).truncated
 
 
+@pytest.mark.slow
 async def test_a_traversal_reads_no_more_than_its_bound(cluster: TwoNodes) -> None:
     hub, _ = star(cluster, 2_000)
     limits = LimitConfig(query_scanned_max=500)
@@ -645,6 +650,7 @@ async def test_a_path_with_weights_holds_no_more_edges_than_its_bound(cluster: T
     assert caught.value.extra == {"limit": 200, "name": "query_held_max"}
 
 
+@pytest.mark.slow
 async def test_a_hub_that_comes_next_is_read_only_where_the_search_comes_to_it(
     cluster: TwoNodes,
 ) -> None:
@@ -867,6 +873,7 @@ async def test_the_deadline_is_an_error_that_names_its_bound(cluster: TwoNodes) 
     assert late.value.extra == {"bound": "timeout_ms"}
 
 
+@pytest.mark.slow
 async def test_a_long_scan_lets_others_run_and_can_be_cancelled() -> None:
     cluster = TwoNodes(nodes=1)
     star(cluster, 4 * PAUSE_AFTER)

@@ -199,6 +199,7 @@ def steps(
 # Entities
 
 
+@pytest.mark.slow
 @random_graph_test
 async def test_get_finds_entities_and_versions_by_any_cid(
     cluster: TwoNodes, data: st.DataObject
@@ -220,6 +221,7 @@ async def test_get_finds_entities_and_versions_by_any_cid(
     assert all(result.rows[place] == by_cid[cid] for cid, place in result.found.items())
 
 
+@pytest.mark.slow
 @random_graph_test
 async def test_history_tells_every_version_and_the_deletion(
     cluster: TwoNodes, data: st.DataObject
@@ -238,6 +240,7 @@ async def test_history_tells_every_version_and_the_deletion(
 # Scans
 
 
+@pytest.mark.slow
 @random_graph_test
 async def test_find_pages_through_one_snapshot(cluster: TwoNodes, data: st.DataObject) -> None:
     at, graph = moment(cluster, data)
@@ -279,6 +282,7 @@ async def test_find_pages_through_one_snapshot(cluster: TwoNodes, data: st.DataO
     assert rows == expected
 
 
+@pytest.mark.slow
 @random_graph_test
 async def test_count_counts_groups(cluster: TwoNodes, data: st.DataObject) -> None:
     at, graph = moment(cluster, data)
@@ -386,6 +390,7 @@ def bfs(graph: Snapshot, query: Traverse) -> tuple[list[Any], list[Any]]:
     )
 
 
+@pytest.mark.slow
 @random_graph_test
 async def test_traverse_reaches_each_vertex_and_edge_at_its_smallest_depth(
     cluster: TwoNodes, data: st.DataObject
@@ -484,6 +489,7 @@ def weight_of(edge: Edge, query: ShortestPath) -> float:
     return cast("float", edge.properties.get(query.weight, 1))
 
 
+@pytest.mark.slow
 @random_graph_test
 async def test_a_shortest_path_is_a_path_and_shortest(
     cluster: TwoNodes, data: st.DataObject

@@ -78,6 +78,7 @@ def some_condition(random: Random) -> Where | None:
     return joined((comparison(), comparison()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 async def test_pages_are_the_same_with_and_without_indexes(seed: int) -> None:
     """Also when the index comes or goes between two pages of one cursor."""

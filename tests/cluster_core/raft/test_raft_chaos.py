@@ -382,6 +382,7 @@ FIRST_SEEDS: dict[Callable[[pytest.MonkeyPatch], None], int] = {
 order, a stale read needs two that do not know of each other, the others something very late."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
 def test_a_broken_rule_is_noticed(
     mutant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch

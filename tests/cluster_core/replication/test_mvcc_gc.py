@@ -72,6 +72,7 @@ def everything(engine: MemoryEngine) -> list[tuple[bytes, bytes]]:
     return [pair for pair in pairs if pair[0][2:3] != keys.VERSION]
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(written=versions, horizon=st.integers(1, 31), step=st.sampled_from([1, 3, 1_000]))
 def test_reads_at_the_horizon_and_later_see_the_same_before_during_and_after(

@@ -59,6 +59,7 @@ def joined(inner: st.SearchStrategy[Where]) -> st.SearchStrategy[Where]:
 conditions = st.recursive(comparisons(), joined, max_leaves=5)
 
 
+@pytest.mark.slow
 @settings(max_examples=400)
 @given(conditions, values, values)
 def test_what_satisfies_the_condition_lies_in_the_ranges(
@@ -75,6 +76,7 @@ def test_what_satisfies_the_condition_lies_in_the_ranges(
         assert inside == holds
 
 
+@pytest.mark.slow
 @given(conditions)
 def test_ranges_are_disjoint_and_ascending(where: Where) -> None:
     ranges, _ = bounds_of(where, "p")

@@ -328,6 +328,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_a_kill_amid_flushes_and_compactions_is_not_taken_for_damage(tmp_path):
     source = random.Random(0)

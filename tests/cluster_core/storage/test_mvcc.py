@@ -42,6 +42,7 @@ def visible(values: dict[int, bytes], timestamp: int) -> tuple[int, bytes] | Non
     return max(((at, value) for at, value in values.items() if at <= timestamp), default=None)
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(histories, timestamps)
 def test_reads_agree_with_a_model(versions: Versions, timestamp: int) -> None:

@@ -87,6 +87,7 @@ def keys_of_entries(cluster: KotobaCluster, since: dict[int, int]) -> list[int]:
     ]
 
 
+@pytest.mark.slow
 async def test_all_edges_go_with_it_and_no_entry_is_large(cluster: KotobaCluster) -> None:
     hub, others = await hub_with(cluster, EDGES)
     assert await count(cluster, "edges") == EDGES
@@ -109,6 +110,7 @@ async def test_all_edges_go_with_it_and_no_entry_is_large(cluster: KotobaCluster
     assert not any(replica.intents or replica.table(keys.INTENT) for replica in replicas)
 
 
+@pytest.mark.slow
 async def test_while_edges_go_only_who_looks_for_edges_waits(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -142,12 +144,14 @@ async def nodes_once_deleted(cluster: KotobaCluster, monkeypatch: pytest.MonkeyP
     return await counting
 
 
+@pytest.mark.slow
 async def test_who_looks_for_nodes_waits_until_it_is_carried_out(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert await nodes_once_deleted(cluster, monkeypatch) == 50
 
 
+@pytest.mark.slow
 async def test_looking_past_the_intent_of_its_home_is_found(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,6 +188,7 @@ async def test_too_many_edges_are_refused_by_name(cluster: KotobaCluster) -> Non
     assert await count(cluster, "edges") == EDGES + 11
 
 
+@pytest.mark.slow
 async def test_in_a_batch_it_is_one_of_many(cluster: KotobaCluster) -> None:
     first, _ = await hub_with(cluster, 600)
     second, _ = await hub_with(cluster, 600)
@@ -224,6 +229,7 @@ async def test_edges_that_were_deleted_before_hold_nobody_up(
     assert not await deletion._page(prefix, page[-1], 10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("with_detach", [False, True])
 async def test_a_deletion_evaluates_behind_the_edges_that_were_deleted_before(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch, with_detach: bool
@@ -254,6 +260,7 @@ async def test_a_deletion_evaluates_behind_the_edges_that_were_deleted_before(
     assert await count(cluster, "nodes") == 8
 
 
+@pytest.mark.slow
 async def test_who_tries_again_goes_on_where_the_last_try_failed(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -284,6 +291,7 @@ async def test_who_tries_again_goes_on_where_the_last_try_failed(
     assert not deletion._reached
 
 
+@pytest.mark.slow
 async def test_what_fails_on_the_way_is_finished_by_the_sweep(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -44,7 +44,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.mutants")
     parser.add_argument("names", nargs="*")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
-    parser.add_argument("--quick", action="store_true", help="only those of make test-operations")
+    parser.add_argument("--quick", action="store_true", help="only those of make test-slow")
     options = parser.parse_args()
     rows: dict[str, Outcome] = {}
     with ProcessPoolExecutor(options.jobs, mp_context=get_context("spawn")) as pool:

@@ -75,7 +75,7 @@ class Everywhere:
 class Mutant:
     """``broken`` patches the code; ``rule`` says what it is that is broken, ``area`` which table of
     docs/correctness.md has it. Runs begin at seed ``first``, and ``within`` so many must notice.
-    ``quick``: found in seconds, so that ``make test-operations`` looks for it."""
+    ``quick``: found in seconds, so that ``make test-slow`` looks for it."""
 
     broken: Break
     area: str

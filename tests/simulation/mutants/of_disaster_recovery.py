@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.jobs.disaster_recovery import plan
+from cluster_core.jobs.disaster_recovery import planning
 from cluster_core.jobs.disaster_recovery.catalog_state import Pairs, carried_over
 from cluster_core.jobs.disaster_recovery.survivors import SurvivingGroup
 from cluster_core.replication.evaluation import Evaluation
@@ -25,7 +25,7 @@ __all__ = ["MUTANTS"]
 
 def keeps_the_cluster_id(patch: pytest.MonkeyPatch) -> None:
     """The survivors go on as the old cluster, so they hear who was given up."""
-    patch.setattr(plan, "_cluster_id", lambda old, *_: old.cluster_id)
+    patch.setattr(planning, "_cluster_id", lambda old, *_: old.cluster_id)
 
 
 def gives_ids_again(patch: pytest.MonkeyPatch) -> None:
@@ -42,7 +42,7 @@ def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
         tables = [pair for pair in before if pair[0][2:3] == keys.PLACEMENT]
         return [*carried_over(before, initial_cluster, built), *tables]
 
-    patch.setattr(plan, "carried_over", with_tables)
+    patch.setattr(planning, "carried_over", with_tables)
 
 
 def leaves_edges_torn(patch: pytest.MonkeyPatch) -> None:

@@ -18,7 +18,7 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.broken import BROKEN_RUNS
 from tests.simulation.runs import run
 
-pytestmark = [*BROKEN_RUNS, pytest.mark.operations]
+pytestmark = [*BROKEN_RUNS, pytest.mark.slow]
 
 SEEDS = 40
 VERDICTS = (

@@ -26,12 +26,14 @@ from tests.simulation.schedules.divergence import (
 pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(120)]
 
 
+@pytest.mark.slow
 def test_a_digest_of_what_may_be_collected_too_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RetainedVersionFilter, "__call__", lambda self, key, value: True)
     scenario = partial(play_compared, accused=False, config=COLLECTING)
     assert_found(6, lambda seed: scenario(seed, collect_at_different_times))
 
 
+@pytest.mark.slow
 def test_a_verdict_without_a_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def arrogant(
         self: ConsistencyChecker, replica: Replica, index: int, digests: dict[ReplicaId, bytes]
@@ -51,6 +53,7 @@ def test_who_differs_and_leads_again_is_found(monkeypatch: pytest.MonkeyPatch) -
     assert_found(4, lambda seed: play_compared(seed, restart_who_differs))
 
 
+@pytest.mark.slow
 def test_who_passes_over_a_missing_intent_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     carry_out = Replica._carry_out
 

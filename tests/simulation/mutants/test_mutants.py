@@ -12,7 +12,7 @@ from tests.simulation.mutants.hunt import ROOT, Mutant, hunt
 pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(300)]
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "mutant", [one for one in CATALOGUE if one.quick], ids=lambda mutant: mutant.name
 )

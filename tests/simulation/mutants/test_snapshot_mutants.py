@@ -25,6 +25,7 @@ from tests.simulation.schedules.transfers import (
 pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(120)]
 
 
+@pytest.mark.slow
 def test_a_replacement_without_its_mark_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def unmarked(self: Staging, prefix: bytes, keeps_log: bool) -> None:
         batch: Batch = self._engine.batch()

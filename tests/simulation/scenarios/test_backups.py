@@ -52,14 +52,14 @@ pytestmark = pytest.mark.simulation
 Live = Callable[[World], Coroutine[Any, Any, None]]
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.parametrize("step", range(STEPS))
 def test_nodes_may_die_at_every_step(step: int) -> None:
     """In turn who is at it, who leads, and all."""
     play(step + step % 3 * STEPS, backups.a_node_dies_at_a_step, config=FORGETS_SOON)
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_backups_are_whole_through_all_faults() -> None:
     """For more: ``python -m tests.simulation --backups``."""
     run(2, seconds=8, clients=3, bank_clients=1, detach_clients=1, backups=True)
@@ -250,12 +250,13 @@ async def all_is_bounded(world: World) -> None:
         await node.ask(lambda cluster: cluster.put_pin("more"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("live", "nodes"),
     [
         (two_at_once, 3),
         (a_target_is_full, 3),
-        pytest.param(each_try_comes_half_way, 1, marks=pytest.mark.operations),
+        pytest.param(each_try_comes_half_way, 1, marks=pytest.mark.slow),
         (what_changed_after_a_time, 3),
         (a_pin_keeps_the_past, 3),
         (pages_are_those_of_backups, 5),
@@ -268,7 +269,7 @@ async def all_is_bounded(world: World) -> None:
         (backups.a_leader_dies_half_way, 3),
         (backups.a_copy_has_rotted, 3),
         (backups.requests_are_remembered, 3),
-        pytest.param(a_schedule_is_kept, 3, marks=pytest.mark.operations),
+        pytest.param(a_schedule_is_kept, 3, marks=pytest.mark.slow),
     ],
     ids=lambda value: getattr(value, "__name__", value),
 )
@@ -305,6 +306,7 @@ def test_a_backup_that_crashes_is_a_failed_backup_and_the_next_one_runs(monkeypa
     assert "crashed" in logged
 
 
+@pytest.mark.slow
 def test_a_backup_to_a_target_that_hangs_fails(monkeypatch):
     async def hang(*_):
         await asyncio.Event().wait()

@@ -10,9 +10,11 @@ from tests.simulation.schedules.cache import IN_CHUNKS, change_what_was_read, re
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 def test_each_kind_of_write_is_seen_and_the_past_stays() -> None:
     play(1, change_what_was_read, config=IN_CHUNKS)
 
 
+@pytest.mark.slow
 def test_what_a_snapshot_brings_is_seen() -> None:
     play(1, replace_what_was_read)

@@ -45,6 +45,7 @@ async def write_for(world: World, history: History, seconds: float) -> None:
     await asyncio.gather(*(client.run(until) for client in clients))
 
 
+@pytest.mark.slow
 def test_a_clock_that_is_set_an_hour_ahead_is_not_followed() -> None:
     async def scenario(world: World) -> None:
         Watch(world)

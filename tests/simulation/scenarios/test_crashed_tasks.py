@@ -28,6 +28,7 @@ async def issues_at(server):
     return await server.ask(lambda cluster: cluster.issues())
 
 
+@pytest.mark.slow
 def test_a_crashed_task_is_restarted_and_reported_and_still_fails_the_simulation(monkeypatch):
     async def scenario(world):
         await settle(world, 1)

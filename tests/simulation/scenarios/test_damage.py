@@ -32,6 +32,7 @@ async def issues_at(node):
     return await node.ask(lambda cluster: cluster.issues())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize(
     ("schedule", "nodes"),
@@ -259,6 +260,7 @@ def test_the_only_copy_stops_serving_and_then_refuses_to_start():
     play(0, scenario, nodes=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_clients_see_no_anomaly_while_disks_are_corrupted(seed):
     faults = ("corrupt_disk", "crash", "isolate", "pause")

@@ -9,6 +9,7 @@ from tests.simulation.runs import run
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [9, 10])
 def test_a_hub_goes_with_all_of_its_edges_or_not_at_all(seed: int) -> None:
     """Seed 9 found the order in which the two halves of an edge have to go."""

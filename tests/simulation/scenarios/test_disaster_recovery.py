@@ -11,10 +11,12 @@ from tests.simulation.schedules.steps import TWO_PARTITIONS
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (1, 5)])
 def test_survivors_go_on_with_all_that_they_have(seed: int, nodes: int) -> None:
     play(seed, lose_a_majority, nodes=nodes)
 
 
+@pytest.mark.slow
 def test_a_partition_goes_on_at_one_node_alone() -> None:
     play(0, lose_a_partition, nodes=5, config=TWO_PARTITIONS)

@@ -220,6 +220,7 @@ def test_a_new_node_on_a_full_disk_founds_its_cluster_when_there_is_room() -> No
     play(10, scenario)
 
 
+@pytest.mark.slow
 def test_a_disk_that_stands_still_costs_its_node_the_leaderships_and_no_write() -> None:
     async def scenario(world: World) -> None:
         slow, other = world.nodes[0], world.nodes[1]
@@ -267,6 +268,7 @@ def test_a_failed_sync_is_final_for_the_process_which_passes_requests_on() -> No
     run(scenario, 12, complaint="this server stops using its store: the disk failed")
 
 
+@pytest.mark.slow
 def test_others_replace_what_was_on_a_disk_that_failed() -> None:
     """Though its node goes on, and everybody hears it."""
     replication = replace(SIM_CONFIG.replication, node_failure_timeout_ms=5_000)

@@ -33,6 +33,7 @@ from tests.simulation.schedules.steps import Events, leading
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(120)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", [a_changed_byte, a_lost_pair, a_surplus_pair])
 def test_a_follower_that_differs_is_quarantined_and_made_anew(what: Damage) -> None:
     async def scenario(world: World) -> None:
@@ -58,6 +59,7 @@ def test_a_follower_that_differs_is_quarantined_and_made_anew(what: Damage) -> N
     play_compared(1, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 3])
 def test_a_leader_that_differs_hands_over_first(seed: int) -> None:
     async def scenario(world: World) -> None:
@@ -70,10 +72,12 @@ def test_a_leader_that_differs_hands_over_first(seed: int) -> None:
     play_compared(seed, scenario)
 
 
+@pytest.mark.slow
 def test_who_lacks_what_a_commit_refers_to_serves_nobody_and_is_made_anew() -> None:
     play_compared(7, lack_an_intent, config=SEVERAL)
 
 
+@pytest.mark.slow
 def test_who_gets_a_new_disk_for_it_is_not_held_to_differ_for_ever() -> None:
     async def scenario(world: World) -> None:
         leader, _ = leading(world, GROUP)
@@ -88,6 +92,7 @@ def test_who_gets_a_new_disk_for_it_is_not_held_to_differ_for_ever() -> None:
     play_compared(8, scenario)
 
 
+@pytest.mark.slow
 def test_a_restart_does_not_make_it_forget() -> None:
     play_compared(4, restart_who_differs)
 
@@ -96,5 +101,6 @@ def test_without_a_quorum_that_agrees_nobody_is_accused() -> None:
     play_compared(5, differ_without_a_quorum)
 
 
+@pytest.mark.slow
 def test_what_is_collected_here_and_not_yet_there_is_no_difference() -> None:
     play_compared(6, collect_at_different_times, config=COLLECTING, accused=False)

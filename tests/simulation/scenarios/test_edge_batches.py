@@ -16,6 +16,7 @@ def test_each_edge_of_a_batch_has_its_own_outcome(name: str) -> None:
     play(1, getattr(edge_batches, name))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "nodes", "ids"), [(0, 3, 0), (1, 5, 0), (4, 3, 2_000)])
 def test_edges_are_there_as_they_were_answered_whatever_fails(
     seed: int, nodes: int, ids: int

@@ -67,14 +67,14 @@ def test_a_graceful_stop_leaves_no_group_without_leader(seed: int) -> None:
     assert longest_without_leader(seed) < 0.15
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_one_election_a_group_and_all_within_half_a_second() -> None:
     elections = sum((fail_over(seed) for seed in range(3)), Counter[int]())
     assert elections[1] >= 0.95 * elections.total(), elections
     assert max(elections) <= 3, elections
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_one_election_a_group_where_votes_wait_for_slow_disks() -> None:
     """A replica that waits for its votes does not begin anew."""
     elections = sum((fail_over(seed, sync_s=0.15, within_s=2) for seed in range(3)), Counter[int]())

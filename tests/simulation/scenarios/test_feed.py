@@ -31,7 +31,7 @@ from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules.feed import follow_through_trouble
 from tests.simulation.schedules.steps import CLOSED_S, create, execute, set_links, settle
 
-pytestmark = [pytest.mark.simulation, pytest.mark.operations]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 
 def test_every_change_is_seen_once_and_in_order() -> None:

@@ -15,10 +15,12 @@ from tests.simulation.schedules.restart_fence import (
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 def test_a_broken_pair_of_nodes_is_no_dead_node() -> None:
     play(1, cut_a_pair, nodes=5, config=HASTY)
 
 
+@pytest.mark.slow
 def test_a_meta_leader_that_is_deaf_to_a_node_replaces_nothing() -> None:
     play(2, be_deaf_to_a_node, nodes=5, config=HASTY)
 

@@ -13,7 +13,7 @@ from tests.simulation.harness.world import SIM_CONFIG, SimNode, World, play
 from tests.simulation.schedules.members import join, until_arranged
 from tests.simulation.schedules.steps import at_home, at_rest, set_links, settle
 
-pytestmark = [pytest.mark.simulation, pytest.mark.operations]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 
 async def pause_moves(node: SimNode, *, paused: bool) -> None:

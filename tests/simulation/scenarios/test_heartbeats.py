@@ -68,6 +68,7 @@ def heartbeats(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, NodeId]
     return counted
 
 
+@pytest.mark.slow
 def test_groups_at_rest_say_nothing_keep_their_leaders_and_close_the_present(
     raft_messages: list[Message],
 ) -> None:
@@ -119,6 +120,7 @@ async def is_cut_off(leader: SimNode) -> None:
             world.network.cut(leader.address, other.address)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fails", [stands_still, dies, is_cut_off])
 def test_a_sleeping_group_notices_that_its_leader_is_gone(
     fails: Callable[[SimNode], asyncio.Future[None]],
@@ -139,6 +141,7 @@ def test_a_sleeping_group_notices_that_its_leader_is_gone(
     play(1, scenario, config=IDLE)
 
 
+@pytest.mark.slow
 def test_a_leadership_that_is_given_up_at_rest_goes_to_another_node() -> None:
     play(1, give_up_a_leadership_at_rest, config=IDLE)
 

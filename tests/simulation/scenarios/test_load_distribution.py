@@ -45,6 +45,7 @@ def test_who_counts_as_more_nodes_gets_more_replicas() -> None:
     play(1, scenario, nodes=5, config=TEN_PARTITIONS)
 
 
+@pytest.mark.slow
 def test_a_node_that_was_given_up_is_replaced_at_once_and_may_come_back() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)

@@ -12,7 +12,7 @@ from tests.simulation.schedules.names import (
     name_what_never_was,
 )
 
-pytestmark = [pytest.mark.simulation, pytest.mark.operations]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 
 def test_nobody_answers_to_the_name_of_another() -> None:

@@ -15,8 +15,9 @@ from tests.simulation.schedules.steps import IDLE
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "seed", [0, *map(partial(pytest.param, marks=pytest.mark.operations), range(1, 4))]
+    "seed", [0, *map(partial(pytest.param, marks=pytest.mark.slow), range(1, 4))]
 )
 def test_they_are_linearizable_through_all_faults(seed: int) -> None:
     assert PointReader(Whole(Plan(seconds=3)))(seed) > 20

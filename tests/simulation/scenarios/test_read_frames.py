@@ -121,6 +121,7 @@ def test_by_an_old_table_the_others_are_asked_too(
     play(1, scenario, config=IDLE, nodes=5)
 
 
+@pytest.mark.slow
 def test_a_node_that_a_voter_has_left_vouches_for_nobody() -> None:
     play(1, read_where_a_voter_has_left, config=LONG_TERMS, nodes=5)
 

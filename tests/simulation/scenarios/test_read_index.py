@@ -83,6 +83,7 @@ def test_readers_of_one_moment_share_a_round(monkeypatch: pytest.MonkeyPatch) ->
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_a_node_that_stands_still_holds_up_only_reads_of_what_it_leads() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
@@ -106,6 +107,7 @@ def test_a_node_that_stands_still_holds_up_only_reads_of_what_it_leads() -> None
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_an_answer_that_was_held_does_not_pass_a_later_table_for_its_own(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -149,6 +151,7 @@ def test_an_answer_that_was_held_does_not_pass_a_later_table_for_its_own(
     play(1, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["moments", "snapshot"])
 def test_an_answer_that_cannot_be_read_counts_as_none(method: str) -> None:
     async def scenario(world: World) -> None:

@@ -37,17 +37,19 @@ pytestmark = pytest.mark.simulation
 Schedule = Callable[[World], Coroutine[Any, Any, None]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "nodes"),
     [
         (0, 3),
-        *(pytest.param(seed, 3 + seed % 2 * 2, marks=pytest.mark.operations) for seed in (1, 2)),
+        *(pytest.param(seed, 3 + seed % 2 * 2, marks=pytest.mark.slow) for seed in (1, 2)),
     ],
 )
 def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: int) -> None:
     play(seed, restoring.crash_at_each_step, nodes=nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "schedule",
     [
@@ -68,6 +70,7 @@ def test_a_restore_keeps_its_rules(schedule: Schedule) -> None:
     play(0, schedule)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "schedule", [successors.retry_at_a_successor, successors.retry_at_more_partitions]
 )
@@ -75,6 +78,7 @@ def test_a_retry_is_not_executed_again_by_a_restored_cluster(schedule: Schedule)
     play(0, schedule, config=successors.REMEMBERS_A_MINUTE)
 
 
+@pytest.mark.slow
 def test_logs_are_short_only_while_all_keep_up() -> None:
     play(0, restoring.come_back_to_short_logs, config=restoring.LONG_LOGS)
 
@@ -84,7 +88,7 @@ def test_a_snapshot_has_what_was_gathered() -> None:
 
 
 @pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.operations) for seed in (1, 2, 3))]
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))]
 )
 def test_tables_go_on_behind_the_last_whoever_leads(
     seed: int, monkeypatch: pytest.MonkeyPatch

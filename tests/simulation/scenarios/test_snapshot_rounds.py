@@ -128,6 +128,7 @@ def test_readers_of_one_moment_share_a_round(monkeypatch: pytest.MonkeyPatch) ->
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -29,11 +29,12 @@ pytestmark = pytest.mark.simulation
 Schedule = Callable[[Pair], Coroutine[Any, Any, None]]
 
 
+@pytest.mark.slow
 def test_a_promotion_leaves_nothing_of_half_a_window() -> None:
     play(0, in_pair(standby.promote_in_half_a_window))
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "schedule",
     [
@@ -51,13 +52,13 @@ def test_following_keeps_its_rules(schedule: Schedule) -> None:
     play(0, in_pair(schedule))
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_an_old_cluster_that_restarts_takes_no_write(seed: int) -> None:
     play(seed, in_pair(sources.restart_after_a_promotion))
 
 
-@pytest.mark.operations
+@pytest.mark.slow
 def test_two_clusters_change_places_through_all_faults() -> None:
     play(1, in_pair(sources.switch_through_all_faults), nodes=4)
 

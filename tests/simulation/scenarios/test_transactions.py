@@ -277,10 +277,12 @@ def test_write_skew_is_impossible() -> None:
     in_a_cluster(scenario)
 
 
+@pytest.mark.slow
 def test_transactions_in_every_order_of_their_operations_do_not_block_each_other() -> None:
     play(1, write_in_every_order)
 
 
+@pytest.mark.slow
 def test_the_bank_without_faults() -> None:
     made = run(3, seconds=5, clients=0, bank_clients=4, chaos=False)
     transactions = made.bank.transactions
@@ -289,6 +291,6 @@ def test_the_bank_without_faults() -> None:
 
 
 @pytest.mark.parametrize("seed", range(200, 204))
-@pytest.mark.operations
+@pytest.mark.slow
 def test_the_bank_through_faults(seed: int) -> None:
     run(seed, seconds=8, clients=0, bank_clients=5)

@@ -121,6 +121,7 @@ async def grow_replace_and_shrink(world):
     watching.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_reports_are_truthful_while_a_cluster_grows_replaces_a_server_and_shrinks(seed):
     play(seed, grow_replace_and_shrink, nodes=1, config=IN_ROUNDS)

@@ -48,15 +48,18 @@ def test_a_dropped_index_leaves_replicas_equal(
     play(1, drop_what_some_have_collected, config=FORGETFUL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", keyed_writes.__all__)
 def test_writes_agree_about_keys(name: str) -> None:
     play(1, getattr(keyed_writes, name))
 
 
+@pytest.mark.slow
 def test_the_key_of_a_hub_is_free_before_its_edges_are_gone() -> None:
     play(0, delete_a_hub_with_a_key, config=replace(SIM_CONFIG, limits=HUB_LIMITS))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_each_name_has_one_owner_whatever_fails(seed: int) -> None:
     run(seed, seconds=5, clients=0, bank_clients=0, unique_key_clients=4)

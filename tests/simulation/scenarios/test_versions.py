@@ -58,6 +58,7 @@ def test_the_cluster_version_waits_for_every_member(schedule, seed) -> None:
     play(seed, schedule)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_a_crash_during_the_upgrade_strands_no_server(seed) -> None:
     play(seed, upgrades.crash_while_folders_are_raised)

@@ -82,6 +82,7 @@ async def change(store: Store, random: Random, number: int) -> None:
         await store.delete([random.choice(edges if step == 8 and edges else nodes)], detach=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("indexed", [False, True])
 async def test_changes_are_seen_as_they_are_committed(indexed: bool) -> None:
     async def declare(store: Store) -> None:

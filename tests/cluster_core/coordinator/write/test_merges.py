@@ -91,12 +91,14 @@ async def test_whoever_merges_at_the_same_time_there_is_one(cluster: KotobaClust
     assert [one.created for one in results].count(True) == 1
 
 
+@pytest.mark.slow
 async def test_a_batch_merges_the_same_key_several_times(cluster: KotobaCluster) -> None:
     batch = [FindingOperation(merge(f"p{number % 5}", n=number)) for number in range(40)]
     assert created(await cluster.execute_batch(batch)) == {True: 5, False: 35}
     assert created(await cluster.execute_batch(batch, idempotency_key="again")) == {False: 40}
 
 
+@pytest.mark.slow
 async def test_of_a_batch_that_takes_too_long_those_are_known_that_had_their_turn(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -132,6 +134,7 @@ async def test_a_transaction_finds_what_it_made(cluster: KotobaCluster) -> None:
     assert ann.properties == {"email": "ann", "visits": 2}
 
 
+@pytest.mark.slow
 async def test_one_edge_or_one_for_each_value(cluster: KotobaCluster) -> None:
     for email in ("ann", "bob"):
         await cluster.execute_operation(merge(email))
@@ -176,6 +179,7 @@ async def test_another_index_refuses_a_merge(cluster: KotobaCluster) -> None:
     assert refused.value.extra["properties"] == ["number"]
 
 
+@pytest.mark.slow
 async def test_twins_are_named_until_they_differ(cluster: KotobaCluster) -> None:
     twins = [
         (await cluster.execute_operation(CreateNode(("Car",), {"plate": "ZH 1"}))).digest
@@ -248,6 +252,7 @@ async def test_keys_find_what_the_transaction_creates(cluster: KotobaCluster) ->
     assert [one.created for one in done.results] == [True, False, False]
 
 
+@pytest.mark.slow
 async def test_a_node_that_was_merged_may_be_renamed_and_merged_anew(
     cluster: KotobaCluster,
 ) -> None:
@@ -336,6 +341,7 @@ async def test_a_plan_by_a_key_that_cannot_be_is_refused_as_its_query_is(
             await ask(asked)
 
 
+@pytest.mark.slow
 async def test_others_get_their_turns_while_many_are_merged(cluster: KotobaCluster) -> None:
     turns: list[float] = []
 
@@ -357,6 +363,7 @@ async def test_others_get_their_turns_while_many_are_merged(cluster: KotobaClust
     assert max(turns) < sum(turns) / 4
 
 
+@pytest.mark.slow
 async def test_who_was_led_by_a_key_that_passes_on_looks_again(cluster: KotobaCluster) -> None:
     """The nodes swap their keys all the time; each of the updates finds one of them."""
     await cluster.execute_transaction([FindingOperation(merge(email)) for email in ("ann", "bob")])
@@ -408,6 +415,7 @@ async def test_a_merge_finds_the_edge_that_the_transaction_creates(cluster: Koto
     assert [one.created for one in done.results] == [True, True, False, False, True]
 
 
+@pytest.mark.slow
 async def test_a_merged_edge_has_its_key(cluster: KotobaCluster) -> None:
     """Also where it has another role by the time that it is changed."""
     ends = {"source_cid": by("ann"), "target_cid": by("ann")}

@@ -86,6 +86,7 @@ async def read(node: KotobaCluster) -> Model:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 async def test_each_operation_sees_those_before_it(seed: int) -> None:
     random, model = Random(seed), Model()

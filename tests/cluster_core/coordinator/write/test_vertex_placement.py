@@ -88,6 +88,7 @@ def test_a_single_creation_goes_to_a_partition_led_here(loop: SimLoop) -> None:
     assert used == led
 
 
+@pytest.mark.slow
 def test_single_creations_go_in_runs_that_grow_with_the_graph(loop: SimLoop) -> None:
     (placed,) = placed_over(loop, placement_of(Leaders()).place, 1, 6_000)
     runs = [len(list(run)) for _, run in groupby(placed)]
@@ -115,6 +116,7 @@ def in_batches(placement: StickyPlacement, size: int) -> Callable[[CreateNode], 
     return lambda vertex: placement.place_in(placement.for_batch(size), vertex)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 32, 1_000])
 def test_creations_of_batches_share_partitions_and_reach_all_of_them_alike(
     loop: SimLoop, size: int

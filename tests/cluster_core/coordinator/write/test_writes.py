@@ -80,6 +80,7 @@ async def test_a_large_batch_leaves_the_event_loop_to_others_now_and_then(
     assert max(evaluated.values()) <= JOBS_PER_TURN
 
 
+@pytest.mark.slow
 async def test_the_edges_of_a_large_batch_are_made_each_once(cluster: KotobaCluster) -> None:
     """They are transactions, begun in portions."""
     made = await cluster.execute_batch([BatchOperation(CreateNode())] * 50)

@@ -101,6 +101,7 @@ async def recovered_items(folder, file):
     return items
 
 
+@pytest.mark.slow
 async def test_a_damaged_log_costs_the_writes_after_the_damage(tmp_path, capsys):
     async with running(tmp_path / "live") as server:
         await fill(server)
@@ -134,6 +135,7 @@ async def test_a_copy_left_by_a_declined_recovery_is_not_used_once_the_store_has
         assert await rows(server, "MATCH (n) RETURN n.i") == [[1]]
 
 
+@pytest.mark.slow
 async def test_a_damaged_block_is_filled_from_the_raft_log(tmp_path):
     async with running(tmp_path) as server:
         await fill(server)
@@ -141,6 +143,7 @@ async def test_a_damaged_block_is_filled_from_the_raft_log(tmp_path):
     assert await recovered_items(tmp_path, file) == list(range(COUNT))
 
 
+@pytest.mark.slow
 async def test_what_refers_to_the_records_of_a_lost_block_is_removed(tmp_path, capsys):
     async with running(tmp_path, SHORT_LOGS) as server:
         await fill(server)

@@ -70,6 +70,7 @@ def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
     assert decode.call_count <= 6 < len(list(engine.scan(GATHERED, b"", b"\xff"))) / 10
 
 
+@pytest.mark.slow
 def test_no_turn_of_a_merge_grows_with_the_number_of_runs() -> None:
     numbers = random.Random(0).sample(range(10**6), 60_000)
     engine = gathered([[pair_of(b"I", n) for n in numbers[run::2_000]] for run in range(2_000)])

@@ -88,6 +88,7 @@ def packed(rows: list[Row]) -> tuple[list[Pair], list[Row]]:
     return sorted_pairs(packing.pairs), others
 
 
+@pytest.mark.slow
 def test_what_goes_the_short_way_has_the_keys_that_the_long_one_gives_it() -> None:
     blocks = dict.fromkeys((*USUAL, *UNUSUAL, *chain(*(damaged(USUAL[n]) for n in (0, 1, -1)))))
     rows = [created(block, 255 + number) for number, block in enumerate(blocks)]

@@ -25,6 +25,7 @@ def pairs(draw: st.DrawFn) -> Pair:
     return key, key[3:] * len(rest)
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(pairs(), max_size=12), min_size=1, max_size=4), pairs(), st.integers(0, 7))
 def test_they_are_sorted_and_searched_by_their_keys(
     lists: list[list[Pair]], other: Pair, size: int
@@ -45,6 +46,7 @@ def test_they_are_sorted_and_searched_by_their_keys(
     ]
 
 
+@pytest.mark.slow
 @given(st.lists(pairs(), min_size=1))
 def test_they_travel(some: list[Pair]) -> None:
     assert list(PairBatch.decode(PairBatch.of(some).encode())) == some

@@ -11,6 +11,7 @@ import pytest
 from tests.cluster_core.topology.membership.forming_schedules import World
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wipes", [False, True])
 @pytest.mark.parametrize("size", [2, 3, 4])
 def test_no_store_is_ever_in_two_clusters(size: int, wipes: bool) -> None:
@@ -29,6 +30,7 @@ def test_no_store_is_ever_in_two_clusters(size: int, wipes: bool) -> None:
     assert foundings > 400, "the schedules found something at all"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3, 5])
 def test_nodes_with_equal_lists_found_one_cluster_after_any_crashes(size: int) -> None:
     for seed in range(200):

@@ -213,6 +213,7 @@ def test_the_more_accusers_confirm_a_suspicion_the_sooner_it_is_believed() -> No
 # Who is not.
 
 
+@pytest.mark.slow
 def test_on_an_overbooked_machine_nobody_is_wrongly_accused() -> None:
     """For ten minutes most processes stand still again and again, for up to four seconds, and a
     tenth of all that is sent is lost. Nobody is called failed; and those who are well are not even
