@@ -20,7 +20,7 @@ from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.predicates import predicate
 from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import last_value
+from cluster_core.storage.mvcc import last_value, visible_batches
 
 __all__ = ["PAUSE_AFTER", "TaskContext", "fitting", "weight_of"]
 
@@ -149,20 +149,7 @@ class TaskContext:
 
         Yields the number of pairs read and the visible ones, whose keys include their timestamps.
         """
-        oldest = _pack_u64(keys.TIMESTAMP_MAX - self.timestamp)
-        scan = self.engine.scan(DATA, begin, end)
-        done = b""
-        while pairs := scan.fetch():
-            visible = []
-            for pair in pairs:
-                key, value = pair
-                user_key = key[:-8]
-                if user_key == done or key[-8:] < oldest:
-                    continue
-                done = user_key
-                if value:
-                    visible.append(pair)
-            yield len(pairs), visible
+        return visible_batches(self.engine.scan(DATA, begin, end), self.timestamp)
 
 
 def weight_of(visible: list[tuple[bytes, bytes]]) -> int:

@@ -27,7 +27,15 @@ from cluster_core.common.ports import DATA, Engine, Scan
 from cluster_core.common.types import Timestamp
 from cluster_core.storage.keys import ALL_VERSIONS, TIMESTAMP_MAX
 
-__all__ = ["last_value", "newest", "read_at", "scan_at", "scan_newest", "versions"]
+__all__ = [
+    "last_value",
+    "newest",
+    "read_at",
+    "scan_at",
+    "scan_newest",
+    "versions",
+    "visible_batches",
+]
 
 _U64: Final = Struct(">Q")
 _pack: Final = _U64.pack
@@ -77,7 +85,7 @@ def scan_at(
     Yields ``(user_key, timestamp of the version, value)`` in key order, without tombstones. Writes
     after the call are not visible.
     """
-    return _visible(engine.scan(DATA, begin, end), _pack(TIMESTAMP_MAX - timestamp))
+    return _visible(engine.scan(DATA, begin, end), timestamp)
 
 
 def scan_newest(
@@ -87,23 +95,25 @@ def scan_newest(
 
     With ``dead``, tombstones are yielded too, so that the caller can pause in a long run of them.
     """
-    return _visible(engine.scan(DATA, begin, end), b"\0" * 8, dead=dead)
+    return _visible(engine.scan(DATA, begin, end), TIMESTAMP_MAX, dead=dead)
 
 
-def _visible(
-    scan: Scan, oldest: bytes, *, dead: bool = False
-) -> Iterator[tuple[bytes, Timestamp, bytes]]:
-    """The first version of each user key whose inverted timestamp is not below ``oldest``.
+def visible_batches(
+    scan: Scan, timestamp: Timestamp, *, dead: bool = False
+) -> Iterator[tuple[int, list[tuple[bytes, bytes]]]]:
+    """Apply MVCC visibility at ``timestamp`` to a scan, one engine batch at a time.
 
-    The inner loop of every traversal: bytes are compared, and a timestamp is decoded only where it
-    is yielded. Measured 0.5 us a version over what the engine takes to read it.
+    Yields the number of pairs read and the visible ones, whose keys include their timestamps.
+    This is the inner loop of every scan, so it compares bytes and decodes nothing.
     """
-    unpack_from = _unpack_from
+    oldest = _pack(TIMESTAMP_MAX - timestamp)
     done = b""  # the last user key whose visible version was found
     skipped = 0
     user_key = b""
     while pairs := scan.fetch():
-        for key, value in pairs:
+        visible = []
+        for pair in pairs:
+            key, value = pair
             user_key = key[:-8]
             if user_key == done or key[-8:] < oldest:
                 skipped += 1
@@ -111,7 +121,16 @@ def _visible(
                 done = user_key
                 skipped = 0
                 if value or dead:
-                    yield user_key, TIMESTAMP_MAX - unpack_from(key, len(user_key))[0], value
+                    visible.append(pair)
+        yield len(pairs), visible
         if skipped > SKIP_MAX:
             scan.seek(user_key + (ALL_VERSIONS if user_key == done else oldest))
             skipped = 0
+
+
+def _visible(
+    scan: Scan, timestamp: Timestamp, *, dead: bool = False
+) -> Iterator[tuple[bytes, Timestamp, bytes]]:
+    for _, visible in visible_batches(scan, timestamp, dead=dead):
+        for key, value in visible:
+            yield key[:-8], TIMESTAMP_MAX - _unpack_from(key, len(key) - 8)[0], value
