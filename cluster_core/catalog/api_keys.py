@@ -45,7 +45,7 @@ from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 
 __all__ = [
-    "ANYBODY",
+    "ANONYMOUS",
     "KEYS_MAX",
     "KEY_NAME_PATTERN",
     "ApiKey",
@@ -94,7 +94,7 @@ class ApiKey(msgspec.Struct, array_like=True, frozen=True):
         return self.role == "admin" and self.expires_at is None
 
 
-ANYBODY: Final = ApiKey("", "", "admin", b"", 0)
+ANONYMOUS: Final = ApiKey("", "", "admin", b"", 0)
 """The anonymous principal of a cluster without keys."""
 
 
@@ -167,7 +167,7 @@ class ApiKeys:
     # Authentication.
 
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
-        """Return the key with this SHA-256 digest, or ANYBODY while the cluster has no keys.
+        """Return the key with this SHA-256 digest, or ANONYMOUS while the cluster has no keys.
 
         Returns None for a missing, unknown, expired or revoked key. Raises Unavailable if the table
         may be out of date, unless ``may_be_old``. Takes about 1 us.
@@ -176,7 +176,7 @@ class ApiKeys:
         if not may_be_old:
             self._require_current()
         if not self._table.keys:
-            return ANYBODY
+            return ANONYMOUS
         key = None if digest is None else self._by_id.get(digest[:8])
         if key is None or digest is None or not compare_digest(key.digest, digest):
             return None
@@ -335,7 +335,7 @@ class ApiKeys:
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
             draft.put(_BORROWED_KEY, ids)
 
-    def lend_all(self, draft: Draft, evaluation: Evaluation) -> None:
+    def mark_all_borrowed(self, draft: Draft, evaluation: Evaluation) -> None:
         """Mark all keys as borrowed, so that the new primary controls their revocation."""
         draft.put(_BORROWED_KEY, _ids_of(self._newest(evaluation).keys))
 

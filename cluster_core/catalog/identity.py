@@ -20,7 +20,7 @@ from cluster_core.storage import MemoryEngine, keys
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.membership.members import Member, initial_members
 
-__all__ = ["Identity", "founded_records"]
+__all__ = ["Identity", "membership_records"]
 
 _IDENTITY = keys.NODE_SCOPE + b"identity"
 _STARTS = keys.NODE_SCOPE + b"starts"
@@ -40,7 +40,7 @@ class _Stored(msgspec.Struct, array_like=True, frozen=True):
 _decode_stored = msgspec.msgpack.Decoder(_Stored).decode
 
 
-def founded_records(
+def membership_records(
     initial_cluster: InitialCluster, known: KnownMembers
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the RAFT column family pairs that record a server's cluster membership."""
@@ -86,7 +86,7 @@ class Identity:
         assert self.initial_cluster is not None
         assert self.known is not None
         stored = msgspec.msgpack.encode(_Stored(name, self.store_id))
-        return {_IDENTITY: stored, **dict(founded_records(self.initial_cluster, self.known))}
+        return {_IDENTITY: stored, **dict(membership_records(self.initial_cluster, self.known))}
 
     @classmethod
     def from_records(cls, records: Mapping[bytes, bytes], name: NodeName) -> Identity | None:
@@ -132,7 +132,7 @@ class Identity:
     ) -> None:
         """Persist this server's cluster and the records of its initial replicas."""
         assert self.initial_cluster is None
-        await self._save([*founded_records(initial_cluster, known), *residents])
+        await self._save([*membership_records(initial_cluster, known), *residents])
         self.initial_cluster, self.known = initial_cluster, known
 
     def remember(self, known: KnownMembers) -> Batch:

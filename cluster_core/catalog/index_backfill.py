@@ -57,7 +57,7 @@ from cluster_core.graph.records import (
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["IndexBackfill"]
@@ -288,7 +288,7 @@ class IndexBackfill:
                 await asyncio.wait(waits, timeout=LOCK_WAIT_S)
                 for wait in waits:
                     wait.cancel()
-                    unheeded(wait)
+                    ignore_outcome(wait)
             await asyncio.sleep(0)
             entities = locked
 

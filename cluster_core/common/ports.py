@@ -126,7 +126,7 @@ class Engine(Protocol):
 
     def table(self) -> AbstractContextManager[SstWriter]: ...
 
-    def is_crowded(self) -> bool:
+    def has_l0_backlog(self) -> bool:
         """Return whether ingesting more SST files would stall writes until a compaction."""
         ...
 

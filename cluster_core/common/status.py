@@ -12,7 +12,7 @@ import msgspec
 from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp
 
 __all__ = [
-    "OF_FOLLOWERS",
+    "STANDBY_PIN_PREFIX",
     "VERSION",
     "BackupJobStatus",
     "BackupStatus",
@@ -169,7 +169,7 @@ class TaskStatus(msgspec.Struct, array_like=True, frozen=True):
         return f"background task '{self.name}' failed on {server} ({self.error}); {outcome}"
 
 
-OF_FOLLOWERS: Final = "follower-"
+STANDBY_PIN_PREFIX: Final = "follower-"
 """Name prefix of the pins that standby clusters hold."""
 
 

@@ -19,7 +19,7 @@ from cluster_core.graph.indexes import value_key
 from cluster_core.graph.records import EDGE, record_kind, record_labels, record_properties
 from cluster_core.storage import keys
 
-__all__ = ["Footprint", "PredicateRead", "Ranges", "ReadSet"]
+__all__ = ["PredicateRead", "Ranges", "ReadSet", "ReadSetMatcher"]
 
 Ranges = tuple[tuple[bytes, bytes], ...]
 """Ranges of index value keys: disjoint, ascending, ``begin <= key < end``."""
@@ -89,7 +89,7 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
         return any(sieve.kind == EDGE for sieve in self.sieves)
 
 
-class Footprint:
+class ReadSetMatcher:
     """A read set, indexed for testing many writes against it."""
 
     def __init__(self, read_set: ReadSet) -> None:

@@ -46,9 +46,9 @@ from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import ExpandResult, HistoryResult, HistoryTask, Stored
 from cluster_core.storage import keys
 
-__all__ = ["NOTHING_SOUGHT", "execute"]
+__all__ = ["NO_KEY_LOOKUPS", "execute"]
 
-NOTHING_SOUGHT: Final[Mapping[Digest, KeyLookup]] = MappingProxyType({})
+NO_KEY_LOOKUPS: Final[Mapping[Digest, KeyLookup]] = MappingProxyType({})
 
 
 async def execute(
@@ -57,7 +57,7 @@ async def execute(
     point: ReadPoint,
     limits: LimitConfig,
     deadline: float,
-    sought: Mapping[Digest, KeyLookup] = NOTHING_SOUGHT,
+    sought: Mapping[Digest, KeyLookup] = NO_KEY_LOOKUPS,
 ) -> QueryResult:
     """Execute ``query`` on the snapshot ``point``, until ``deadline`` in event-loop time.
 

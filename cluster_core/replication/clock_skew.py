@@ -95,7 +95,7 @@ class VerifiedWallClock:
         return Reading(self._wall.wall_ms(), self.steady_s())
 
     @property
-    def is_believed(self) -> bool:
+    def is_trusted(self) -> bool:
         return self._believed is not None
 
     def believe(self, reading: Reading) -> None:
@@ -111,7 +111,7 @@ class VerifiedWallClock:
 class ClockSkewMonitor:
     """Compares this server's wall clock with its peers', and tracks which clocks are ahead.
 
-    ``judges()`` returns the servers whose clocks count. ``on_believed`` is called when the clock is
+    ``judges()`` returns the servers whose clocks count. ``on_trusted`` is called when the clock is
     first trusted.
     """
 
@@ -123,14 +123,14 @@ class ClockSkewMonitor:
         *,
         judges: Callable[[], Collection[NodeId]],
         offset_ms_max: int,
-        on_believed: Callable[[], None],
+        on_trusted: Callable[[], None],
     ) -> None:
         self._wall = wall
         self._rpc = rpc
         self._clock = clock
         self._judges = judges
         self._offset_ms_max = offset_ms_max
-        self._on_believed = on_believed
+        self._on_believed = on_trusted
         self._peers: dict[NodeId, int] = {}
         """The self-reported offsets of peers whose clocks are too far ahead."""
         self._own_ahead_ms = 0
@@ -167,13 +167,13 @@ class ClockSkewMonitor:
 
     def look(self, now: float) -> None:
         """Start a round if one is due or the clock is not yet trusted. ``now`` is loop time."""
-        if now >= self._next_round or not self._wall.is_believed:
+        if now >= self._next_round or not self._wall.is_trusted:
             self._next_round = now + ROUND_EVERY_S * max(1, len(self._rpc.peers) / PEERS_PER_S)
             self._begin_round()
 
     def on_peer_up(self, peer: NodeId) -> None:
         """Start a round if the clock is not yet trusted: this peer may complete a majority."""
-        if not self._wall.is_believed:
+        if not self._wall.is_trusted:
             self._begin_round()
 
     def on_peer_down(self, peer: NodeId) -> None:
@@ -222,7 +222,7 @@ class ClockSkewMonitor:
             self._note(ahead_ms)
             return
         self._note(0)
-        first = not self._wall.is_believed
+        first = not self._wall.is_trusted
         self._wall.believe(reading)
         if first:
             self._on_believed()

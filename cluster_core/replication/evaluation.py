@@ -23,7 +23,7 @@ from cluster_core.graph.indexes import (
     maintained,
 )
 from cluster_core.graph.parts import LARGE_DETACH
-from cluster_core.graph.read_set import Footprint
+from cluster_core.graph.read_set import ReadSetMatcher
 from cluster_core.graph.records import record_entity
 from cluster_core.graph.unique import UniqueIndexes, unique_indexes
 from cluster_core.replication.command import Command, encode_command
@@ -59,7 +59,7 @@ class Evaluation:
         self.is_timed = timed_since(engine, group) is not None
         """True if idempotency records are also indexed by time."""
         self.locks = LockTable()
-        self.held: dict[bytes, tuple[Intent, Footprint]] = {}
+        self.held: dict[bytes, tuple[Intent, ReadSetMatcher]] = {}
         """The undecided intents that have a read set, by transaction."""
         self.read_floor = 0
         """The index promised to a snapshot read. Later strong reads must have applied it."""
@@ -274,7 +274,7 @@ class Evaluation:
         self._intents[intent.transaction] = intent
         self.locks.acquire(intent.locks, (intent.begin, intent.transaction))
         if intent.read_set is not None:
-            self.held[intent.transaction] = (intent, Footprint(intent.read_set))
+            self.held[intent.transaction] = (intent, ReadSetMatcher(intent.read_set))
 
     def _drop(self, intent: Intent) -> None:
         self._intents.pop(intent.transaction, None)

@@ -132,18 +132,22 @@ class IntentIndex:
         return [intent for intent, seen in self._intents.values() if seen < moment]
 
     def undecided(
-        self, timestamp: Timestamp, names: Collection[Name] | None, *, past_holds: bool = False
+        self,
+        timestamp: Timestamp,
+        names: Collection[Name] | None,
+        *,
+        skip_detach_locks: bool = False,
     ) -> Intent | None:
         """An intent on one of ``names`` that was prepared at or below ``timestamp``, if any.
 
-        If ``names`` is None, any intent counts except read-only ones and, with ``past_holds``,
+        If ``names`` is None, any intent counts except read-only ones and, with ``skip_detach_locks``,
         those that only lock edges.
         """
         if not self._intents:
             return None
         if names is None:
             for intent, _ in self._intents.values():
-                is_passed = intent.only_reads or (past_holds and intent.only_holds)
+                is_passed = intent.only_reads or (skip_detach_locks and intent.only_holds)
                 if intent.prepared <= timestamp and not is_passed:
                     return intent
             return None

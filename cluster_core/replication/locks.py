@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from cluster_core.common.types import EntityId
 from cluster_core.graph.parts import LockKind
-from cluster_core.replication.waiters import Waiters, unheeded
+from cluster_core.replication.waiters import Waiters, ignore_outcome
 
 __all__ = ["LockTable", "Priority"]
 
@@ -82,7 +82,7 @@ class LockTable:
     def released(self, entity: EntityId) -> asyncio.Future[None]:
         """A future for the next lock release on ``entity``. The caller may abandon it."""
         future = self._waiting.setdefault(entity, Waiters()).wait()
-        unheeded(future)
+        ignore_outcome(future)
         return future
 
     def abandon(self, error: Exception) -> None:

@@ -36,7 +36,7 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 
 __all__ = [
@@ -322,7 +322,7 @@ class MvccGarbageCollector:
         draft.advance(self._clock.now())
         draft.move_horizon(wanted)
         deadline = within(self._deadline_s)
-        unheeded(replica.propose(draft, deadline))
+        ignore_outcome(replica.propose(draft, deadline))
 
     async def _collect(self, replica: Replica) -> None:
         """Collect everything below the currently applied GC threshold."""

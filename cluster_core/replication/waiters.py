@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final, Generic, TypeVar
 
-__all__ = ["Waiters", "unheeded"]
+__all__ = ["Waiters", "ignore_outcome"]
 
 PRUNE_MIN: Final = 64
 
@@ -59,7 +59,7 @@ class Waiters(Generic[_Told]):
                 future.set_exception(error)
 
 
-def unheeded(future: asyncio.Future[Any]) -> None:
+def ignore_outcome(future: asyncio.Future[Any]) -> None:
     """Mark ``future`` as possibly unawaited, so that its failure is not logged."""
     future.add_done_callback(_look)
 

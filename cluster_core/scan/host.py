@@ -113,14 +113,14 @@ class QueryHost(Protocol):
         timestamp: Timestamp,
         names: Collection[Name] | None,
         *,
-        past_holds: bool = False,
+        skip_detach_locks: bool = False,
     ) -> None:
         """Wait until every intent on ``names`` prepared at or below ``timestamp`` is applied or
         aborted.
 
         An intent is *on* an entity if it locks it: it may write its record or one of its adjacency
         entries (``source`` of OUT, ``target`` of IN). None means every intent in the partition.
-        ``past_holds`` then skips the intents of :meth:`detaching` that write nothing themselves; it
+        ``skip_detach_locks`` then skips the intents of :meth:`detaching` that write nothing themselves; it
         is for callers that read no edges, or settle the ends of each edge.
 
         Raises :class:`ReadAgain` if the read is strong and an intent committed above ``timestamp``.

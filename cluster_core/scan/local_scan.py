@@ -71,7 +71,7 @@ async def _scan_in_place(task: ScanTask, work: TaskContext) -> ScanResult:
         after = _after_in(partition, task.after)
         if after is None:
             continue
-        await work.settle_all(partition, past_holds=task.kind == VERTEX)
+        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         for pairs, told in _in_place(task, partition, after, work):
             await work.yield_if_used_up()
             for key, record in pairs:
@@ -130,7 +130,7 @@ async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
     best = _Best(task.limit + 1, work.budget.bytes)
     order = compile_order(task.order_by)
     for partition in sorted(set(task.partitions)):
-        await work.settle_all(partition, past_holds=task.kind == VERTEX)
+        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         here = _pack_u16(partition)
         for pairs in _in_any_order(task.access, task.kind, partition, work):
             for key, record in pairs:
@@ -165,7 +165,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
     heads: list[tuple[Row, int]] = []
     fits = fitting(task.kind, task.labels, task.where)
     for partition in sorted(set(task.partitions)):
-        await work.settle_all(partition, past_holds=task.kind == VERTEX)
+        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         (order,) = task.order_by
         stream = rows_in_order(task.access, task.kind, order, partition, task.after, work)
         streams.append(stream)
@@ -270,7 +270,7 @@ async def _count(task: CountTask, work: TaskContext) -> CountResult:
     groups = _Groups(task.groups_max, work.budget.bytes)
     enter = _enter_entries if task.access.counts(task.group_by) else _enter_records
     for partition in sorted(set(task.partitions)):
-        await work.settle_all(partition, past_holds=task.kind == VERTEX)
+        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         for _ in enter(task, partition, groups, work):
             await work.yield_if_used_up()
             bound = groups.bound or ("scanned" if work.exhausted else None)

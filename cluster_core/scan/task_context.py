@@ -62,10 +62,12 @@ class TaskContext:
         if not self.point.skip_intents:
             await self.host.settle(partition, self.timestamp, names)
 
-    async def settle_all(self, partition: int, *, past_holds: bool) -> None:
+    async def settle_all(self, partition: int, *, skip_detach_locks: bool) -> None:
         """Wait for all intents in ``partition``; see :meth:`QueryHost.settle`."""
         if not self.point.skip_intents:
-            await self.host.settle(partition, self.timestamp, None, past_holds=past_holds)
+            await self.host.settle(
+                partition, self.timestamp, None, skip_detach_locks=skip_detach_locks
+            )
 
     async def settle_each(self, partitions: list[int], names: Sequence[Name]) -> None:
         """Wait for the intents on each name, in the partition at the same index."""

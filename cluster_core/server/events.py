@@ -12,7 +12,7 @@ from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.errors import ClockCeiling
 from cluster_core.graph.events import ClusterEvent, EventType
-from cluster_core.jobs.ingest.job import Job
+from cluster_core.jobs.ingest.job import IngestJob
 from cluster_core.replication.replica import Replica
 from cluster_core.topology.membership.failure_detector import Transition
 from cluster_core.topology.membership.members import Member, MemberList, State
@@ -91,7 +91,7 @@ class EventReporter:
         partition = None if group == META_GROUP else group - 1
         self.publish(type_, node, partition=partition)
 
-    def restore_changed(self, job: Job) -> None:
+    def restore_changed(self, job: IngestJob) -> None:
         log.info("restore state: %s", job.state)
         self.publish(EventType.RESTORE_CHANGED, self._node_id, detail=job.state)
 

@@ -65,7 +65,7 @@ class JoinProgress:
                 f"the clock of this server is {ahead_ms / 1000:.1f} s ahead of the members'; "
                 f"correct it to let the server join"
             )
-        if not self._wall.is_believed:
+        if not self._wall.is_trusted:
             return "this server is joining and waits for the clocks of most members"
         try:
             await self._members.arrive(within(ASK_TIMEOUT_S))

@@ -16,7 +16,7 @@ from hmac import compare_digest
 from pathlib import Path
 from typing import Final, TypeVar
 
-from cluster_core.catalog.api_keys import ANYBODY, ApiKey, ApiKeys, initial_keys
+from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, initial_keys
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, Endpoints
 from cluster_core.common.config import ClusterConfig
@@ -547,8 +547,8 @@ class Lifecycle:
             raise Unavailable(damage.describe())
         if self._api_keys is not None:
             return self._api_keys.identify(digest, may_be_old=may_be_old)
-        (key,) = initial_keys(self.config.keys.admin) or (ANYBODY,)
-        if key is ANYBODY or (digest is not None and compare_digest(digest, key.digest)):
+        (key,) = initial_keys(self.config.keys.admin) or (ANONYMOUS,)
+        if key is ANONYMOUS or (digest is not None and compare_digest(digest, key.digest)):
             return key
         if digest is None:
             return None

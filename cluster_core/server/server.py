@@ -404,7 +404,7 @@ class Server:
             self.clock,
             judges=lambda: self.member_directory.members.timekeepers,
             offset_ms_max=config.replication.clock_offset_ms_max,
-            on_believed=self.host.flush_soon,
+            on_trusted=self.host.flush_soon,
         )
         self.join_progress = JoinProgress(self.members, self.clocks, self._wall)
 

@@ -221,7 +221,7 @@ class MemoryEngine:
     def table(self) -> nullcontext[_MemoryTable]:
         return nullcontext(_MemoryTable())
 
-    def is_crowded(self) -> bool:
+    def has_l0_backlog(self) -> bool:
         return False
 
     def get(self, family: int, key: bytes) -> bytes | None:

@@ -244,7 +244,7 @@ class RocksEngine:
     def table(self) -> AbstractContextManager[RocksSstWriter]:
         return self._tables.draft()
 
-    def is_crowded(self) -> bool:
+    def has_l0_backlog(self) -> bool:
         self._writable()
         files = self._families[DATA].property_int_value("rocksdb.num-files-at-level0")
         return (files or 0) >= _CROWDED_FILES

@@ -41,7 +41,7 @@ from cluster_core.graph.unique import partition_of_key
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
@@ -173,7 +173,7 @@ class Executor:
         if begun is _Begun.WRITTEN:
             applied = replica.propose(draft, deadline)
             if durable_here:
-                unheeded(applied)
+                ignore_outcome(applied)
                 await replica.durable(draft.index)
             else:
                 await applied
@@ -262,7 +262,7 @@ class Executor:
         if draft:
             proposed = applied = replica.propose(draft, deadline)
             if durable_here:
-                unheeded(proposed)
+                ignore_outcome(proposed)
                 applied = replica.durable(draft.index)
         # Confirm after proposing, because these results may depend on the proposed writes.
         confirmed = confirm(replica) if confirming else None

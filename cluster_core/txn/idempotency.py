@@ -36,15 +36,15 @@ from cluster_core.txn.items import StoredResponse
 
 __all__ = [
     "IdempotencyRecord",
-    "decode_remembered",
-    "encode_remembered",
+    "decode_idempotency_record",
+    "encode_idempotency_record",
     "forget",
+    "idempotency_record_key",
     "owner_of",
     "owners_refused",
     "recall",
     "remember",
     "remember_batch",
-    "remembered_key",
     "require_record_quota",
 ]
 
@@ -69,11 +69,11 @@ class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True):
         return TransactionResult(self.results, self.timestamp)
 
 
-encode_remembered: Final = msgspec.msgpack.Encoder().encode
-decode_remembered: Final = msgspec.msgpack.Decoder(IdempotencyRecord).decode
+encode_idempotency_record: Final = msgspec.msgpack.Encoder().encode
+decode_idempotency_record: Final = msgspec.msgpack.Decoder(IdempotencyRecord).decode
 
 
-def remembered_key(group: GroupId, dedupe: bytes) -> bytes:
+def idempotency_record_key(group: GroupId, dedupe: bytes) -> bytes:
     """Return the storage key of an idempotency record, or of a response within a batch."""
     is_answer = len(dedupe) > NONCE_BYTES
     return keys.answer(group, dedupe) if is_answer else keys.dedupe(group, dedupe)
@@ -85,12 +85,12 @@ def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> Idempot
     Raises IdempotencyKeyReused if it belongs to a different request, and RefusedBefore if it holds
     an error.
     """
-    value = evaluation.plain(remembered_key(evaluation.group, dedupe))
+    value = evaluation.plain(idempotency_record_key(evaluation.group, dedupe))
     if value is None:
         return None
     if evaluation.mode.name == "following":
         raise evaluation.mode.refusal()  # a standby may have applied only part of a window
-    entry = decode_remembered(value)
+    entry = decode_idempotency_record(value)
     if entry.fingerprint != fingerprint:
         raise IdempotencyKeyReused(
             "this Idempotency-Key was used for a different request; use a new key"
@@ -128,7 +128,7 @@ def require_record_quota(replica: Replica, dedupe: bytes) -> None:
 
 def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: IdempotencyRecord) -> None:
     """Add an idempotency record to the command that performs the request's write."""
-    draft.put(remembered_key(replica.group, dedupe), encode_remembered(entry))
+    draft.put(idempotency_record_key(replica.group, dedupe), encode_idempotency_record(entry))
     draft.note_asked(dedupe, entry.timestamp)
 
 
@@ -141,10 +141,10 @@ def remember_batch(
     """
     key = keys.dedupe(replica.group, batch)
     if not draft.has_put(key):
-        draft.put(key, encode_remembered(IdempotencyRecord(fingerprint, [], timestamp)))
+        draft.put(key, encode_idempotency_record(IdempotencyRecord(fingerprint, [], timestamp)))
         draft.note_asked(batch, timestamp)
 
 
 def forget(replica: Replica, draft: Draft, dedupe: bytes) -> None:
     """Delete the record of an aborted transaction, so that a retry executes again."""
-    draft.delete(remembered_key(replica.group, dedupe))
+    draft.delete(idempotency_record_key(replica.group, dedupe))

@@ -43,7 +43,7 @@ from cluster_core.replication.intents import Intent
 from cluster_core.replication.locks import Priority
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.txn.read_validation import (
     conflicting_reader,
@@ -277,7 +277,7 @@ class Participant:
             await self._prepare_all(items, round_, deadline)
         except asyncio.CancelledError:
             for abandoned in round_.applied:
-                unheeded(asyncio.ensure_future(abandoned))
+                ignore_outcome(asyncio.ensure_future(abandoned))
             raise
         answers = [answer for answer in round_.answers if answer is not None]
         assert len(answers) == len(items)

@@ -27,7 +27,7 @@ from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, Outdated
 from cluster_core.graph.indexes import IndexState
 from cluster_core.graph.parts import Part, decode_change
-from cluster_core.graph.read_set import Footprint, ReadSet
+from cluster_core.graph.read_set import ReadSet, ReadSetMatcher
 from cluster_core.graph.records import EDGE, VERTEX, edge_ends
 from cluster_core.graph.unique import index_of
 from cluster_core.replication.evaluation import Evaluation
@@ -53,7 +53,7 @@ def validate_read_set(evaluation: Evaluation, read_set: ReadSet) -> None:
     """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
     if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
         raise Outdated("the history since the statement's snapshot is no longer retained")
-    footprint = Footprint(read_set)
+    footprint = ReadSetMatcher(read_set)
     if (
         _has_newer_entry(evaluation, read_set)
         or _has_newer_list(evaluation, read_set)
@@ -87,7 +87,7 @@ def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
     return False
 
 
-def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
+def _has_newer_change(evaluation: Evaluation, footprint: ReadSetMatcher) -> bool:
     """Check the predicate reads against the snapshot and newest versions, ignoring those
     between.
     """
@@ -109,7 +109,7 @@ def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
     return _differs(evaluation, footprint, newest)
 
 
-def _has_newer_in_flight(evaluation: Evaluation, footprint: Footprint) -> bool:
+def _has_newer_in_flight(evaluation: Evaluation, footprint: ReadSetMatcher) -> bool:
     since = footprint.read_set.since
     if footprint.read_set.sieves and evaluation.hides_version(since):
         raise Conflict("the leader has not yet applied the data that was read")
@@ -117,7 +117,7 @@ def _has_newer_in_flight(evaluation: Evaluation, footprint: Footprint) -> bool:
 
 
 def _differs(
-    evaluation: Evaluation, footprint: Footprint, newer: Iterable[tuple[bytes, bytes]]
+    evaluation: Evaluation, footprint: ReadSetMatcher, newer: Iterable[tuple[bytes, bytes]]
 ) -> bool:
     def as_read(user_key: bytes) -> bytes:
         return evaluation.stored_at(user_key, footprint.read_set.since)
@@ -130,7 +130,7 @@ def _differs(
 
 def conflicting_writer(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
     """Return the oldest undecided intent whose writes would touch ``read_set``."""
-    footprint = Footprint(read_set)
+    footprint = ReadSetMatcher(read_set)
     return _oldest(
         intent
         for intent in evaluation.intents()
@@ -156,7 +156,7 @@ def _oldest(intents: Iterable[Intent]) -> Intent | None:
 
 
 def _would_touch(
-    evaluation: Evaluation, footprint: Footprint, writes: Writes, detach: EntityId
+    evaluation: Evaluation, footprint: ReadSetMatcher, writes: Writes, detach: EntityId
 ) -> bool:
     if detach and _has_edge_of(evaluation, footprint.read_set, detach):
         return True

@@ -22,7 +22,7 @@ from cluster_core.errors import KotobaError
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
-from cluster_core.txn.idempotency import decode_remembered, owner_of, owners_refused
+from cluster_core.txn.idempotency import decode_idempotency_record, owner_of, owners_refused
 from cluster_core.txn.participant import BEGIN_FLOOR, begin_floor
 from cluster_core.txn.records import RecordState, decode_transaction
 from cluster_core.txn.recovery import Recovery, walk, walk_records
@@ -186,10 +186,13 @@ async def _expired(
     """
     async with aclosing(walk(replica, keys.DEDUPE)) as entries:
         async for key, value in entries:
-            entry, name = decode_remembered(value), key[len(keys.dedupe(replica.group, b"")) :]
+            entry, name = (
+                decode_idempotency_record(value),
+                key[len(keys.dedupe(replica.group, b"")) :],
+            )
             if entry.timestamp < oldest:
                 below = [] if entry.results else await _answers(replica, name)
-                if all(decode_remembered(answer).timestamp < oldest for _, answer in below):
+                if all(decode_idempotency_record(answer).timestamp < oldest for _, answer in below):
                     for answer in below:
                         yield answer
                     yield key, value

@@ -44,7 +44,7 @@ from cluster_core.replication.intents import Intent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.rpc import decoded
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.detach import EdgeDeletion
@@ -238,7 +238,7 @@ class TwoPhaseCommit:
                 self._router.forget(item.group)
                 transaction.fail(NoLeader(failure.detail))
             return
-        unheeded(done)
+        ignore_outcome(done)
         for (transaction, item), answer in zip(pairs, answers, strict=True):
             if answer.error is not None:
                 error = error_from_fields(answer.error)
@@ -255,7 +255,7 @@ class TwoPhaseCommit:
     ) -> tuple[list[Prepared], asyncio.Future[bytes]]:
         rpc = self._router.rpc
         notify, done = rpc.expect(node, deadline=deadline)
-        unheeded(done)
+        ignore_outcome(done)
         body = encode_message(PrepareRequest(items, notify, left_ms(deadline)))
         try:
             answer = await rpc.request(node, "txn.prepare", body, deadline=deadline)

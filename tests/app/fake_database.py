@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.catalog.api_keys import ANYBODY, ApiKey, Role
+from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, Role
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.metrics import Durations, ServerMetrics
 from cluster_core.common.status import (
@@ -52,7 +52,7 @@ from cluster_core.graph.operations import (
     TransactionResult,
 )
 from cluster_core.jobs.backup.backups import ArchivePage
-from cluster_core.jobs.ingest.job import Job
+from cluster_core.jobs.ingest.job import IngestJob
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.access_path import Explanation, explain
 from cluster_core.scan.plan import Blocks, Get, Query
@@ -333,7 +333,7 @@ class FakeDatabase:
         if self.cut_off and not may_be_old:
             raise Unavailable("cut off")
         if not self.api_keys:
-            return ANYBODY
+            return ANONYMOUS
         return None if digest is None else self.api_keys.get(digest)
 
     async def create_key(self, name: str, role: Role, digest: bytes, **how: Any) -> ApiKey:
@@ -363,7 +363,7 @@ class FakeDatabase:
 
     def _restore(self, asked: Any, **how: Any) -> RestoreStatus:
         self._note(asked, **how)
-        return Job(TIMESTAMP, "/backups", "c1", began=TIMESTAMP).status()
+        return IngestJob(TIMESTAMP, "/backups", "c1", began=TIMESTAMP).status()
 
     async def restore(self, target: str, **how: Any) -> RestoreStatus:
         return self._restore(("restore", target), **how)

@@ -34,7 +34,7 @@ from kotoba_server.traces import start_traces
 if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
     from kotoba_server.gateway.main import Gateway
-    from kotoba_server.http.server import Reception
+    from kotoba_server.http.server import ProtocolFactory
     from kotoba_server.peers.transport import HttpTransport
 
 __all__ = ["serve"]
@@ -200,7 +200,7 @@ def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
     )
 
 
-def _bolt_of(transport: HttpTransport) -> Reception:
+def _bolt_of(transport: HttpTransport) -> ProtocolFactory:
     """Return the Bolt connection factory. It uses the HTTP gateway, which is set before any client
     can connect.
     """

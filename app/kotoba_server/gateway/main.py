@@ -70,7 +70,7 @@ from kotoba_server.gateway.routes import (
 from kotoba_server.gateway.schemas.events import event_schemas
 from kotoba_server.gateway.schemas.keys import document_access
 from kotoba_server.gateway.schemas.status import Root
-from kotoba_server.gateway.schemas.values import say_widths
+from kotoba_server.gateway.schemas.values import add_number_formats
 from kotoba_server.gateway.websockets import serve_socket
 from kotoba_server.request_ids import with_id
 from kotoba_server.version import package_version
@@ -151,7 +151,7 @@ class _Api(FastAPI):
             document = super().openapi()
             document["components"]["schemas"].update(event_schemas())
             document_access(document, ROLES)
-            say_widths(document)
+            add_number_formats(document)
         return super().openapi()
 
 

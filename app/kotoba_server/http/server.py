@@ -26,13 +26,13 @@ from kotoba_server.http.exchange import Prompt
 from kotoba_server.http.protocol import BoundedHttp, BoundedWebSocket
 from kotoba_server.settings import parse_address
 
-__all__ = ["ASGIApp", "EmbeddedServer", "Receive", "Reception", "Scope", "Send"]
+__all__ = ["ASGIApp", "EmbeddedServer", "ProtocolFactory", "Receive", "Scope", "Send"]
 
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 ASGIApp = Callable[[Scope, Receive, Send], Awaitable[None]]
-Reception = Callable[[Connections, ServerRegistry], Any]
+ProtocolFactory = Callable[[Connections, ServerRegistry], Any]
 """Protocol factory for a port. The protocol is a ``TrackedConnection`` that has ``shutdown()`` and,
 like uvicorn's protocols, adds itself and its tasks to the registry.
 """
@@ -84,7 +84,7 @@ class EmbeddedServer:
         self.connections: Final = self._server.connections
         self._supervisor = supervisor or Supervisor()
         self._serving: asyncio.Task[None] | None = None
-        self._ports: dict[str, tuple[list[socket.socket], Reception]] = {}
+        self._ports: dict[str, tuple[list[socket.socket], ProtocolFactory]] = {}
         """Ports that are bound but not yet listening, by address."""
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
 
@@ -92,7 +92,7 @@ class EmbeddedServer:
         """Set the fast-path handler, which sees simple requests on new connections first."""
         self._server.prompt = prompt
 
-    async def bind(self, address: str, reception: Reception | None = None) -> list[str]:
+    async def bind(self, address: str, reception: ProtocolFactory | None = None) -> list[str]:
         """Bind a port without listening, and return the bound IP addresses.
 
         With ``reception`` it is an additional port for another protocol. Raises CannotListen.
@@ -184,7 +184,7 @@ class _Server(uvicorn.Server):
             connections, self.prompt, config=self.config, server_state=state, app_state={}
         )
 
-    async def accept(self, listener: socket.socket, reception: Reception) -> None:
+    async def accept(self, listener: socket.socket, reception: ProtocolFactory) -> None:
         """Accept connections on ``listener`` until cancelled."""
         for number in itertools.count(1):
             try:

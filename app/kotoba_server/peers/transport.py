@@ -43,7 +43,7 @@ from cluster_core.errors import (
 )
 from cluster_core.topology.membership.handshake import SESSION_BYTES, Welcome
 from kotoba_server.http.exchange import Prompt
-from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Reception, Scope, Send
+from kotoba_server.http.server import ASGIApp, EmbeddedServer, ProtocolFactory, Receive, Scope, Send
 from kotoba_server.peers.authentication import (
     PROOF_HEADER,
     ClusterSecret,
@@ -151,7 +151,7 @@ class HttpTransport:
             bound += await self._internal.bind(self._peer_address)
         return bound
 
-    async def bind_beside(self, address: str, reception: Reception) -> list[str]:
+    async def bind_beside(self, address: str, reception: ProtocolFactory) -> list[str]:
         """Bind an additional client port for another protocol. Call :meth:`bind` first."""
         assert self._public is not None
         return await self._public.bind(address, reception)

@@ -31,7 +31,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.entities import Edge
 from cluster_core.query.by_key import KeyedQuery, KeyLookup
-from cluster_core.query.execute import NOTHING_SOUGHT, execute
+from cluster_core.query.execute import NO_KEY_LOOKUPS, execute
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.scan.access_path import Explanation, explain
@@ -86,7 +86,7 @@ class Queries:
         query, sought = (
             await self._resolve_keys(asked, deadline)
             if isinstance(asked, KeyedQuery)
-            else (asked, NOTHING_SOUGHT)
+            else (asked, NO_KEY_LOOKUPS)
         )
         check_query(query, self._limits)
         freshness = Freshness(consistency, session, max_staleness_ms)
@@ -127,7 +127,7 @@ class Queries:
         freshness: Freshness,
         as_of: Timestamp | None,
         deadline: float,
-        sought: Mapping[Digest, KeyLookup] = NOTHING_SOUGHT,
+        sought: Mapping[Digest, KeyLookup] = NO_KEY_LOOKUPS,
     ) -> QueryResult:
         pinned = cursor_timestamp(query) if as_of is None else as_of
         if as_of is not None:

@@ -344,13 +344,15 @@ class Reads:
         timestamp: Timestamp,
         names: Collection[Name] | None,
         *,
-        past_holds: bool = False,
+        skip_detach_locks: bool = False,
     ) -> None:
         replica = self._router.host.replicas.get(group_of(partition))
         if replica is None:
             raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
         undecided = replica.intents.undecided
-        while (intent := undecided(timestamp, names, past_holds=past_holds)) is not None:
+        while (
+            intent := undecided(timestamp, names, skip_detach_locks=skip_detach_locks)
+        ) is not None:
             commit = await replica.intents.decided(intent.transaction)
             if commit > timestamp:
                 raise ReadAgain(commit)

@@ -33,7 +33,7 @@ from cluster_core.graph.car import BadBlock, archive, archived_blocks
 from cluster_core.graph.cid import PREFIX, cid_text
 from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.archive.rows import Ends, Row, is_label, require_tame
-from cluster_core.txn.idempotency import decode_remembered
+from cluster_core.txn.idempotency import decode_idempotency_record
 
 __all__ = [
     "FORMAT",
@@ -86,7 +86,7 @@ class RequestKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     @property
     def written(self) -> Timestamp:
-        timestamp: Timestamp = decode_remembered(self.entry).timestamp
+        timestamp: Timestamp = decode_idempotency_record(self.entry).timestamp
         return timestamp
 
 
@@ -371,7 +371,7 @@ def _any_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Segment
     require_tame(encoded)  # libipld preallocates the declared length of every nested list
     root = msgspec.convert(decode_dag_cbor(encoded), _Root, builtin_types=(bytes,))
     rows = [_row(listed, blocks) for listed in root.rows]
-    if any(decode_remembered(key.entry).transaction for key in root.keys):
+    if any(decode_idempotency_record(key.entry).transaction for key in root.keys):
         raise ValueError("it has an undecided idempotency record")
     return Segment(rows, root.keys)
 

@@ -39,7 +39,7 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mvcc_gc import Pinned, pin, pinned
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.topology.membership.bootstrap import InitialCluster
 
@@ -246,7 +246,7 @@ class Pins:
                 log.warning("the pin %s ends: %s", name, why)
                 draft = self._meta.draft(replica)
                 self.write(draft, evaluation, name, None)
-                unheeded(replica.propose(draft, self._deadline()))
+                ignore_outcome(replica.propose(draft, self._deadline()))
 
     # In the partitions.
 
@@ -307,7 +307,7 @@ class Pins:
             if group == META_GROUP:
                 self._end_forgotten(replica, evaluation)
             elif proposed := self._adopt(replica, evaluation, lowest):
-                unheeded(proposed)
+                ignore_outcome(proposed)
 
     def _deadline(self) -> float:
         return in_ms(self._config.limits.timeout_ms)

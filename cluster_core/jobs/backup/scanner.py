@@ -28,9 +28,9 @@ from cluster_core.replication.evaluation import timed_since
 from cluster_core.storage import keys, mvcc
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
-    decode_remembered,
-    encode_remembered,
-    remembered_key,
+    decode_idempotency_record,
+    encode_idempotency_record,
+    idempotency_record_key,
 )
 
 __all__ = ["BackupScanner", "Found"]
@@ -98,8 +98,8 @@ class BackupScanner:
         """Look up a record. Skip it if aborted or expired; if renewed since, it is archived
         later.
         """
-        value = self._engine.get(DATA, remembered_key(self._group, name))
-        entry, upto = value and decode_remembered(value), self._span.upto
+        value = self._engine.get(DATA, idempotency_record_key(self._group, name))
+        entry, upto = value and decode_idempotency_record(value), self._span.upto
         if not entry or not (self._span.after or 0) < entry.timestamp <= upto:
             return []
         found = [self._key(name, replace(entry, transaction=b""))]
@@ -180,7 +180,7 @@ class BackupScanner:
         for key, value in self._engine.scan(
             DATA, *self._within(prefix, keys.after(prefix), position)
         ):
-            name, entry, found = key[_TABLE_BYTES:], decode_remembered(value), []
+            name, entry, found = key[_TABLE_BYTES:], decode_idempotency_record(value), []
             if after < entry.timestamp <= upto:
                 found.append(self._key(name, replace(entry, transaction=b"")))
                 if table == keys.ANSWER and name[:NONCE_BYTES] != batch:
@@ -190,7 +190,7 @@ class BackupScanner:
             yield key[_GROUP_BYTES:] + b"\0", (), found
 
     def _key(self, name: bytes, entry: IdempotencyRecord) -> RequestKey:
-        return RequestKey(self._partition, name, encode_remembered(entry))
+        return RequestKey(self._partition, name, encode_idempotency_record(entry))
 
 
 def _checked(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import chain
 
-from cluster_core.catalog.identity import Identity, founded_records
+from cluster_core.catalog.identity import Identity, membership_records
 from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId
@@ -68,7 +68,7 @@ async def rewrite(engine: Engine, recovery_plan: RecoveryPlan) -> bool:
 
 
 def _put_node(batch: Batch, recovery_plan: RecoveryPlan) -> None:
-    for key, value in founded_records(recovery_plan.initial_cluster, recovery_plan.known):
+    for key, value in membership_records(recovery_plan.initial_cluster, recovery_plan.known):
         batch.put(RAFT, key, value)
     batch.put(RAFT, CEILING_KEY, recovery_plan.ceiling.to_bytes(8, "big"))
     batch.delete(RAFT, SALVAGED_KEY)

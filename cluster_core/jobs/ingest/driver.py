@@ -38,7 +38,15 @@ from cluster_core.jobs.archive.chains import Chain, sums_of
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
-from cluster_core.jobs.ingest.job import JOB, JOB_KEY, Job, Tally, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.job import (
+    JOB,
+    JOB_KEY,
+    IngestJob,
+    Tally,
+    decode_job,
+    encode_job,
+    sum_bytes,
+)
 from cluster_core.jobs.ingest.key_buffer import PAGES_GATHERED
 from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
@@ -71,7 +79,7 @@ leaders are.
 
 _PASSING: Final = (NoLeader, OutcomeUnknown, Unavailable, Conflict)
 
-_Decide = Callable[[Job, Evaluation, Draft], Job]
+_Decide = Callable[[IngestJob, Evaluation, Draft], IngestJob]
 """Returns the job's next state, and adds any writes that must share its log entry."""
 
 
@@ -84,7 +92,7 @@ async def chain_in(
     return await BackupRepository(targets.open(target)).chain(cluster, as_of)
 
 
-def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+def give_up(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
     """Abort the job: start returning the partitions and indexes to their former state."""
     draft.enter(evaluation.mode.next("open"))
     if job.state != "preparing":
@@ -108,7 +116,7 @@ class IngestDriver:
         targets: Targets,
         api_keys: ApiKeys,
         clock: HybridClock,
-        on_change: Callable[[Job], None],
+        on_change: Callable[[IngestJob], None],
     ) -> None:
         self._meta = meta
         self._partitions = partitions
@@ -118,11 +126,11 @@ class IngestDriver:
         self._api_keys = api_keys
         self._clock = clock
         self._on_change = on_change
-        self._seen: tuple[int, Job | None] = (-1, None)
+        self._seen: tuple[int, IngestJob | None] = (-1, None)
         self._listed: tuple[int, float, tuple[Manifest, ...]] = (0, 0.0, ())
         """The cached backup list, with its turn and expiry time."""
 
-    def applied(self) -> Job | None:
+    def applied(self) -> IngestJob | None:
         """Return the latest job that this server has applied."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._seen[0]:
@@ -136,7 +144,7 @@ class IngestDriver:
     async def run(self) -> None:
         """Drive the job whenever this server is the meta leader, until cancelled."""
         looks, now = Ticker(LOOK_EVERY_S), asyncio.get_running_loop().time
-        stuck: tuple[Job | None, float] = (None, 0.0)
+        stuck: tuple[IngestJob | None, float] = (None, 0.0)
         while True:
             await looks.next()
             job, replica = self.applied(), self._meta.replica
@@ -150,7 +158,7 @@ class IngestDriver:
                 if not isinstance(error, _PASSING) or now() > stuck[1] + PASSING_S:
                     await self._record_problem(job, error)
 
-    async def _record_problem(self, before: Job, error: KotobaError) -> None:
+    async def _record_problem(self, before: IngestJob, error: KotobaError) -> None:
         """Record the error in the job. The step is retried regardless."""
         job = self.applied()
         assert job is not None
@@ -166,7 +174,7 @@ class IngestDriver:
                     await self._note(job, told)
         await asyncio.sleep(RETRY_S)
 
-    async def _step(self, job: Job, mode: Mode) -> None:
+    async def _step(self, job: IngestJob, mode: Mode) -> None:
         match job.state:
             case "preparing":
                 await self._prepare(job, mode)
@@ -185,7 +193,7 @@ class IngestDriver:
                 await self._partitions.enter(mode, empties=True, forgets=job.is_loaded)
                 await self._note(job, replace(job, state="given_up"))
 
-    async def _decide(self, job: Job, decide: _Decide) -> Job:
+    async def _decide(self, job: IngestJob, decide: _Decide) -> IngestJob:
         """Commit a job change. Raises Conflict if ``job`` is stale, as after an operator's
         change.
         """
@@ -200,12 +208,12 @@ class IngestDriver:
         self.applied()
         return job
 
-    async def _note(self, job: Job, then: Job) -> Job:
+    async def _note(self, job: IngestJob, then: IngestJob) -> IngestJob:
         return await self._decide(job, lambda *_: then)
 
     # The steps.
 
-    async def _prepare(self, job: Job, mode: Mode) -> None:
+    async def _prepare(self, job: IngestJob, mode: Mode) -> None:
         """Enter restore mode. Indexes are declared only once all partitions are known to be
         empty.
         """
@@ -217,13 +225,13 @@ class IngestDriver:
         else:
             await self._decide(job, _declare)
 
-    async def _await_indexes(self, job: Job) -> None:
+    async def _await_indexes(self, job: IngestJob) -> None:
         """Wait for the indexes: they build instantly while empty, and never after verification."""
         _, evaluation = self._meta.leading()
         if all(one.state is IndexState.READY for one in evaluation.definitions.values()):
             await self._note(job, replace(job, state="loading", is_loaded=True, problem=""))
 
-    async def _load(self, job: Job) -> None:
+    async def _load(self, job: IngestJob) -> None:
         backups = await self._backups_of(job)
         chain = digest_of(" ".join(backup.span.folder for backup in backups).encode())
         pages = [(backup.span, name) for backup in backups for name in backup.pages]
@@ -236,7 +244,7 @@ class IngestDriver:
         job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
         await self._note(job, replace(job, state="checking", done=0, count=self._partitions.count))
 
-    async def _backups_of(self, job: Job) -> tuple[Manifest, ...]:
+    async def _backups_of(self, job: IngestJob) -> tuple[Manifest, ...]:
         turn, until, backups = self._listed
         if turn != job.turn or asyncio.get_running_loop().time() > until:
             repository = BackupRepository(self._targets.open(job.target))
@@ -244,7 +252,7 @@ class IngestDriver:
             self._listed = (job.turn, within(LISTED_S), backups)
         return backups
 
-    async def _fetch(self, job: Job, pages: list[tuple[Span, Digest]], number: int) -> Tally:
+    async def _fetch(self, job: IngestJob, pages: list[tuple[Span, Digest]], number: int) -> Tally:
         try:
             return await self._pages.fetch(job, *pages[number], number)
         except BackupDamaged as error:
@@ -253,7 +261,7 @@ class IngestDriver:
             log.warning("the restore skips a damaged page: %s", error)
             return Tally(passed_over=1)
 
-    async def _check(self, job: Job) -> None:
+    async def _check(self, job: IngestJob) -> None:
         job = await self._work_off(
             job,
             lambda number: self._checking.walk(job, group_of(number)),
@@ -264,14 +272,14 @@ class IngestDriver:
         await self._note(job, replace(job, state=state, problem=differences))
 
     async def _work_off(
-        self, job: Job, work: Callable[[int], Coroutine[Any, Any, Tally]], at_once: int
-    ) -> Job:
+        self, job: IngestJob, work: Callable[[int], Coroutine[Any, Any, Tally]], at_once: int
+    ) -> IngestJob:
         """Run the job's remaining work items and return the job as last recorded."""
         loop = asyncio.get_running_loop()
         done, tally, noted_at = job.done, job.tally, loop.time()
         under_way: deque[asyncio.Task[Tally]] = deque()
 
-        async def note() -> Job:
+        async def note() -> IngestJob:
             state = "loading" if job.state == "damaged" else job.state
             return await self._note(
                 job, replace(job, state=state, done=done, tally=tally, problem="")
@@ -297,7 +305,7 @@ class IngestDriver:
             await asyncio.gather(*under_way, return_exceptions=True)
         return await note()
 
-    def _open(self, job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+    def _open(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
         """Open the cluster.
 
         This entry's timestamp is above every closed timestamp: each partition has responded since
@@ -312,11 +320,11 @@ class IngestDriver:
             declare_in(draft, evaluation, conflicted)
         return replace(job, state="opening")
 
-    def _finish(self, job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+    def _finish(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
         self._api_keys.adopt(draft, evaluation, job.api_keys)
         return replace(job, state="done")
 
 
-def _declare(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+def _declare(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
     declared = (declare_in(draft, evaluation, index) for index in job.indexes)
     return replace(job, state="indexing", indexes=tuple(filter(None, declared)), problem="")

@@ -25,7 +25,7 @@ from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.jobs.archive.rows import added
 from cluster_core.storage import keys
 
-__all__ = ["JOB", "JOB_KEY", "Job", "Tally", "decode_job", "encode_job", "sum_bytes"]
+__all__ = ["JOB", "JOB_KEY", "IngestJob", "Tally", "decode_job", "encode_job", "sum_bytes"]
 
 JOB: Final = b"restore"
 """The name of the state key that holds the latest job."""
@@ -83,7 +83,7 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
         return "; ".join(what for what, differs in found.items() if differs)
 
 
-class Job(msgspec.Struct, array_like=True, frozen=True):
+class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """The replicated state of a restore, a bulk load or the initial copy of a standby."""
 
     as_of: Timestamp
@@ -159,4 +159,4 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
 
 
 encode_job: Final = msgspec.msgpack.Encoder().encode
-decode_job: Final = msgspec.msgpack.Decoder(Job).decode
+decode_job: Final = msgspec.msgpack.Decoder(IngestJob).decode

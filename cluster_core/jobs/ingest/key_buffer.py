@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from cluster_core.common.types import GroupId
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 
 __all__ = ["PAGES_GATHERED", "KeyBuffer"]
 
@@ -60,7 +60,7 @@ class KeyBuffer:
         if entry is None or entry.size >= ENTRY_BYTES:
             entry = self._open[group, turn] = _Entry()
             entry.applied = asyncio.create_task(self._propose(group, turn, entry))
-            unheeded(entry.applied)  # every waiter may give up
+            ignore_outcome(entry.applied)  # every waiter may give up
         entry.runs.append(run)
         entry.size += len(run)
         entry.added_at = asyncio.get_running_loop().time()

@@ -40,7 +40,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys
-from cluster_core.txn.idempotency import decode_remembered
+from cluster_core.txn.idempotency import decode_idempotency_record
 
 __all__ = ["TIMEOUT_S", "DataGroup", "IngestPartitions", "KeyRun", "all_of", "pieces_of"]
 
@@ -320,5 +320,7 @@ def _require_own(group: GroupId, found: set[bytes], tables: bytes) -> None:
 
 def _is_later(entry: bytes, other: bytes) -> bool:
     """Compare two idempotency records of the same key by timestamp."""
-    is_later: bool = decode_remembered(entry).timestamp > decode_remembered(other).timestamp
+    is_later: bool = (
+        decode_idempotency_record(entry).timestamp > decode_idempotency_record(other).timestamp
+    )
     return is_later

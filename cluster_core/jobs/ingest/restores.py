@@ -13,7 +13,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ANYBODY, ApiKey, ApiKeys, id_of
+from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, id_of
 from cluster_core.catalog.indexes import INDEXES_MAX
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
@@ -36,7 +36,7 @@ from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.targets import Targets, canonical
 from cluster_core.jobs.ingest.driver import IngestDriver, chain_in, give_up
-from cluster_core.jobs.ingest.job import JOB_KEY, Job, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.job import JOB_KEY, IngestJob, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
@@ -79,7 +79,7 @@ class Restores:
         *,
         targets: Targets,
         api_keys: ApiKeys,
-        on_change: Callable[[Job], None],
+        on_change: Callable[[IngestJob], None],
     ) -> None:
         self._meta = meta
         self._clock = clock
@@ -119,10 +119,10 @@ class Restores:
         self._require_fit(chain)
         last = chain.backups[-1]
         is_alike = last.partition_count == self.partitions.count
-        is_open = self._api_keys.identify(None, may_be_old=True) is ANYBODY
+        is_open = self._api_keys.identify(None, may_be_old=True) is ANONYMOUS
         are_found = is_alike and (with_keys if last.api_keys else is_open)
         expire = chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
-        job = Job(
+        job = IngestJob(
             as_of=chain.as_of,
             target=canonical(target),
             cluster=last.span.cluster,
@@ -167,10 +167,12 @@ class Restores:
         if not re.fullmatch(INITIAL_PATTERN, initial):
             why = "must be 1 to 64 letters, digits, dots, hyphens or underscores"
             raise invalid([{"where": "initial", "why": why}])
-        return await self._begin(Job(as_of=0, initial=initial), deadline)
+        return await self._begin(IngestJob(as_of=0, initial=initial), deadline)
 
-    async def _begin(self, job: Job, deadline: float) -> RestoreStatus:
-        decided: Job = decode_job(await self._meta.ask("restore.begin", encode_job(job), deadline))
+    async def _begin(self, job: IngestJob, deadline: float) -> RestoreStatus:
+        decided: IngestJob = decode_job(
+            await self._meta.ask("restore.begin", encode_job(job), deadline)
+        )
         return decided.status()
 
     async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
@@ -208,8 +210,8 @@ class Restores:
             await self._ask(_RestoreCommand("finish", initial, sum_bytes(total)), deadline)
         ).status()
 
-    async def _job(self, deadline: float) -> Job:
-        job: Job = decode_job(await self._meta.ask("restore.job", b"", deadline))
+    async def _job(self, deadline: float) -> IngestJob:
+        job: IngestJob = decode_job(await self._meta.ask("restore.job", b"", deadline))
         return job
 
     async def _serve_job(self, peer: NodeId, body: bytes) -> bytes:
@@ -220,14 +222,16 @@ class Restores:
             raise NotFound(_NEVER)
         return job
 
-    async def _ask(self, asked: _RestoreCommand, deadline: float) -> Job:
-        job: Job = decode_job(await self._meta.ask("restore.change", _encode(asked), deadline))
+    async def _ask(self, asked: _RestoreCommand, deadline: float) -> IngestJob:
+        job: IngestJob = decode_job(
+            await self._meta.ask("restore.change", _encode(asked), deadline)
+        )
         return job
 
     async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
         asked = _decode_asked(body)
 
-        def changed(job: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
+        def changed(job: IngestJob | None, evaluation: Evaluation, draft: Draft) -> IngestJob:
             if job is None:
                 raise NotFound(_NEVER)
             match asked.what:
@@ -240,7 +244,9 @@ class Restores:
 
         return await self._change(changed)
 
-    async def _change(self, change: Callable[[Job | None, Evaluation, Draft], Job]) -> bytes:
+    async def _change(
+        self, change: Callable[[IngestJob | None, Evaluation, Draft], IngestJob]
+    ) -> bytes:
         """Commit a job change. ``change`` may write to the draft only if it changes the job."""
         replica, evaluation = self._meta.leading()
         before, draft = newest_job(evaluation), self._meta.draft(replica)
@@ -257,12 +263,14 @@ class Restores:
         return encode_job(job)
 
 
-def newest_job(evaluation: Evaluation) -> Job | None:
+def newest_job(evaluation: Evaluation) -> IngestJob | None:
     value = evaluation.plain(JOB_KEY)
     return None if value is None else decode_job(value)
 
 
-def begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
+def begun(
+    asked: IngestJob, before: IngestJob | None, evaluation: Evaluation, draft: Draft
+) -> IngestJob:
     if before is not None and not before.is_over:
         is_same = (before.target, before.initial) == (asked.target, asked.initial)
         if is_same and asked.as_of in (0, before.as_of) and before.state != "emptying":
@@ -284,7 +292,7 @@ def begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) 
     return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
 
 
-def _forced(job: Job, seen: Obstacle) -> Job:
+def _forced(job: IngestJob, seen: Obstacle) -> IngestJob:
     """Force the job past the obstacle that the operator has seen, and no other."""
     if job.state != seen:
         raise InvalidRequest(f"the state of the restore is {job.state}, not {seen}")
@@ -297,20 +305,20 @@ def _forced(job: Job, seen: Obstacle) -> Job:
             return replace(job, wait_until=0)
 
 
-def given_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+def given_up(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
     if job.state in ("opening", "done"):
         raise InvalidRequest("the cluster is open by now, and clients may have written to it")
     return job if job.state in ("emptying", "given_up") else give_up(job, evaluation, draft)
 
 
-def _finished(job: Job, asked: _RestoreCommand, partition_count: int) -> Job:
+def _finished(job: IngestJob, asked: _RestoreCommand, partition_count: int) -> IngestJob:
     if (job.initial, job.total) == (asked.initial, asked.total) and job.initial:
         return job
     _require_loading(job, asked.initial)
     return replace(job, state="checking", total=asked.total, count=partition_count)
 
 
-def _require_loading(job: Job, initial: str) -> None:
+def _require_loading(job: IngestJob, initial: str) -> None:
     if not initial or job.initial != initial:
         raise NotFound("no such bulk load is under way")
     if job.state in ("preparing", "indexing"):

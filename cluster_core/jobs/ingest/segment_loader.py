@@ -36,15 +36,15 @@ from cluster_core.jobs.archive.segments import FirstVersionBatch, RequestKey, Se
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.backpressure import ByteBudget
 from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
-from cluster_core.jobs.ingest.job import Job, Tally, sum_bytes
+from cluster_core.jobs.ingest.job import IngestJob, Tally, sum_bytes
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, IngestPartitions, pieces_of
 from cluster_core.replication.rpc import PeerRpc, decoded
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
-    decode_remembered,
-    encode_remembered,
-    remembered_key,
+    decode_idempotency_record,
+    encode_idempotency_record,
+    idempotency_record_key,
 )
 
 __all__ = ["SegmentLoader", "in_turns", "pairs_of"]
@@ -107,10 +107,10 @@ def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
     if key.partition >= partition_count:
         raise BackupDamaged("a page has an Idempotency-Key for an unknown partition")
     group, batch = group_of(key.partition), key.name[:NONCE_BYTES]
-    pairs = [(remembered_key(group, key.name), key.entry)]
+    pairs = [(idempotency_record_key(group, key.name), key.entry)]
     if batch != key.name:
-        entry = IdempotencyRecord(decode_remembered(key.entry).fingerprint, [], key.written)
-        pairs.append((remembered_key(group, batch), encode_remembered(entry)))
+        entry = IdempotencyRecord(decode_idempotency_record(key.entry).fingerprint, [], key.written)
+        pairs.append((idempotency_record_key(group, batch), encode_idempotency_record(entry)))
     return pairs
 
 
@@ -133,7 +133,7 @@ class SegmentLoader:
         """The servers that share the work."""
         return sorted({self._rpc.node_id, *self._rpc.peers})
 
-    async def fetch(self, job: Job, span: Span, name: Digest, number: int) -> Tally:
+    async def fetch(self, job: IngestJob, span: Span, name: Digest, number: int) -> Tally:
         """Load a backup segment on a server chosen round-robin, falling back to the others.
 
         A server may be unable to reach the target. Raises BackupDamaged only if all report it.

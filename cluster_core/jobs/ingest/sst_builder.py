@@ -101,7 +101,7 @@ class SstBuilder:
     async def _until_uncrowded(self) -> None:
         """Wait for compaction. Ingesting faster than the store compacts would stall the server."""
         for _ in range(int(TIMEOUT_S / 2 / CROWDED_S)):
-            if not self._engine.is_crowded():
+            if not self._engine.has_l0_backlog():
                 return
             await asyncio.sleep(CROWDED_S)
         raise Unavailable("a server must finish compaction before it can ingest more files")

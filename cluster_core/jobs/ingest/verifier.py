@@ -22,7 +22,7 @@ from cluster_core.graph.records import VERTEX, record_kind
 from cluster_core.jobs.archive.rows import ChecksumKind
 from cluster_core.jobs.ingest.byte_matrix import Column, np
 from cluster_core.jobs.ingest.external_sort import STRETCHES
-from cluster_core.jobs.ingest.job import Job, Tally
+from cluster_core.jobs.ingest.job import IngestJob, Tally
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import DataGroup, IngestPartitions, KeyRun, pieces_of
 from cluster_core.jobs.ingest.sst_builder import SstBuilder
@@ -102,7 +102,7 @@ class IngestVerifier:
         self._passed: StepCache[_Vertices] = StepCache()
         partitions.serve("restore.check", self._serve_step)
 
-    async def walk(self, job: Job, group: GroupId) -> Tally:
+    async def walk(self, job: IngestJob, group: GroupId) -> Tally:
         """Verify a partition, scanning each table range once its SST files are written.
 
         Records come first: label and property entries derive from them and belong to the next
@@ -116,7 +116,7 @@ class IngestVerifier:
                     tally += await self._walk_table(job, group, table)
         return tally
 
-    async def _walk_table(self, job: Job, group: GroupId, table: bytes) -> Tally:
+    async def _walk_table(self, job: IngestJob, group: GroupId, table: bytes) -> Tally:
         tally, rest = Tally(), table
         while rest:
             step = _VerifyRequest(group, job.turn, job.as_of, rest, job.is_bulk_load)

@@ -17,7 +17,7 @@ from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.errors import BackupDamaged, Conflict, Unavailable
 from cluster_core.jobs.archive.rows import sum_of
 from cluster_core.jobs.archive.segments import decode_page
-from cluster_core.jobs.ingest.job import JOB, JOB_KEY, Job, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.job import JOB, JOB_KEY, IngestJob, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.partitions import all_of
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.standby.protocol import PrimaryLink
@@ -57,7 +57,7 @@ class InitialCopy:
         """Run one step on the meta leader."""
         value = self._meta.leading()[0].state(JOB)
         assert value is not None
-        job: Job = decode_job(value)
+        job: IngestJob = decode_job(value)
         if job.state == "done":
             await self._standby_states.note(
                 standby_state, replace(standby_state, state="following", applied=job.as_of)
@@ -84,7 +84,7 @@ class InitialCopy:
             )
             await self._note(standby_state, standby_state.copy, job, checked)
 
-    async def _copy_some(self, standby_state: StandbyState, job: Job) -> Copy:
+    async def _copy_some(self, standby_state: StandbyState, job: IngestJob) -> Copy:
         cursors = list(standby_state.copy.cursors)
         places = [place for place in enumerate(cursors) if place[1] is not None][:AT_ONCE]
         is_further, self._tried = standby_state.copy != self._tried, standby_state.copy
@@ -106,7 +106,9 @@ class InitialCopy:
         rows = standby_state.copy.rows + sum(rows for rows, _ in copied)
         return Copy(tuple(cursors), rows, sum_bytes(total))
 
-    async def _note(self, standby_state: StandbyState, copy: Copy, seen: Job, job: Job) -> None:
+    async def _note(
+        self, standby_state: StandbyState, copy: Copy, seen: IngestJob, job: IngestJob
+    ) -> None:
         def noted(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:

@@ -18,7 +18,7 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.status import OF_FOLLOWERS
+from cluster_core.common.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.graph.indexes import IndexState
@@ -44,7 +44,7 @@ _decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 def pin_of(follower: str) -> str:
     """Return the name of the pin that keeps history for a standby cluster."""
-    return (OF_FOLLOWERS + follower)[:64]
+    return (STANDBY_PIN_PREFIX + follower)[:64]
 
 
 class Primary:
@@ -217,7 +217,7 @@ class Primary:
         if standby_state.is_final:
             return standby_state
         draft.enter(evaluation.mode.following(self._address))
-        self._api_keys.lend_all(draft, evaluation)
+        self._api_keys.mark_all_borrowed(draft, evaluation)
         self._backups.pins.write(draft, evaluation, pin_of(asked.follower), None)
         return replace(standby_state, state="handing_over", address=self._address)
 

@@ -25,7 +25,7 @@ import msgspec
 
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import Ticker, within
-from cluster_core.common.status import OF_FOLLOWERS
+from cluster_core.common.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.jobs.backup.pins import PINS_MAX, Pins
@@ -105,7 +105,7 @@ class RestartFence:
             await self._is_leaderless.wait()
 
     def _followers(self) -> set[str]:
-        return {pin.name for pin in self._pins.known() if pin.name.startswith(OF_FOLLOWERS)}
+        return {pin.name for pin in self._pins.known() if pin.name.startswith(STANDBY_PIN_PREFIX)}
 
     async def _hear(self, followers: set[str]) -> None:
         """Wait for the standbys, even if their pins expire, as they do after a long outage."""

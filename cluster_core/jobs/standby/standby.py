@@ -19,11 +19,11 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine, OtherCluster
-from cluster_core.common.status import OF_FOLLOWERS, FollowState, FollowStatus
+from cluster_core.common.status import STANDBY_PIN_PREFIX, FollowState, FollowStatus
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound
 from cluster_core.jobs.backup.backups import Backups
-from cluster_core.jobs.ingest.job import JOB_KEY, Job, encode_job
+from cluster_core.jobs.ingest.job import JOB_KEY, IngestJob, encode_job
 from cluster_core.jobs.ingest.restores import Restores, begun, given_up, newest_job
 from cluster_core.jobs.standby.changes import Changes
 from cluster_core.jobs.standby.driver import StandbyDriver
@@ -148,7 +148,7 @@ class Standby:
             await self._restores.partitions.require_empty()
         except AlreadyExists:
             how = "create a new one"
-            if any(pin.name.startswith(OF_FOLLOWERS) for pin in self._pins.known()):
+            if any(pin.name.startswith(STANDBY_PIN_PREFIX) for pin in self._pins.known()):
                 how = "this cluster has a standby; kotoba standby switch there swaps their roles"
             raise AlreadyExists(
                 f"this cluster has nodes, or their history, and only an empty one can follow: {how}"
@@ -212,7 +212,7 @@ class Standby:
             ):
                 return standby_state
             _require_free(standby_state)
-            job = Job(0, initial=f"a copy of {asked.address}", source=asked.address)
+            job = IngestJob(0, initial=f"a copy of {asked.address}", source=asked.address)
             draft.put(JOB_KEY, encode_job(begun(job, newest_job(evaluation), evaluation, draft)))
             self._api_keys.borrow(draft, evaluation, asked.api_keys)
             return StandbyState("copying", asked.other, asked.address)

@@ -23,7 +23,7 @@ from cluster_core.jobs.archive.segments import RequestKey
 from cluster_core.jobs.ingest.segment_loader import pairs_of
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
-from cluster_core.txn.idempotency import remembered_key
+from cluster_core.txn.idempotency import idempotency_record_key
 
 __all__ = ["Load", "Loads", "Version", "Window", "derived_of", "group_in"]
 
@@ -83,7 +83,7 @@ class Loads:
         if request.partition >= self._count:
             raise BackupDamaged("a page has an Idempotency-Key for an unknown partition")
         group = group_of(request.partition)
-        self.add_pair((remembered_key(group, request.name), request.entry))
+        self.add_pair((idempotency_record_key(group, request.name), request.entry))
         self.add_pair((keys.asked(group, request.written, request.name), b""))
 
     def add_pair(self, pair: Pair) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cluster_core.common.status import OF_FOLLOWERS, FollowStatus
+from cluster_core.common.status import STANDBY_PIN_PREFIX, FollowStatus
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import duration
 
@@ -91,11 +91,11 @@ def follower_silent(facts: Facts) -> Iterator[Issue]:
     if facts.follow is not None and facts.follow.state != "open":
         return
     for pin in facts.pins:
-        if pin.name.startswith(OF_FOLLOWERS) and pin.age_s > SILENT_S:
+        if pin.name.startswith(STANDBY_PIN_PREFIX) and pin.age_s > SILENT_S:
             yield Issue(
                 code="follower_silent",
                 severity="warning",
-                summary=f"the standby {pin.name.removeprefix(OF_FOLLOWERS)} has not confirmed the "
+                summary=f"the standby {pin.name.removeprefix(STANDBY_PIN_PREFIX)} has not confirmed the "
                 f"last {duration(pin.age_s)}",
                 action="Check there whether it is still copying, is blocked, or was promoted",
                 command="kotoba standby status",

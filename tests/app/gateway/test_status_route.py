@@ -11,7 +11,7 @@ from cluster_core.errors import Unavailable
 from cluster_core.graph.cid import cid_text
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.schemas import status as schemas
-from kotoba_server.gateway.schemas.values import AnswerModel
+from kotoba_server.gateway.schemas.values import ResponseModel
 from tests.app.asgi import http_scope, send_http
 from tests.app.fake_database import FakeDatabase, digest_of
 
@@ -32,7 +32,7 @@ KEY = cid_text(digest_of("alice"))
     ],
 )
 async def test_an_answer_has_exactly_the_documented_fields(
-    client: httpx.AsyncClient, path: str, model: type[AnswerModel]
+    client: httpx.AsyncClient, path: str, model: type[ResponseModel]
 ) -> None:
     answer = await client.get(path)
     assert answer.status_code == 200

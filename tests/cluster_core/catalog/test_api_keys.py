@@ -8,7 +8,7 @@ from hashlib import sha256
 
 import pytest
 
-from cluster_core.catalog.api_keys import ANYBODY
+from cluster_core.catalog.api_keys import ANONYMOUS
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, KeyConfig
 from cluster_core.common.hlc import first_of_ms
@@ -24,13 +24,13 @@ SHOP = sha256(b"shop").digest()
 
 async def test_a_cluster_without_keys_is_open_until_the_first_which_is_an_admins() -> None:
     async with single_node(OPEN) as node:
-        assert node.identify(None) is ANYBODY
-        assert node.identify(SHOP) is ANYBODY
+        assert node.identify(None) is ANONYMOUS
+        assert node.identify(SHOP) is ANONYMOUS
         with pytest.raises(InvalidRequest, match="must be admin"):
             await node.create_key("shop", "writer", SHOP)
         with pytest.raises(InvalidRequest, match="not expire"):
             await node.create_key("shop", "admin", SHOP, expires_at=node.now() + (1 << 40))
-        assert node.identify(None) is ANYBODY
+        assert node.identify(None) is ANONYMOUS
         made = await node.create_key("shop", "admin", SHOP)
         assert node.identify(SHOP) == made
         assert node.identify(None) is None
@@ -51,7 +51,7 @@ async def test_before_there_is_a_cluster_the_founders_key_is_asked_for() -> None
     assert node.identify(FOUNDER) is not None
     with pytest.raises(Unavailable):
         node.identify(SHOP)
-    assert KotobaCluster("node1", OPEN).identify(None) is ANYBODY
+    assert KotobaCluster("node1", OPEN).identify(None) is ANONYMOUS
 
 
 async def test_a_hash_that_only_begins_alike_is_another_key() -> None:
@@ -115,7 +115,7 @@ async def test_a_cluster_that_is_founded_keeps_its_keys_whatever_a_node_is_given
             node = KotobaCluster("node1", config, open_engine=partial(MemoryEngine, disk))
             await node.start("node1:1")
             await node.ready()
-            assert (node.identify(None) is ANYBODY) == (not founded_with)
+            assert (node.identify(None) is ANONYMOUS) == (not founded_with)
             assert (node.identify(FOUNDER) is not None) or not founded_with
             await node.stop()
         assert said in caplog.text

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.graph.nonces import create
 from cluster_core.graph.operations import CreateNode
-from cluster_core.graph.read_set import Footprint, ReadSet
+from cluster_core.graph.read_set import ReadSet, ReadSetMatcher
 from cluster_core.graph.records import VERTEX, first_record
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 from cluster_core.scan.predicates import compile_where
@@ -43,7 +43,7 @@ def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], fou
     notes = ReadTracker(1)
     for where in searches:
         notes.search(VERTEX, ("A",), where)
-    footprint = Footprint(notes.read_set(1)[0][1])
+    footprint = ReadSetMatcher(notes.read_set(1)[0][1])
     made = create(CreateNode(("A", "B"), found), bytes(16), 1)
     key, record = keys.entity(1, made.digest), first_record(VERTEX, made.digest, made.block)
     if any(compile_where(where)(found) for where in searches):
@@ -63,7 +63,7 @@ def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], fou
     ],
 )
 def test_an_edge_touches_the_lists_that_it_is_in(prefix: bytes, is_touched: bool) -> None:
-    footprint = Footprint(ReadSet(1, lists=[prefix]))
+    footprint = ReadSetMatcher(ReadSet(1, lists=[prefix]))
     written = keys.out_edge(1, HUB, "T", FAR, EDGE)
     assert footprint.is_touched(written, b"\1", lambda _: b"") == is_touched
 

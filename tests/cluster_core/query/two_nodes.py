@@ -136,7 +136,7 @@ class QueryNode:
         timestamp: Timestamp,
         names: Collection[Name] | None,
         *,
-        past_holds: bool = False,
+        skip_detach_locks: bool = False,
     ) -> None:
         assert self.serving_node(partition) == self.node_id
         self.settled.append((partition, timestamp, names))

@@ -66,7 +66,7 @@ class Node:
             self.clock,
             judges=lambda: [f"n{number}" for number in range(size)],
             offset_ms_max=500,
-            on_believed=self._note,
+            on_trusted=self._note,
         )
         self.looks = 0
 
@@ -112,7 +112,7 @@ async def test_a_clock_that_starts_far_ahead_gives_no_time_and_says_so() -> None
     assert wrong.wall.wall_ms() == 0
     assert wrong.watch.own_ahead_ms == MINUTE_MS
     for node in others:
-        assert node.wall.is_believed
+        assert node.wall.is_trusted
         assert node.watch.own_ahead_ms == 0
         assert node.watch.ahead_ms() == {"n0": MINUTE_MS}
     wrong.real.offset_ms = 0
@@ -150,10 +150,10 @@ async def test_nothing_is_believed_before_a_majority_was_heard() -> None:
     node, *_ = cluster(0, 0, 0, 0, 0)
     node.rpc.lost = {"n2", "n3", "n4"}
     await node.look()
-    assert not node.wall.is_believed
+    assert not node.wall.is_trusted
     node.rpc.lost = {"n3", "n4"}
     await node.look()
-    assert node.wall.is_believed
+    assert node.wall.is_trusted
 
 
 async def test_what_a_lost_peer_said_counts_no_more() -> None:
@@ -228,4 +228,4 @@ async def test_who_answers_nonsense_keeps_nobody_from_being_believed() -> None:
 
     confused.rpc.handlers["clock"] = nonsense
     await node.look()
-    assert node.wall.is_believed
+    assert node.wall.is_trusted

@@ -20,7 +20,7 @@ from cluster_core.common.status import (
     RebalancingStatus,
     TaskStatus,
 )
-from cluster_core.jobs.ingest.job import Job
+from cluster_core.jobs.ingest.job import IngestJob
 from cluster_core.server.diagnostics import (
     Certificate,
     Code,
@@ -290,13 +290,13 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         replace(WELL, indexes=[*WELL.indexes, TWINS]),
         [("warning", "index_conflicted", "Person.(country, number) must be unique")],
     ),
-    (replace(WELL, restore=Job(1, state="done", problem="it differed").status()), []),
+    (replace(WELL, restore=IngestJob(1, state="done", problem="it differed").status()), []),
     (
-        replace(WELL, restore=Job(1, initial="mine", state="loading").status()),
+        replace(WELL, restore=IngestJob(1, initial="mine", state="loading").status()),
         [("warning", "restoring", "the cluster serves no requests until its bulk load is done")],
     ),
     (
-        replace(WELL, restore=Job(1, state="damaged", problem="a page is missing").status()),
+        replace(WELL, restore=IngestJob(1, state="damaged", problem="a page is missing").status()),
         [
             (
                 "critical",

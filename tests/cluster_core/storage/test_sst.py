@@ -111,15 +111,15 @@ def test_tables_go_below_all_else_also_where_a_load_was_given_up(store: RocksEng
             ingest(store, records(group))
         deep = [one for one in store._families[DATA].live_files() if one["level"] > 4]
         assert sum(one["num_entries"] == 50 for one in deep) == 20
-        assert not store.is_crowded()
+        assert not store.has_l0_backlog()
 
 
 def test_tables_that_overlap_crowd_a_store(store: RocksEngine) -> None:
     store._families[DATA].set_options({"disable_auto_compactions": "true"})
     for _ in range(rocks._CROWDED_FILES + 6):
-        assert not store.is_crowded()
+        assert not store.has_l0_backlog()
         ingest(store, records(1))
-    assert store.is_crowded()
+    assert store.has_l0_backlog()
 
 
 def test_what_was_gathered_leaves_a_full_disk_when_it_is_deleted(

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 import pytest
 
-from cluster_core.catalog.identity import Identity, founded_records
+from cluster_core.catalog.identity import Identity, membership_records
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import DATA, RAFT, Engine
@@ -60,7 +60,7 @@ def lose(disk: MemoryDisk, *lost: bytes) -> None:
     assert identity.known is not None
     initial_cluster = msgspec.structs.replace(identity.initial_cluster, lost=((1, 2),))
     batch = engine.batch()
-    for key, value in founded_records(initial_cluster, identity.known):
+    for key, value in membership_records(initial_cluster, identity.known):
         batch.put(RAFT, key, value)
     for prefix in lost:
         batch.delete_range(DATA, prefix, keys.after(prefix))

@@ -15,7 +15,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
-    encode_remembered,
+    encode_idempotency_record,
     owner_of,
     owners_refused,
     remember,
@@ -56,7 +56,7 @@ async def put(cluster: KotobaCluster, pairs: dict[bytes, bytes]) -> None:
 
 
 def entry(timestamp: Timestamp) -> bytes:
-    return encode_remembered(IdempotencyRecord(b"fingerprint", [], timestamp))
+    return encode_idempotency_record(IdempotencyRecord(b"fingerprint", [], timestamp))
 
 
 def dedupe_key(number: int) -> bytes:

@@ -35,7 +35,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.scan.scatter_gather import ScatterGather
 from cluster_core.storage import keys
 from cluster_core.txn import executor, sweep
-from cluster_core.txn.idempotency import IdempotencyRecord, decode_remembered
+from cluster_core.txn.idempotency import IdempotencyRecord, decode_idempotency_record
 from cluster_core.txn.items import Item, TransactionItem
 from cluster_core.txn.sweep import Sweep
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
@@ -137,7 +137,7 @@ def answers_whatever_is_asked(patch: pytest.MonkeyPatch) -> None:
         evaluation: Evaluation, dedupe: bytes, fingerprint: bytes
     ) -> IdempotencyRecord | None:
         value = evaluation.plain(keys.dedupe(evaluation.group, dedupe))
-        return None if value is None else decode_remembered(value)
+        return None if value is None else decode_idempotency_record(value)
 
     patch.setattr(executor, "recall", first_answer)
 

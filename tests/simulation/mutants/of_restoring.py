@@ -10,7 +10,7 @@ import pytest
 from cluster_core.common.types import GroupId
 from cluster_core.jobs.archive import repository
 from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder
-from cluster_core.jobs.ingest.job import Job, Tally
+from cluster_core.jobs.ingest.job import IngestJob, Tally
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer
 from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.restores import Restores
@@ -18,7 +18,7 @@ from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import sender
-from cluster_core.replication.waiters import unheeded
+from cluster_core.replication.waiters import ignore_outcome
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules import restoring, successors
 
@@ -52,7 +52,7 @@ def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
     add = KeyBuffer.add
 
     async def hastily(self: KeyBuffer, *piece: Any, lingers: bool) -> None:
-        unheeded(asyncio.ensure_future(add(self, *piece, lingers=lingers)))
+        ignore_outcome(asyncio.ensure_future(add(self, *piece, lingers=lingers)))
 
     patch.setattr(KeyBuffer, "add", hastily)
 
@@ -101,7 +101,7 @@ def opens_on_any_sum(patch: pytest.MonkeyPatch) -> None:
 
 def opens_ahead_of_time(patch: pytest.MonkeyPatch) -> None:
     """The cluster opens while its clocks are below what it was given."""
-    patch.setattr(Job, "opens_at", 0)
+    patch.setattr(IngestJob, "opens_at", 0)
 
 
 def knows_no_gap(patch: pytest.MonkeyPatch) -> None:
@@ -135,7 +135,7 @@ def leaves_keys_behind(patch: pytest.MonkeyPatch) -> None:
 
 def opens_to_lost_retries(patch: pytest.MonkeyPatch) -> None:
     """Keys that cannot be found are not waited for."""
-    patch.setattr(Job, "opens_at", property(lambda self: self.as_of))
+    patch.setattr(IngestJob, "opens_at", property(lambda self: self.as_of))
 
 
 MUTANTS = [

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.api_keys import ANYBODY, OPEN_AFTER_S, ApiKey, ApiKeys
+from cluster_core.catalog.api_keys import ANONYMOUS, OPEN_AFTER_S, ApiKey, ApiKeys
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.ports import RAFT
@@ -131,7 +131,7 @@ async def miss_the_first_key(world: World) -> None:
     """A node is down while a cluster that was open gets its first key."""
     await settle(world)
     late, *others = sorted(world.nodes, key=lambda node: node is leading(world, META_GROUP)[0])
-    assert await who(late, None) is ANYBODY
+    assert await who(late, None) is ANONYMOUS
     await late.crash()
     await others[0].ask(create("ops", "admin", SHOP))
     late.start()

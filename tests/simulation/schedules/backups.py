@@ -22,7 +22,7 @@ from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.storage import keys
-from cluster_core.txn.idempotency import decode_remembered
+from cluster_core.txn.idempotency import decode_idempotency_record
 from tests.cluster_core.jobs.archive.examples import shelve
 from tests.cluster_core.jobs.archive.examples import vertex as vertex_row
 from tests.simulation.checks.backups import compare_backups
@@ -415,7 +415,7 @@ async def a_pin_is_away_for_a_while(world: World) -> None:
 
 async def answers_in(target: MemoryTarget, backup: Manifest) -> list[list[OperationResult]]:
     pages = [await BackupRepository(target).page(backup.span, name) for name in backup.pages]
-    entries = [decode_remembered(key.entry) for page in pages for key in page.keys]
+    entries = [decode_idempotency_record(key.entry) for page in pages for key in page.keys]
     return [one.results for one in entries if one.results]
 
 

@@ -36,7 +36,7 @@ from cluster_core.jobs.archive.rows import Row, content_of, sum_of_digests
 from cluster_core.jobs.archive.segments import Segment, encode_page
 from cluster_core.jobs.ingest import external_sort, sst_builder
 from cluster_core.jobs.ingest.external_sort import STRETCHES
-from cluster_core.jobs.ingest.job import JOB, Job, decode_job
+from cluster_core.jobs.ingest.job import JOB, IngestJob, decode_job
 from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.scan.plan import FindEdges, FindNodes, Traverse
 from cluster_core.scan.plan import History as Versions
@@ -113,7 +113,7 @@ async def begin(node: SimNode, **how: Any) -> None:
     await node.ask(lambda cluster: cluster.restore(node.world.target.url, **how))
 
 
-def job_of(world: World) -> Job | None:
+def job_of(world: World) -> IngestJob | None:
     """As the node has it that is furthest."""
     found = [node.founded.host.replicas.get(META_GROUP) for node in world.nodes if node.founded]
     replica = max(filter(None, found), key=lambda one: one.applied, default=None)
@@ -126,7 +126,7 @@ def _is_at(world: World, states: Collection[str]) -> bool:
     return job is not None and job.state in states
 
 
-async def come_to(world: World, *states: str) -> Job:
+async def come_to(world: World, *states: str) -> IngestJob:
     await world.until(lambda: _is_at(world, states), 60, f"the restore is {' or '.join(states)}")
     job = job_of(world)
     assert job is not None

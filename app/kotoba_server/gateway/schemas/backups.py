@@ -14,11 +14,11 @@ from cluster_core.jobs.backup.throttle import SHARE_MIN
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.status import Pin
 from kotoba_server.gateway.schemas.values import (
-    AnswerModel,
     InstantText,
     Omissible,
     PastTimeText,
     RequestModel,
+    ResponseModel,
     TimestampText,
 )
 
@@ -78,7 +78,7 @@ BACKUP_EXAMPLES: Final[dict[str, Any]] = {
 }
 
 
-class Backup(AnswerModel):
+class Backup(ResponseModel):
     """One backup. Its kind and time range are known once it is `copying`."""
 
     number: int
@@ -95,7 +95,7 @@ class Backup(AnswerModel):
     detail: Annotated[str | None, Field(description="Why the backup is waiting or has failed.")]
 
 
-class BackupJob(AnswerModel):
+class BackupJob(ResponseModel):
     """The backup schedule and recent backups of one target."""
 
     id: Annotated[str, Field(examples=["5f0c9a1e"])]
@@ -116,7 +116,7 @@ class BackupJob(AnswerModel):
     backups: Annotated[list[Backup], Field(description="Recent backups, newest first.")]
 
 
-class BackupJobsAnswer(AnswerModel):
+class BackupJobsAnswer(ResponseModel):
     jobs: list[BackupJob]
     targets: Annotated[list[str], Field(description="The targets that this server allows.")]
 
@@ -136,7 +136,7 @@ class PinRequest(RequestModel):
 PIN_EXAMPLES: Final[dict[str, Any]] = {"from now on, for a week": {"value": {"lease_s": 604_800}}}
 
 
-class PinsAnswer(AnswerModel):
+class PinsAnswer(ResponseModel):
     pins: list[Pin]
 
 

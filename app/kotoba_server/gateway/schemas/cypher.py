@@ -16,10 +16,10 @@ from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.operations import TimeoutMs
 from kotoba_server.gateway.schemas.queries import StalenessMs
 from kotoba_server.gateway.schemas.values import (
-    AnswerModel,
     Omissible,
     PastTimeText,
     RequestModel,
+    ResponseModel,
     TimestampText,
 )
 
@@ -105,7 +105,7 @@ async def _entries(
     }
 
 
-class CypherStatistics(AnswerModel):
+class CypherStatistics(ResponseModel):
     """The statement's net changes and its cost."""
 
     nodes_created: int
@@ -127,7 +127,7 @@ class CypherStatistics(AnswerModel):
     ]
 
 
-class PlanStep(AnswerModel):
+class PlanStep(ResponseModel):
     """An operator of a query plan, with its inputs."""
 
     name: str
@@ -139,7 +139,7 @@ class PlanStep(AnswerModel):
     children: list[PlanStep]
 
 
-class CypherAnswer(AnswerModel):
+class CypherAnswer(ResponseModel):
     """The result table of a statement. Each row has one value per column."""
 
     columns: list[str]

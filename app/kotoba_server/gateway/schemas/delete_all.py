@@ -9,7 +9,7 @@ from pydantic import Field
 from kotoba_server.gateway.schemas.operations import TimeoutParameter
 from kotoba_server.gateway.schemas.queries import Limit
 from kotoba_server.gateway.schemas.reads import NoParameters
-from kotoba_server.gateway.schemas.values import AnswerModel, Omissible
+from kotoba_server.gateway.schemas.values import Omissible, ResponseModel
 
 __all__ = ["Cleared", "ClearingParameters"]
 
@@ -28,7 +28,7 @@ class ClearingParameters(NoParameters):
     timeout_ms: TimeoutParameter = None
 
 
-class Cleared(AnswerModel):
+class Cleared(ResponseModel):
     """The result of one step of a bulk deletion."""
 
     nodes: Annotated[int, Field(description="Nodes deleted by this step.")]

@@ -6,12 +6,12 @@ from typing import Annotated
 
 from pydantic import Field
 
-from kotoba_server.gateway.schemas.values import AnswerModel
+from kotoba_server.gateway.schemas.values import ResponseModel
 
 __all__ = ["Distribution"]
 
 
-class NodeLoad(AnswerModel):
+class NodeLoad(ResponseModel):
     node_id: Annotated[str, Field(examples=["node1"])]
     virtual_nodes: Annotated[
         int,
@@ -24,7 +24,7 @@ class NodeLoad(AnswerModel):
     leads: Annotated[int, Field(description="Partitions that the server leads.")]
 
 
-class Distribution(AnswerModel):
+class Distribution(ResponseModel):
     """The balance of replicas and leaders across servers."""
 
     nodes: Annotated[

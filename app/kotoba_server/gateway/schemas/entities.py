@@ -7,12 +7,12 @@ from typing import Annotated
 from pydantic import Field
 from typing_extensions import TypeAliasType
 
-from kotoba_server.gateway.schemas.values import AnswerModel, CidText, Properties, TimestampText
+from kotoba_server.gateway.schemas.values import CidText, Properties, ResponseModel, TimestampText
 
 __all__ = ["Edge", "Entity", "Node"]
 
 
-class Node(AnswerModel):
+class Node(ResponseModel):
     """One version of a graph node."""
 
     cid: CidText
@@ -23,7 +23,7 @@ class Node(AnswerModel):
     updated_at: TimestampText
 
 
-class Edge(AnswerModel):
+class Edge(ResponseModel):
     """One version of a graph edge."""
 
     cid: CidText

@@ -14,13 +14,13 @@ from typing_extensions import TypeAliasType
 from cluster_core.graph.events import EventType
 from kotoba_server.gateway.schemas.entities import Entity
 from kotoba_server.gateway.schemas.values import (
-    AnswerModel,
     CidText,
     InstantText,
     Omissible,
     PastTimeText,
+    ResponseModel,
     TimestampText,
-    say_widths,
+    add_number_formats,
 )
 
 __all__ = ["PARAMETERS", "event_schemas"]
@@ -71,7 +71,7 @@ ClusterEventType = TypeAliasType(
 )
 
 
-class ClusterEvent(AnswerModel):
+class ClusterEvent(ResponseModel):
     """A cluster event, as observed by this server."""
 
     type: ClusterEventType
@@ -85,7 +85,7 @@ class ClusterEvent(AnswerModel):
     detail: Omissible[str] = None
 
 
-class Change(AnswerModel):
+class Change(ResponseModel):
     """One committed change of the graph."""
 
     type: Literal["Change"]
@@ -107,7 +107,7 @@ class Change(AnswerModel):
     ] = None
 
 
-class Resolved(AnswerModel):
+class Resolved(ResponseModel):
     """A checkpoint: all changes up to `timestamp` have been sent. Resume after it with `since=`."""
 
     type: Literal["Resolved"]
@@ -138,5 +138,5 @@ def event_schemas() -> dict[str, Any]:
     schema = TypeAdapter(list[EventMessage]).json_schema(ref_template=_SCHEMAS + "{model}")
     # As FastAPI does, drop the null default that pydantic gives to fields that are never null.
     schemas: dict[str, Any] = jsonable_encoder(schema["$defs"], exclude_none=True)
-    say_widths(schemas)
+    add_number_formats(schemas)
     return schemas

@@ -8,12 +8,12 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.values import (
-    AnswerModel,
     CidText,
     Items,
     NameText,
     Omissible,
     RequestModel,
+    ResponseModel,
     TimestampText,
 )
 
@@ -58,7 +58,7 @@ class DropParameters(BaseModel):
     ] = False
 
 
-class Index(AnswerModel):
+class Index(ResponseModel):
     """An index and its build progress."""
 
     label: str
@@ -87,7 +87,7 @@ class Index(AnswerModel):
     ]
 
 
-class IndexesAnswer(AnswerModel):
+class IndexesAnswer(ResponseModel):
     indexes: list[Index]
 
 

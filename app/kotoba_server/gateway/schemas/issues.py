@@ -8,7 +8,7 @@ from pydantic import Field
 from typing_extensions import TypeAliasType
 
 from cluster_core.server.diagnostics import Code, Severity
-from kotoba_server.gateway.schemas.values import AnswerModel
+from kotoba_server.gateway.schemas.values import ResponseModel
 
 __all__ = ["IssuesAnswer"]
 
@@ -16,7 +16,7 @@ IssueCode = TypeAliasType("IssueCode", Code)
 IssueSeverity = TypeAliasType("IssueSeverity", Severity)
 
 
-class Issue(AnswerModel):
+class Issue(ResponseModel):
     """A problem in the cluster, with the recommended action."""
 
     code: Annotated[
@@ -53,7 +53,7 @@ class Issue(AnswerModel):
     indexes: Annotated[list[str], Field(examples=[["Person.email"]])]
 
 
-class IssuesAnswer(AnswerModel):
+class IssuesAnswer(ResponseModel):
     issues: Annotated[
         list[Issue], Field(description="Most severe first. Empty if there are no problems.")
     ]

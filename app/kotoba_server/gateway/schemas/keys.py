@@ -11,10 +11,10 @@ from typing_extensions import TypeAliasType
 from cluster_core.catalog.api_keys import KEY_NAME_PATTERN
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.values import (
-    AnswerModel,
     InstantText,
     PastTimeText,
     RequestModel,
+    ResponseModel,
 )
 
 __all__ = [
@@ -48,7 +48,7 @@ class KeyRequest(RequestModel):
     ] = None
 
 
-class Key(AnswerModel):
+class Key(ResponseModel):
     """An API key's metadata. The server does not store the key itself."""
 
     id: Annotated[
@@ -66,7 +66,7 @@ class CreatedKey(Key):
     key: Annotated[str, Field(description="Send it as `Authorization: Bearer <key>`.")]
 
 
-class KeysAnswer(AnswerModel):
+class KeysAnswer(ResponseModel):
     keys: list[Key]
 
 

@@ -9,7 +9,7 @@ from pydantic import Field
 from cluster_core.common.types import VIRTUAL_NODES_MAX, ZONE_PATTERN
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.status import HeardState, MemberRole
-from kotoba_server.gateway.schemas.values import AnswerModel, RequestModel
+from kotoba_server.gateway.schemas.values import RequestModel, ResponseModel
 
 __all__ = [
     "CHANGES",
@@ -30,7 +30,7 @@ _GIVEN_UP: Final = (
 )
 
 
-class ListedMember(AnswerModel):
+class ListedMember(ResponseModel):
     """A cluster member, with its membership state and its liveness."""
 
     member_id: Annotated[
@@ -67,7 +67,7 @@ class ListedMember(AnswerModel):
     given_up: Annotated[bool, Field(description=_GIVEN_UP)]
 
 
-class MembersAnswer(AnswerModel):
+class MembersAnswer(ResponseModel):
     version: Annotated[int, Field(description="Increases with every membership change.")]
     members: list[ListedMember]
 
@@ -115,7 +115,7 @@ CHANGES: Final[dict[str, Any]] = {
 }
 
 
-class Move(AnswerModel):
+class Move(ResponseModel):
     """A partition whose replicas are being moved."""
 
     partition: int
@@ -136,7 +136,7 @@ class Move(AnswerModel):
     copied_bytes: Annotated[int, Field(description="Snapshot bytes received so far.")]
 
 
-class Rebalancing(AnswerModel):
+class Rebalancing(ResponseModel):
     """The progress of rebalancing."""
 
     paused: bool

@@ -21,13 +21,13 @@ from kotoba_server.gateway.schemas.values import (
     COUNT_MAX,
     LIMITS,
     VERSION_EXAMPLE,
-    AnswerModel,
     CidText,
     Items,
     NameText,
     Omissible,
     Properties,
     RequestModel,
+    ResponseModel,
     TimestampText,
     between,
     properties_of,
@@ -474,7 +474,7 @@ class WriteParameters(BatchParameters):
     ] = None
 
 
-class OperationAnswer(AnswerModel):
+class OperationAnswer(ResponseModel):
     """The result of a write operation."""
 
     model_config = ConfigDict(json_schema_extra={"title": "OperationAnswer"})
@@ -488,7 +488,7 @@ class OperationAnswer(AnswerModel):
     ] = None
 
 
-class FailedOperation(AnswerModel):
+class FailedOperation(ResponseModel):
     """The error of one operation in a batch. The others are not affected."""
 
     error: Problem
@@ -497,7 +497,7 @@ class FailedOperation(AnswerModel):
 BatchResult = TypeAliasType("BatchResult", OperationAnswer | FailedOperation)
 
 
-class BatchAnswer(AnswerModel):
+class BatchAnswer(ResponseModel):
     """One result for each operation, in order."""
 
     results: list[BatchResult]
@@ -505,7 +505,7 @@ class BatchAnswer(AnswerModel):
     failed: int
 
 
-class TransactionAnswer(AnswerModel):
+class TransactionAnswer(ResponseModel):
     """One result for each operation, in order; all were written at ``timestamp``."""
 
     results: list[OperationAnswer]

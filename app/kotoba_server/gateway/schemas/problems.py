@@ -8,26 +8,26 @@ from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
 from typing_extensions import TypeAliasType
 
 from kotoba_server.gateway.problems import ERRORS_BY_CODE
-from kotoba_server.gateway.schemas.values import AnswerModel, CidText, Omissible
+from kotoba_server.gateway.schemas.values import CidText, Omissible, ResponseModel
 
 __all__ = ["Mistake", "Problem", "problems"]
 
 
-class Mistake(AnswerModel):
+class Mistake(ResponseModel):
     """One validation error in a request."""
 
     where: Annotated[str, Field(examples=["properties.age"])]
     why: Annotated[str, Field(examples=["a float that is not finite"])]
 
 
-class Leader(AnswerModel):
+class Leader(ResponseModel):
     """The server that leads a partition."""
 
     node_id: Annotated[str, Field(examples=["node1"])]
     address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
 
 
-class CypherFault(AnswerModel):
+class CypherFault(ResponseModel):
     """A Cypher error, classified as in the openCypher TCK, and its position."""
 
     type: Annotated[str, Field(examples=["SyntaxError"])]

@@ -23,13 +23,13 @@ from kotoba_server.gateway.schemas.values import (
     COUNT_MAX,
     LIMITS,
     VERSION_EXAMPLE,
-    AnswerModel,
     CidText,
     Items,
     JsonValue,
     Omissible,
     PastTimeText,
     RequestModel,
+    ResponseModel,
     TimestampText,
     between,
     in_pauses,
@@ -433,14 +433,14 @@ QUERY_REQUEST: TypeAdapter[QueryRequest] = TypeAdapter(QueryRequest)
 # Responses
 
 
-class Counted(AnswerModel):
+class Counted(ResponseModel):
     """The total count, or the count of one group."""
 
     group: JsonValue
     count: int
 
 
-class TraversedNode(AnswerModel):
+class TraversedNode(ResponseModel):
     node: Node
     depth: int
     via: Annotated[
@@ -451,25 +451,25 @@ class TraversedNode(AnswerModel):
     ] = None
 
 
-class TraversedEdge(AnswerModel):
+class TraversedEdge(ResponseModel):
     edge: Edge
     depth: int
 
 
-class Graph(AnswerModel):
+class Graph(ResponseModel):
     """A subgraph. Both ends of each edge are among its nodes."""
 
     nodes: list[Node]
     edges: list[Edge]
 
 
-class PathRow(AnswerModel):
+class PathRow(ResponseModel):
     nodes: list[Node]
     edges: list[Edge]
     length: float
 
 
-class Version(AnswerModel):
+class Version(ResponseModel):
     """One version of an entity. ``entity`` is null for a deletion."""
 
     timestamp: TimestampText
@@ -477,7 +477,7 @@ class Version(AnswerModel):
     entity: Entity | None
 
 
-class Statistics(AnswerModel):
+class Statistics(ResponseModel):
     """Execution statistics of a query."""
 
     partitions: int
@@ -498,7 +498,7 @@ class Statistics(AnswerModel):
     index: str | None
 
 
-class _Page(AnswerModel):
+class _Page(ResponseModel):
     cursor: Annotated[str | None, Field(description="The cursor for the next page.")]
     truncated: Annotated[
         bool, Field(description="True if a limit cut off rows that the query would have returned.")
@@ -523,7 +523,7 @@ class QueryAnswer(_Page):
 PlanOrder = TypeAliasType("PlanOrder", Literal["index", "sort", "place"])
 
 
-class Plan(AnswerModel):
+class Plan(ResponseModel):
     """A query plan. It depends only on the query's shape, not on statistics."""
 
     kind: str
@@ -549,7 +549,7 @@ class Plan(AnswerModel):
     ]
 
 
-class PlanAnswer(AnswerModel):
+class PlanAnswer(ResponseModel):
     plan: Plan
 
 

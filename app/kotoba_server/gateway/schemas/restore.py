@@ -8,10 +8,10 @@ from pydantic import Field
 
 from cluster_core.common.status import Obstacle, RestoreState
 from kotoba_server.gateway.schemas.values import (
-    AnswerModel,
     InstantText,
     PastTimeText,
     RequestModel,
+    ResponseModel,
     TimestampText,
 )
 
@@ -84,13 +84,13 @@ class LoadEnd(RequestModel):
     ]
 
 
-class LoadedPage(AnswerModel):
+class LoadedPage(ResponseModel):
     """Confirms that a majority of each partition's replicas has stored the segment."""
 
     rows: int
 
 
-class Restore(AnswerModel):
+class Restore(ResponseModel):
     """The current or most recent restore or bulk load."""
 
     state: Annotated[

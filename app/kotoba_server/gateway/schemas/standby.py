@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 from pydantic import Field
 
 from cluster_core.common.status import FollowState
-from kotoba_server.gateway.schemas.values import AnswerModel, RequestModel, TimestampText
+from kotoba_server.gateway.schemas.values import RequestModel, ResponseModel, TimestampText
 
 __all__ = ["EXAMPLES", "Follow", "FollowRequest"]
 
@@ -25,7 +25,7 @@ class FollowRequest(RequestModel):
     ]
 
 
-class Follow(AnswerModel):
+class Follow(ResponseModel):
     """This cluster's replication state: as a standby, a promoted standby or a fenced primary."""
 
     state: Annotated[

@@ -10,10 +10,10 @@ from typing_extensions import TypeAliasType
 
 from kotoba_server.gateway.schemas.standby import Follow
 from kotoba_server.gateway.schemas.values import (
-    AnswerModel,
     CidText,
     InstantText,
     RequestModel,
+    ResponseModel,
     TimestampText,
 )
 
@@ -38,7 +38,7 @@ HeardState = TypeAliasType("HeardState", Literal["active", "suspected", "failed"
 MemberRole = TypeAliasType("MemberRole", Literal["voter", "witness"])
 
 
-class Member(AnswerModel):
+class Member(ResponseModel):
     node_id: Annotated[str, Field(examples=["node1"])]
     address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
     state: Annotated[HeardState, Field(description="Liveness as seen by this server.")]
@@ -48,7 +48,7 @@ class Member(AnswerModel):
     replicas: int
 
 
-class Membership(AnswerModel):
+class Membership(ResponseModel):
     total_nodes: int
     active_nodes: int
     suspected_nodes: int
@@ -58,7 +58,7 @@ class Membership(AnswerModel):
     nodes: list[Member]
 
 
-class PartitionCounts(AnswerModel):
+class PartitionCounts(ResponseModel):
     partition_count: int
     replication_factor: int
     without_leader: int
@@ -73,7 +73,7 @@ class PartitionCounts(AnswerModel):
     variance: Annotated[float, Field(description="Variance of the number of replicas per server.")]
 
 
-class Replication(AnswerModel):
+class Replication(ResponseModel):
     is_healthy: bool
     replication_lag_ms: dict[str, float]
     total_queued_operations: int
@@ -81,7 +81,7 @@ class Replication(AnswerModel):
     operations_failed: int
 
 
-class StoreDamage(AnswerModel):
+class StoreDamage(ResponseModel):
     """A server whose store has lost or altered data, and the state of its repair."""
 
     node_id: str
@@ -90,7 +90,7 @@ class StoreDamage(AnswerModel):
     obstacle: Annotated[str | None, Field(description="Why the repair is waiting, if known.")]
 
 
-class Storage(AnswerModel):
+class Storage(ResponseModel):
     state: Literal["ok", "full", "failed"]
     disk_bytes: int
     disk_free_bytes: int
@@ -101,7 +101,7 @@ class Storage(AnswerModel):
     )
 
 
-class Pin(AnswerModel):
+class Pin(ResponseModel):
     """A history pin: versions from `timestamp` on are kept, regardless of the retention period."""
 
     name: Annotated[str, Field(description="A backup job's pin is named `backup-<id>`.")]
@@ -110,7 +110,7 @@ class Pin(AnswerModel):
     ends_at: Annotated[InstantText, Field(description="The pin expires then unless it is renewed.")]
 
 
-class Upgrade(AnswerModel):
+class Upgrade(ResponseModel):
     """The progress of a rolling upgrade."""
 
     cluster_version: Annotated[
@@ -125,7 +125,7 @@ class Upgrade(AnswerModel):
     ]
 
 
-class ClusterStatus(AnswerModel):
+class ClusterStatus(ResponseModel):
     """The cluster's status, as seen by this server."""
 
     cluster_id: str | None
@@ -155,7 +155,7 @@ class ClusterStatus(AnswerModel):
     ]
 
 
-class Health(AnswerModel):
+class Health(ResponseModel):
     """The cluster's health. The HTTP status code reflects only this server."""
 
     is_healthy: bool
@@ -163,11 +163,11 @@ class Health(AnswerModel):
     reasons: list[str]
 
 
-class Live(AnswerModel):
+class Live(ResponseModel):
     is_live: bool
 
 
-class Ready(AnswerModel):
+class Ready(ResponseModel):
     """This server's readiness, and what is missing if it is not ready."""
 
     is_ready: bool
@@ -178,7 +178,7 @@ class Ready(AnswerModel):
     missing: list[str]
 
 
-class Replica(AnswerModel):
+class Replica(ResponseModel):
     node_id: str
     replica_id: int
     role: Annotated[
@@ -195,7 +195,7 @@ class Replica(AnswerModel):
     ]
 
 
-class Partition(AnswerModel):
+class Partition(ResponseModel):
     """One partition, as seen by this server."""
 
     partition: int
@@ -217,7 +217,7 @@ class LeaderRequest(RequestModel):
 PARTITION_NUMBER: Final = re.compile("[0-9]{1,4}")
 
 
-class PartitionsAnswer(AnswerModel):
+class PartitionsAnswer(ResponseModel):
     partitions: list[Partition]
 
 
@@ -228,13 +228,13 @@ class PartitionOfKey(Partition):
     nodes: Annotated[list[str], Field(description="The servers that have a replica.")]
 
 
-class ScrapeTargets(AnswerModel):
+class ScrapeTargets(ResponseModel):
     """A target group for Prometheus HTTP service discovery."""
 
     targets: Annotated[list[str], Field(examples=[["10.0.0.1:8080", "10.0.0.2:8080"]])]
 
 
-class Root(AnswerModel):
+class Root(ResponseModel):
     name: str
     version: str
     node_id: str

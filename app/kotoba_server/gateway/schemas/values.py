@@ -35,7 +35,6 @@ __all__ = [
     "LIMITS",
     "TIMESTAMP_EXAMPLE",
     "VERSION_EXAMPLE",
-    "AnswerModel",
     "CidText",
     "InstantText",
     "Items",
@@ -45,11 +44,12 @@ __all__ = [
     "PastTimeText",
     "Properties",
     "RequestModel",
+    "ResponseModel",
     "TimestampText",
+    "add_number_formats",
     "between",
     "in_pauses",
     "properties_of",
-    "say_widths",
     "written_properties",
 ]
 
@@ -112,7 +112,7 @@ Items = Annotated[tuple[Item, ...], Field(fail_fast=True)]
 """A list in a request. Only its first error is reported."""
 
 
-class AnswerModel(BaseModel):
+class ResponseModel(BaseModel):
     """Base class of responses. These models only document; the JSON is serialized by hand."""
 
     model_config = ConfigDict(extra="forbid")
@@ -183,25 +183,25 @@ _BASE64: Final = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]([AQgw]|[A-Za-z0-9+/][AEIMQU
 """The unused bits of the last character must be zero."""
 
 
-class Base64(AnswerModel):
+class Base64(ResponseModel):
     bytes: Annotated[
         str, Field(description="base64, no padding", json_schema_extra={"pattern": _BASE64})
     ]
 
 
-class Bytes(AnswerModel):
+class Bytes(ResponseModel):
     """Bytes in DAG-JSON form."""
 
     content: Annotated[Base64, Field(alias="/")]
 
 
-class Link(AnswerModel):
+class Link(ResponseModel):
     """A link to any CID, in DAG-JSON form."""
 
     cid: Annotated[str, Field(alias="/")]
 
 
-class TemporalText(AnswerModel):
+class TemporalText(ResponseModel):
     """A temporal value in ISO 8601 form. Exactly one field is set."""
 
     model_config = ConfigDict(json_schema_extra={"minProperties": 1, "maxProperties": 1})
@@ -216,7 +216,7 @@ class TemporalText(AnswerModel):
     duration: Annotated[Omissible[str], Field(examples=["P1Y2M3DT4H5M6.7S"])] = None
 
 
-class Temporal(AnswerModel):
+class Temporal(ResponseModel):
     """A date, time, date-time or duration."""
 
     content: Annotated[TemporalText, Field(alias="/")]
@@ -264,7 +264,7 @@ Properties = TypeAliasType(
 _WIDTHS: Final = {"integer": "int64", "number": "double"}
 
 
-def say_widths(document: Any) -> None:
+def add_number_formats(document: Any) -> None:
     """Give the unbounded numbers in ``document`` a 64-bit format.
 
     Otherwise generators for Go, Java and others use 32 bits, and their clients fail on a 2 GiB
@@ -274,10 +274,10 @@ def say_widths(document: Any) -> None:
         if "maximum" not in document and (kind := document.get("type")) in tuple(_WIDTHS):
             document.setdefault("format", _WIDTHS[kind])
         for inner in document.values():
-            say_widths(inner)
+            add_number_formats(inner)
     elif isinstance(document, list):
         for inner in document:
-            say_widths(inner)
+            add_number_formats(inner)
 
 
 async def in_pauses(

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.storage import keys
-from cluster_core.txn.idempotency import decode_remembered
+from cluster_core.txn.idempotency import decode_idempotency_record
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["RememberedRequests"]
@@ -22,5 +22,5 @@ class RememberedRequests:
                 where = f"{view.node}, group {view.group}: the answer {name.hex()}"
                 entry = entries.get(name[:NONCE_BYTES])
                 assert entry is not None, f"{where} has no entry"
-                prints = {decode_remembered(value).fingerprint for value in (entry, answer)}
+                prints = {decode_idempotency_record(value).fingerprint for value in (entry, answer)}
                 assert len(prints) == 1, f"{where} is of another batch than its entry"
