@@ -1,9 +1,9 @@
-# One node. Every setting is an environment variable: docs/configuration.md.
+# Image of one server. All settings are environment variables; see docs/configuration.md.
 
 FROM python:3.13-slim AS build
 WORKDIR /build
 RUN python3 -m venv --without-pip /opt/kotoba
-# The libraries have a layer of their own: a change of our code does not fetch them again.
+# Dependencies have their own layer, so a source change does not download them again.
 COPY pyproject.toml constraints.txt ./
 RUN python3 -c 'import tomllib; \
         project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
@@ -22,7 +22,7 @@ ENV PATH=/opt/kotoba/bin:$PATH \
     KOTOBA_DATA_DIR=/data
 USER kotoba
 WORKDIR /data
-# Whoever runs it says how it is protected, or --insecure: docs/tls.md
+# The operator must configure security or pass --insecure; see docs/tls.md.
 EXPOSE 8080 7687
 HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["python", "-c", "\
 import http.client, os, ssl; \

@@ -1,31 +1,31 @@
-# A cluster on this machine, to try and to develop against. docs/containers.md has more.
+# Local cluster for evaluation and development. See docs/containers.md.
 #
-#   docker compose up --detach --wait                          three nodes
-#   docker compose --profile five up --detach --wait           five; also later, while clients go on
-#   docker compose --profile monitoring up --detach --wait     and Prometheus, and Grafana
+#   docker compose up --detach --wait                          three servers
+#   docker compose --profile five up --detach --wait           five; also expands a running cluster
+#   docker compose --profile monitoring up --detach --wait     adds Prometheus and Grafana
 #
-# Their ports are open to this machine alone, for they are insecure: no API keys, no TLS. Both come
-# with a second file: compose.secure.yaml
+# Ports are published on loopback only, because the servers run without API keys or TLS.
+# To enable both, add compose.secure.yaml.
 
 x-node: &node
   build: .
   image: kotoba-db-cluster
-  init: true  # a node that is told to stop before it can hear it ends all the same
+  init: true  # lets a server stop even before it has installed its signal handlers
   restart: unless-stopped
-  stop_grace_period: 15s  # leaderships are handed over in a second or two
-  read_only: true  # but for its data
+  stop_grace_period: 15s  # leader transfer takes a second or two
+  read_only: true  # except for the data volume
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
 x-environment: &environment
   KOTOBA_PEERS: node1:8080,node2:8080,node3:8080
-  # For the drivers of Neo4j: neo4j://127.0.0.1:7687 on this machine, bolt://node1 in a container.
+  # For Neo4j drivers: neo4j://127.0.0.1:7687 from the host, bolt://node1 from a container.
   KOTOBA_BOLT_ADDRESS: 0.0.0.0:7687
-  # A container's port is reached from others; without this a node would not start.
+  # Other containers can reach the port, so a server would refuse to start without this.
   KOTOBA_INSECURE: "true"
-  # Nobody outside can follow a redirect to the name of a container.
+  # Clients on the host cannot follow a redirect to a container name.
   KOTOBA_FORWARD: "true"
-  # What stands here is known to everybody. Write one of your own into the file .env:
+  # The default secret is public. Set your own in the .env file:
   #   KOTOBA_CLUSTER_SECRET=...
   KOTOBA_CLUSTER_SECRET: ${KOTOBA_CLUSTER_SECRET:-known-to-everybody}
 
@@ -60,7 +60,7 @@ services:
     ports: ["127.0.0.1:8082:8080", "127.0.0.1:7689:7687"]
     volumes: ["node3:/data"]
 
-  # These two are not among the peers: they join the three.
+  # These two servers are not in KOTOBA_PEERS. They join the existing cluster.
 
   node4:
     <<: *node
@@ -96,7 +96,7 @@ services:
     profiles: [monitoring]
     restart: unless-stopped
     environment:
-      # Whoever reaches this port may look, and nobody may change anything.
+      # Anonymous read-only access. Login is disabled.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_BASIC_ENABLED: "false"
       GF_AUTH_DISABLE_LOGIN_FORM: "true"

@@ -1,6 +1,7 @@
-"""Writes the types of the TypeScript client, from ``openapi/openapi.json``: ``make clients``.
+"""Type generator for the TypeScript client, run by ``make clients``.
 
-``generate.py <folder>`` writes it there instead, as the test does that compares the two.
+It reads ``openapi/openapi.json``. ``generate.py <folder>`` writes to that folder instead, which
+the freshness test uses.
 """
 
 from __future__ import annotations

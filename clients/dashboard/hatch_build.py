@@ -1,6 +1,6 @@
-"""Has the dashboard in every installation: pip runs this when it builds the project.
+"""Hatch build hook that builds the dashboard and includes it in the package.
 
-It takes the Node.js that is there, or else one from PyPI, for the time of the build.
+It uses the installed Node.js, or else one from PyPI for the duration of the build.
 """
 
 from __future__ import annotations
@@ -23,10 +23,12 @@ class DashboardHook(BuildHookInterface):  # type: ignore[type-arg, misc, unused-
         return [] if shutil.which("npm") else [NODE]
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """An editable installation goes without it where it cannot be built, and ``/`` says how to
-        make it then. What is given to others must be whole."""
+        """Build the dashboard. A failure is fatal except in an editable installation.
+
+        An editable installation continues without it, and ``/`` then explains how to build it.
+        """
         sources = Path(self.root, "clients", "dashboard")
-        # Who works on it here has them, and needs them later.
+        # Keep the development dependencies if they are already installed.
         has_tools = (sources / "node_modules" / "typescript").exists()
         try:
             subprocess.run(FETCH if has_tools else (*FETCH, "--omit=dev"), cwd=sources, check=True)
@@ -37,5 +39,5 @@ class DashboardHook(BuildHookInterface):  # type: ignore[type-arg, misc, unused-
                     f"the dashboard cannot be built: {error}. "
                     "HATCH_BUILD_NO_HOOKS=true installs the project without it."
                 ) from error
-        # Git ignores the folder, and so would hatch.
+        # Hatch would otherwise skip the folder because Git ignores it.
         build_data["artifacts"].append(f"/{PAGE}")

@@ -1,4 +1,4 @@
-# Of openapi-generator.
+# Configuration for openapi-generator.
 generatorName: go
 packageName: kotoba
 additionalProperties:

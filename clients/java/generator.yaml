@@ -1,6 +1,6 @@
-# Of openapi-generator.
+# Configuration for openapi-generator.
 generatorName: java
-library: native # of the JDK, with Jackson
+library: native # the JDK's HTTP client, with Jackson
 invokerPackage: kotoba
 apiPackage: kotoba.api
 modelPackage: kotoba.model
@@ -8,7 +8,7 @@ additionalProperties:
   openApiNullable: false
   useJakartaEe: true
   supportUrlQuery: false
-  failOnUnknownProperties: true # rows are told apart by what they have
+  failOnUnknownProperties: true # row types are distinguished by their fields
   hideGenerationTimestamp: true
 nameMappings:
   /: value # the key of bytes and links

@@ -1,9 +1,9 @@
-"""Writes what is generated of this package: ``make clients``.
+"""Code generator for the Python client, run by ``make clients``.
 
-- ``kotoba_client/models.py``: what the database answers, from its OpenAPI document
-- ``kotoba_client/_sync/``: the client without asyncio, from ``kotoba_client/_async/``
+- ``kotoba_client/models.py``: response models, from the OpenAPI document
+- ``kotoba_client/_sync/``: the synchronous client, from ``kotoba_client/_async/``
 
-``generate.py <folder>`` writes it there instead, as the test does that compares the two.
+``generate.py <folder>`` writes to that folder instead, which the freshness test uses.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ WIDTH: Final = 100
 
 Schema = Mapping[str, Any]
 
-# The models
+# Response models
 
 WANTED: Final = (
     *("Node", "Edge", "Version", "Counted", "TraversedNode", "TraversedEdge", "PathRow", "Graph"),
@@ -34,14 +34,14 @@ WANTED: Final = (
     *("Change", "Resolved", "ClusterEvent"),
     *("ClusterStatus", "Index", "BackupJob", "Restore"),
 )
-"""With all that these refer to. What is sent is written by hand: ``operations.py``."""
+"""Root schemas; those they reference are generated too. Request types are in ``operations.py``."""
 
 SPECIAL: Final = {
     "Properties": ("dict[str, Any]", "properties_from_json"),
     "JsonValue": ("Any", "value_from_json"),
     "Entity": ("Entity", "entity_from_json"),
 }
-"""What JSON alone does not tell apart: the type, and what makes it of what was in the JSON."""
+"""Schemas that need custom decoding, each with its Python type and decoder function."""
 
 SIMPLE: Final = {"string": "str", "integer": "int", "number": "float", "boolean": "bool"}
 
@@ -93,7 +93,7 @@ def models(schemas: Mapping[str, Schema]) -> str:
 
 
 def with_named_enums(schemas: Mapping[str, Schema]) -> dict[str, Schema]:
-    """An enum that stands in a field gets a name, as others have: ``ChangeOp``."""
+    """Turn each inline enum into a named schema, such as ``ChangeOp``."""
     named: dict[str, Any] = deepcopy(dict(schemas))
     for name in schemas:
         for field, part in named[name].get("properties", {}).items():
@@ -131,7 +131,7 @@ def name_in(reference: Schema) -> str:
 
 
 def closed_sets(enums: Mapping[str, list[str]]) -> str:
-    """A newer database may say more than an enum has: so only the type checker knows them."""
+    """Emit enums as literals for the type checker only, because a newer server may add values."""
     literals = [f"    {name}: TypeAlias = Literal{members}" for name, members in enums.items()]
     strings = [f"    {name} = str" for name in enums]
     return "\n".join(
@@ -160,7 +160,7 @@ def struct(name: str, schema: Schema) -> str:
 
 
 def type_of(part: Schema, *, optional: bool = False) -> str:
-    """The annotation. What may be missing is None then."""
+    """Return the type annotation. An optional field defaults to None."""
     kind = known_type_of(part)
     if not optional:
         return kind
@@ -173,7 +173,7 @@ def known_type_of(part: Schema) -> str:
         return SPECIAL[name][0] if name in SPECIAL else name
     if "anyOf" in part:
         kinds = list(dict.fromkeys(map(known_type_of, part["anyOf"])))
-        open_enum = "str" in kinds  # a code that is known, or any other string
+        open_enum = "str" in kinds  # a known code or any other string
         kinds = [kind for kind in kinds if kind == "None" or not open_enum or kind == "str"]
         return " | ".join(sorted(kinds, key=lambda kind: kind == "None"))
     match part.get("type"):
@@ -188,7 +188,7 @@ def known_type_of(part: Schema) -> str:
 
 
 def description_of(part: Schema) -> str | None:
-    """What is said of this field: not what is said of all CIDs and timestamps."""
+    """Return the field's description, omitting the generic ones of CIDs and timestamps."""
     if part.get("title") in ("CID", "Timestamp") and "pattern" in part:
         return None
     return part.get("description")
@@ -203,7 +203,7 @@ def documentation(text: str | None) -> list[str]:
     return [indent(fill(f'"""{text}"""', WIDTH - 4), "    ")]
 
 
-# The client without asyncio
+# Synchronous client
 
 SPOKEN: Final = (
     (r"\basync (def|for|with)\b", r"\1"),
@@ -215,7 +215,7 @@ SPOKEN: Final = (
     (r"\b_async\b", "_sync"),
 )
 BY_HAND: Final = ("__init__.py", "gateway/websockets.py", "world.py")
-"""What is another thing with threads than with asyncio; the rest of both is the same."""
+"""Modules that differ between threads and asyncio, and are therefore not generated."""
 
 
 def without_asyncio(source: str) -> str:
@@ -234,7 +234,7 @@ def main(package: Path) -> None:
 
 
 def write(path: Path, source: str) -> None:
-    """Formatted as the rest of the project."""
+    """Write ``source`` and format it with the project's ruff settings."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(source)
     ruff = [sys.executable, "-m", "ruff"]

@@ -1,6 +1,6 @@
-"""Client of Kotoba, a distributed property-graph database.
+"""Python client for Kotoba, a distributed property-graph database.
 
-:class:`AsyncClient` and :class:`Client` do the same, with asyncio and without.
+:class:`AsyncClient` (asyncio) and :class:`Client` (blocking) have the same API.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Conditions of queries: ``(prop("age") >= 18) & (prop("name") != "Bob")``."""
+"""Query filter expressions: ``(prop("age") >= 18) & (prop("name") != "Bob")``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["Condition", "Where", "prop"]
 
 
 class Condition:
-    """What must hold of an entity. Combined by ``&``, ``|`` and ``~``."""
+    """A predicate on a node or edge. Combine conditions with ``&``, ``|`` and ``~``."""
 
     def __init__(self, json: Mapping[str, Any]) -> None:
         self.json = json
@@ -33,11 +33,11 @@ class Condition:
 
 
 Where: TypeAlias = Condition | Mapping[str, Any] | None
-"""A condition, also as the JSON of the API has it."""
+"""A condition, or its JSON form in the HTTP API."""
 
 
 class prop:  # noqa: N801 - reads as a function
-    """A property, to be compared. One that is missing counts as None."""
+    """A property reference for use in comparisons. A missing property is treated as None."""
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -51,7 +51,7 @@ class prop:  # noqa: N801 - reads as a function
         return self._is("eq", value)
 
     def __ne__(self, value: Value) -> Condition:  # type: ignore[override]
-        """It is there, and not equal."""
+        """Match if the property exists and differs from ``value``."""
         return self._is("ne", value)
 
     def __lt__(self, value: Scalar) -> Condition:
@@ -73,7 +73,7 @@ class prop:  # noqa: N801 - reads as a function
         return self._is("starts_with", beginning)
 
     def contains(self, part: Scalar) -> Condition:
-        """A piece of a string or of bytes, or an element of a list."""
+        """Match a substring of a string or bytes value, or an element of a list."""
         return self._is("contains", part)
 
     def exists(self) -> Condition:

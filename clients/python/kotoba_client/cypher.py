@@ -1,4 +1,4 @@
-"""What a Cypher statement answers, and its parameters as the API wants them."""
+"""Cypher result types and parameter encoding."""
 
 from __future__ import annotations
 
@@ -16,26 +16,28 @@ __all__ = ["Path", "Table", "parameter_to_json"]
 
 
 class Path(msgspec.Struct, frozen=True):
-    """In the order walked: edge *i* joins nodes *i* and *i* + 1, in either direction."""
+    """A path in traversal order. Edge *i* joins nodes *i* and *i* + 1, in either direction."""
 
     nodes: list[Node]
     edges: list[Edge]
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
-    """Iterate over it for each row as a dict, by the names of the columns. That raises Truncated
-    behind the last one, if a bound of the database has cut the others."""
+    """The result of a Cypher statement. Iteration yields each row as a dict keyed by column name.
+
+    If a server limit cut the result short, iteration raises Truncated after the last row.
+    """
 
     columns: list[str]
     rows: list[list[Any]]
-    """Values of properties, lists, dicts, :class:`Node`, :class:`Edge` and :class:`Path`."""
+    """Cells are property values, lists, dicts, :class:`Node`, :class:`Edge` or :class:`Path`."""
     truncated: bool
     bound: str | None
     timestamp: str
-    """Of the commit, or else of the snapshot."""
+    """The commit timestamp, or the snapshot timestamp if nothing was committed."""
     statistics: CypherStatistics
     plan: PlanStep | None = None
-    """Of ``EXPLAIN`` and ``PROFILE``."""
+    """The query plan, for ``EXPLAIN`` and ``PROFILE``."""
 
     def __post_init__(self) -> None:
         self.rows[:] = map(_from_json, self.rows)
@@ -47,8 +49,10 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
             raise Truncated(self.bound)
 
     def value(self) -> Any:
-        """The only one, as of ``RETURN count(*)``. Raises ValueError where there are more, or
-        none."""
+        """Return the single value of a result such as ``RETURN count(*)``.
+
+        Raises ValueError unless there is exactly one row and one column.
+        """
         if len(self.rows) != 1 or len(self.columns) != 1:
             raise ValueError(f"there are {len(self.rows)} rows of {len(self.columns)} columns")
         return self.rows[0][0]
@@ -76,7 +80,7 @@ def _from_json(value: Any) -> Any:
 
 
 def parameter_to_json(value: Any) -> Any:
-    """``value`` with the forms that only Cypher has; the rest is as in a property."""
+    """Encode Cypher-only values (maps, non-finite floats). Others are encoded like properties."""
     if isinstance(value, list | tuple):
         return [parameter_to_json(item) for item in value]
     if isinstance(value, Mapping):

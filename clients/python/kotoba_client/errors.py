@@ -1,21 +1,21 @@
-"""What this package raises.
+"""Exception hierarchy of the client.
 
 ::
 
     KotobaError
-    ├── Unreachable               no node answers
-    ├── Truncated                 a query was cut: there is more than has come
-    └── ProblemError              a node has said no; one class for each code
+    ├── Unreachable               no server responded
+    ├── Truncated                 a server limit cut the query result short
+    └── ProblemError              a server returned an error; one class per error code
         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge
         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
         ├── Unauthorized, Forbidden
         ├── HistoryCollected, HistoryLost
         ├── ReadOnly, TargetFailed, BackupDamaged
         ├── MethodNotAllowed, UnsupportedMediaType, Internal
-        └── RetryError            it was tried again, until there was no time left
+        └── RetryError            a transient error that outlasted the retries
             ├── Conflict, StorageFull, RateLimited, Overloaded
             ├── NotLeader, NoLeader, Unavailable
-            └── Timeout           a write may have happened; of the others ``retry_with`` says
+            └── Timeout           a write may have been applied; for the others, see ``retry_with``
 """
 
 from __future__ import annotations
@@ -66,17 +66,17 @@ __all__ = [
 
 
 class KotobaError(Exception):
-    """The root.
+    """Base class of all client errors.
 
-    ``retry_with`` is set where nobody knows whether a write has happened: the same call with
-    ``idempotency_key=error.retry_with`` finds out, and has it happen once.
+    ``retry_with`` is set when the outcome of a write is unknown. Repeating the call with
+    ``idempotency_key=error.retry_with`` returns the outcome and applies the write only once.
     """
 
     retry_with: str | None = None
 
 
 class Unreachable(KotobaError):
-    """No node has answered until there was no time left, or its certificate is not trusted."""
+    """No server responded before the timeout, or a server's certificate is not trusted."""
 
     def __init__(self, url: str, why: Exception) -> None:
         super().__init__(f"cannot reach {url}: {str(why) or type(why).__name__}")
@@ -85,8 +85,10 @@ class Unreachable(KotobaError):
 
 
 class Truncated(KotobaError):
-    """The rows that came are right, but a bound of the database has ended the query before the
-    last: ``bound`` says which. Ask for less at once."""
+    """A server limit, named by ``bound``, ended the query early.
+
+    The rows already returned are correct. Narrow the query to get a complete result.
+    """
 
     def __init__(self, bound: str | None) -> None:
         super().__init__(f"there is more; the answer was cut by the bound: {bound}")
@@ -94,8 +96,10 @@ class Truncated(KotobaError):
 
 
 class ProblemError(KotobaError):
-    """A node has answered with a problem; ``problem`` has its fields. Of this class itself are
-    those whose code a newer database has, and this package does not know."""
+    """A server returned an error response, whose fields are in ``problem``.
+
+    This class is raised directly for error codes that this client version does not know.
+    """
 
     code: ClassVar[str] = ""
 
@@ -103,7 +107,7 @@ class ProblemError(KotobaError):
         super().__init__(problem.detail)
         self.problem = problem
         self.retry_after_s = retry_after_s
-        """As the node has asked for."""
+        """The retry delay that the server requested."""
 
     def __str__(self) -> str:
         mistakes = "; ".join(f"{each.where}: {each.why}" for each in self.problem.errors or ())
@@ -111,61 +115,61 @@ class ProblemError(KotobaError):
 
 
 class InvalidRequest(ProblemError):
-    """``problem.errors`` says what is wrong, and where."""
+    """The request is invalid. ``problem.errors`` lists each error and its location."""
 
     code = "invalid_request"
 
 
 class IdempotencyKeyReused(ProblemError):
-    """The same key was used with another request."""
+    """The idempotency key was already used for a different request."""
 
     code = "idempotency_key_reused"
 
 
 class NotFound(ProblemError):
-    """There is no such thing; ``problem.cid`` where it is about one."""
+    """The resource does not exist. For a node or edge, ``problem.cid`` identifies it."""
 
     code = "not_found"
 
 
 class AlreadyExists(ProblemError):
-    """There is another node with this unique key."""
+    """Another node already has this unique key."""
 
     code = "already_exists"
 
 
 class PreconditionFailed(ProblemError):
-    """The entity has another version: ``problem.version``."""
+    """The entity's version, ``problem.version``, differs from the expected one."""
 
     code = "precondition_failed"
 
 
 class HasEdges(ProblemError):
-    """A node with edges is deleted only with ``detach``."""
+    """The node has edges and can be deleted only with ``detach``."""
 
     code = "has_edges"
 
 
 class DependencyFailed(ProblemError):
-    """Its ``ref`` names an operation that failed."""
+    """The operation refers to the ``ref`` of an operation that failed."""
 
     code = "dependency_failed"
 
 
 class Unauthorized(ProblemError):
-    """No API key, or one that is unknown, revoked or expired."""
+    """The API key is missing, unknown, revoked or expired."""
 
     code = "unauthorized"
 
 
 class Forbidden(ProblemError):
-    """The API key is of a smaller role than this needs."""
+    """The API key's role does not permit this request."""
 
     code = "forbidden"
 
 
 class TooLarge(ProblemError):
-    """A bound of the database was passed: ``problem.name`` and ``problem.limit``."""
+    """A server limit was exceeded. See ``problem.name`` and ``problem.limit``."""
 
     code = "too_large"
 
@@ -177,101 +181,106 @@ class HeadersTooLarge(ProblemError):
 
 
 class MethodNotAllowed(ProblemError):
-    """The path has no such method."""
+    """The path does not support this HTTP method."""
 
     code = "method_not_allowed"
 
 
 class UnsupportedMediaType(ProblemError):
-    """The database does not read this type of content."""
+    """The server does not accept this content type."""
 
     code = "unsupported_media_type"
 
 
 class HistoryCollected(ProblemError):
-    """What was asked for is older than what is kept."""
+    """The requested timestamp is older than the retained history."""
 
     code = "history_collected"
 
 
 class HistoryLost(ProblemError):
-    """The cluster was recovered after a loss, and what this client saw may be gone: begin anew."""
+    """The cluster was recovered after data loss. Data this client saw may be gone; read it
+    again.
+    """
 
     code = "history_lost"
 
 
 class ReadOnly(ProblemError):
-    """The cluster follows another, or was fenced. Nothing was executed: ask the open one."""
+    """The cluster is a standby or is fenced. Nothing was executed; write to the primary."""
 
     code = "read_only"
 
 
 class TargetFailed(ProblemError):
-    """The folder or the bucket of backups is full, gone, or does not let the nodes in."""
+    """The backup directory or bucket is full, missing, or denies access to the servers."""
 
     code = "target_failed"
 
 
 class BackupDamaged(ProblemError):
-    """What a target has is not what was written to it."""
+    """The backup is corrupt: the target's contents differ from what was written."""
 
     code = "backup_damaged"
 
 
 class Internal(ProblemError):
-    """A bug of the database; ``problem.id`` stands in its log."""
+    """An internal server error. Search the server log for ``problem.id``."""
 
     code = "internal"
 
 
 class RetryError(ProblemError):
-    """The same request may succeed later. All but :class:`Timeout` say that it was not executed."""
+    """A transient error: the same request may succeed later.
+
+    Every subclass except :class:`Timeout` means that the attempt was not executed.
+    """
 
 
 class Conflict(RetryError):
-    """Other transactions were faster, each time."""
+    """Every attempt conflicted with a concurrent transaction."""
 
     code = "conflict"
 
 
 class NotLeader(RetryError):
-    """Nodes named each other as the leader, each time."""
+    """Every attempt was redirected to another leader."""
 
     code = "not_leader"
 
 
 class NoLeader(RetryError):
-    """An election did not end, or there is no majority of nodes."""
+    """A leader election has not finished, or there is no quorum."""
 
     code = "no_leader"
 
 
 class Unavailable(RetryError):
-    """The nodes that answer have no cluster, or are stopping."""
+    """The reachable servers have not joined a cluster, or are shutting down."""
 
     code = "unavailable"
 
 
 class Overloaded(RetryError):
-    """Too much is under way at the nodes."""
+    """The servers have too many requests in progress."""
 
     code = "overloaded"
 
 
 class RateLimited(RetryError):
-    """The API key is at one of its limits: ``problem.name`` and ``problem.limit``."""
+    """The API key reached one of its limits. See ``problem.name`` and ``problem.limit``."""
 
     code = "rate_limited"
 
 
 class StorageFull(RetryError):
-    """The disks are full. Reads go on, and writes when there is room."""
+    """The disks are full. Reads continue, and writes resume when space is available."""
 
     code = "storage_full"
 
 
 class Timeout(RetryError):
-    """Nobody answered in time: a write may have happened. See ``retry_with``."""
+    """The request timed out, and a write may have been applied. See ``retry_with``."""
 
     code = "timeout"
 
@@ -283,8 +292,10 @@ _CLASSES = {
     if kind.code
 }
 _OF_PROXIES = {429: "rate_limited", 502: "timeout", 503: "unavailable", 504: "timeout"}
-"""A load balancer before the nodes has no codes. After 502 and 504 nobody knows what it passed
-on."""
+"""Error codes for load balancer responses, which carry none.
+
+After a 502 or 504, the request may or may not have reached a server.
+"""
 
 
 def error_of(problem: Problem, retry_after_s: float = 0.0) -> ProblemError:
@@ -292,7 +303,7 @@ def error_of(problem: Problem, retry_after_s: float = 0.0) -> ProblemError:
 
 
 def error_of_answer(status: int, content: bytes, retry_after: str = "") -> ProblemError:
-    """The error that an answer tells of, whoever gave it."""
+    """Build the exception for an error response from a server or a proxy."""
     known = {
         "type": "about:blank",
         "title": _phrase(status),
@@ -317,5 +328,5 @@ def _phrase(status: int) -> str:
 def _seconds(retry_after: str) -> float:
     try:
         return float(retry_after)
-    except ValueError:  # there is none, or a date: only proxies say one
+    except ValueError:  # absent, or an HTTP date, which only proxies send
         return 0.0

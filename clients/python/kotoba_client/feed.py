@@ -1,8 +1,8 @@
-"""What comes of a stream of events, so that nothing is missed or doubled when it breaks.
+"""Changefeed buffering: exactly-once delivery across reconnects.
 
-Every change up to the timestamp of a ``Resolved`` has come before it. So changes are held until one
-comes; where the stream breaks, those held are forgotten, and the next one begins behind the last
-``Resolved``, at any node.
+A ``Resolved`` event follows all changes up to its timestamp, so changes are buffered until one
+arrives. If the stream breaks, the buffer is discarded and a new stream, on any server, resumes
+after the last ``Resolved``.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ _CODES: Final = {
 
 
 class Feed:
-    """``since`` is where the next stream begins: the timestamp of the last ``Resolved``."""
+    """Buffer of unresolved changes. ``since``, the last resolved timestamp, is the resume point."""
 
     def __init__(self, since: str | None) -> None:
         self.since = since
         self._held: list[Event] = []
 
     def begin(self) -> None:
-        """A new stream, behind ``since``."""
+        """Discard the buffer before a new stream resumes after ``since``."""
         self._held.clear()
 
     def receive(self, text: str | bytes) -> list[Event]:
-        """What is certain now that this message has come."""
+        """Process one message and return the events that can now be delivered."""
         document: dict[str, Any] = msgspec.json.decode(text)
         event = msgspec.convert(document, _TYPES.get(document["type"], ClusterEvent))
         if isinstance(event, ClusterEvent):
@@ -56,7 +56,7 @@ class Feed:
 
 
 def error_of_close(code: int, reason: str) -> ProblemError:
-    """The problem for which a node has closed the stream; most mean: go on elsewhere."""
+    """Map a WebSocket close code to an exception. Most codes allow a retry on another server."""
     status = {1011: 500}.get(code, code - 4000 if code > 4000 else 503)
     named = _CODES.get(status, "unavailable")
     return error_of(

@@ -1,8 +1,7 @@
-"""Everything that changes the graph. An operation is executed alone, in a transaction with others,
-or among very many: see the methods ``write``, ``transact`` and ``write_many`` of the clients.
+"""Write operations, for the client methods ``write``, ``transact`` and ``write_many``.
 
-A node is named by its CID or :class:`ByKey`, in a transaction also by ``"$a"``, if the operation
-that makes it has the ``ref`` ``"a"``.
+A node is identified by its CID or by :class:`ByKey`. Within a transaction, ``"$a"`` identifies the
+node created by the operation whose ``ref`` is ``"a"``.
 """
 
 from __future__ import annotations
@@ -33,12 +32,14 @@ __all__ = [
 
 Properties: TypeAlias = Mapping[str, Value]
 Labels: TypeAlias = str | Sequence[str]
-"""One label may stand by itself."""
+"""A single label or a sequence of labels."""
 
 
 class ByKey(Struct, frozen=True):
-    """The node that has ``label`` and these values, for which there is a unique index:
-    ``ByKey("Person", {"email": "ann@example.org"})``."""
+    """A node reference by unique key: ``ByKey("Person", {"email": "ann@example.org"})``.
+
+    Requires a unique index on ``label`` and the key's properties.
+    """
 
     label: str
     key: Properties
@@ -48,7 +49,7 @@ NodeRef: TypeAlias = str | ByKey
 
 
 class Operation(Struct, omit_defaults=True, tag_field="op"):
-    """One of those below."""
+    """Base class of the write operations."""
 
     def __post_init__(self) -> None:
         labels = getattr(self, "labels", None)
@@ -57,7 +58,7 @@ class Operation(Struct, omit_defaults=True, tag_field="op"):
 
 
 class CreateNode(Operation, tag="create_node"):
-    """Make a node."""
+    """Create a node."""
 
     labels: Labels = ()
     properties: Properties = {}
@@ -65,8 +66,10 @@ class CreateNode(Operation, tag="create_node"):
 
 
 class UpdateNode(Operation, tag="update_node"):
-    """Properties are merged with those that are there, and None removes one; labels, when given,
-    replace. ``if_version``: only if the node has this version."""
+    """Merge ``properties`` into a node and, if ``labels`` is given, replace its labels.
+
+    A value of None removes the property. With ``if_version``, the node must have that version.
+    """
 
     cid: NodeRef
     properties: Properties = {}
@@ -76,7 +79,7 @@ class UpdateNode(Operation, tag="update_node"):
 
 
 class DeleteNode(Operation, tag="delete_node"):
-    """``detach``: its edges too; a node that has some is not deleted without."""
+    """Delete a node. A node with edges requires ``detach``, which deletes the edges too."""
 
     cid: NodeRef
     detach: bool = False
@@ -85,8 +88,10 @@ class DeleteNode(Operation, tag="delete_node"):
 
 
 class MergeNode(Operation, tag="merge_node"):
-    """Find the node with this key or make it. Either way it gets ``labels`` and ``properties``;
-    ``on_create`` only if it is made."""
+    """Find or create the node with this unique key.
+
+    ``labels`` and ``properties`` are always applied, ``on_create`` only to a new node.
+    """
 
     label: str
     key: Properties
@@ -97,7 +102,7 @@ class MergeNode(Operation, tag="merge_node"):
 
 
 class CreateEdge(Operation, tag="create_edge"):
-    """Make an edge between two nodes that exist."""
+    """Create an edge between two existing nodes."""
 
     label: str
     source: NodeRef = field(name="source_cid")
@@ -107,8 +112,7 @@ class CreateEdge(Operation, tag="create_edge"):
 
 
 class UpdateEdge(Operation, tag="update_edge"):
-    """As :class:`UpdateNode`. ``source`` is where the edge begins: without it every partition is
-    asked."""
+    """Update an edge, like :class:`UpdateNode`. Without ``source``, all partitions are searched."""
 
     cid: str
     properties: Properties = {}
@@ -118,7 +122,7 @@ class UpdateEdge(Operation, tag="update_edge"):
 
 
 class DeleteEdge(Operation, tag="delete_edge"):
-    """``source`` is where the edge begins: without it every partition is asked."""
+    """Delete an edge. Without its ``source`` node, all partitions are searched."""
 
     cid: str
     source: NodeRef | None = field(name="source_cid", default=None)
@@ -127,8 +131,10 @@ class DeleteEdge(Operation, tag="delete_edge"):
 
 
 class MergeEdge(Operation, tag="merge_edge"):
-    """Find the edge of this label between the two nodes or make it; either way it gets
-    ``properties``. With a ``key`` there may be one for each value of it."""
+    """Find or create the edge with this label between two nodes, and apply ``properties``.
+
+    With a ``key``, there can be one edge per key value.
+    """
 
     label: str
     source: NodeRef = field(name="source_cid")
@@ -139,7 +145,7 @@ class MergeEdge(Operation, tag="merge_edge"):
 
 
 def place_of(operation: Operation) -> str | None:
-    """The CID that decides which partition executes ``operation``, where it has one."""
+    """Return the CID that determines the partition of ``operation``, if there is one."""
     match operation:
         case UpdateNode(cid=str(cid)) | DeleteNode(cid=str(cid)):
             return cid

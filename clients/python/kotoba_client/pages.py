@@ -1,4 +1,4 @@
-"""A page of what a query finds."""
+"""Pagination: one page of a query result."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ T = TypeVar("T")
 class Page(msgspec.Struct, Generic[T], frozen=True, kw_only=True):
     rows: list[T]
     cursor: str | None
-    """Asks for the next page, in the same snapshot of the graph. None: this is the last one."""
+    """Cursor for the next page of the same snapshot, or None on the last page."""
     truncated: bool
-    """There is more, and no page to ask for: ``bound`` of the database has ended the query."""
+    """True if the server limit named by ``bound`` ended the query. No further page exists."""
     bound: str | None
     timestamp: str
-    """Of the snapshot."""
+    """The snapshot timestamp."""
     statistics: Statistics
 
 

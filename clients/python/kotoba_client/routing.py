@@ -1,12 +1,12 @@
-"""Whom to ask, and when again: all that a client decides, without a socket or a clock.
+"""Request routing and retry policy, free of I/O and clocks.
 
-:class:`Cluster` is what is known of the nodes. :class:`Attempts` is one request on its way::
+:class:`Cluster` tracks the known servers. :class:`Attempts` is the retry state of one request::
 
     attempts = Attempts(cluster, request, now)
     while True:
-        place = attempts.place(now)                    # who is asked next
-        answer = ...
-        pause_s = attempts.refused(answer, now)        # or attempts.unanswered(error, now)
+        place = attempts.place(now)                    # the next server to try
+        response = ...
+        pause_s = attempts.refused(response, now)      # or attempts.unanswered(error, now)
 """
 
 from __future__ import annotations
@@ -34,43 +34,43 @@ from kotoba_client.values import to_json
 __all__ = ["Attempts", "Cluster", "Place", "Request", "new_key", "partition_of", "pause_s"]
 
 ANSWER_S: Final = 5.0
-"""As long as a node takes at most, unless it is told otherwise."""
+"""The default server-side timeout."""
 ANSWER_S_MAX: Final = 60.0
-"""The longest that a node works on anything."""
+"""The maximum server-side timeout."""
 PAUSE_S: Final = 0.05
-"""Before a second try; twice as long each time."""
+"""Initial retry backoff. It doubles with each retry."""
 PAUSE_S_MAX: Final = 2.0
 SILENCE_S: Final = 1.0
-"""For how long nobody asks a node that did not answer; twice as long each time."""
+"""Initial time for which an unresponsive server is skipped. It doubles with each failure."""
 SILENCE_S_MAX: Final = 60.0
 OUT_OF_REACH_S: Final = 600.0
-"""The same for a node that others name, and that never answered: it may be of an inner network."""
+"""Skip time for an advertised server that has never responded. It may be on a private network."""
 DOUBLINGS_MAX: Final = 16
-"""Far beyond the bounds above; 1,024 would be more than a float holds."""
+"""Cap on the backoff exponent. It is well past the maximums above; 1,024 would overflow a float."""
 _CID: Final = re.compile("b[a-z2-7]{58}")
 
 
 def partition_of(cid: str, partition_count: int) -> int:
-    """Where a node of the graph lives. The database may move that some day: then it redirects."""
+    """Return the partition of a node. If the mapping ever changes, the server redirects."""
     digest = b32decode(cid[1:].upper() + "=" * (-len(cid[1:]) % 8))[4:]
     return int.from_bytes(digest[:8], "big") % partition_count
 
 
 def new_key() -> str:
-    """An Idempotency-Key that nobody else has."""
+    """Return a new unique Idempotency-Key."""
     return uuid4().hex
 
 
 def pause_s(tries: int) -> float:
-    """How long to wait after so many tries in vain."""
+    """Return the exponential backoff, with jitter, after ``tries`` failed attempts."""
     return min(PAUSE_S * 2.0 ** min(tries, DOUBLINGS_MAX), PAUSE_S_MAX) * random.uniform(0.5, 1.0)
 
 
 class Cluster:
-    """The addresses of a cluster: which of them answer, and who leads which partition.
+    """The client's view of a cluster: server addresses, their health, and partition leaders.
 
-    ``given`` are asked in turn; those that nodes name only where they lead, where there is much to
-    do, or when none of ``given`` answers.
+    The ``given`` addresses are used round-robin. Discovered servers are used only as partition
+    leaders, for bulk work, or when none of ``given`` responds.
     """
 
     def __init__(self, given: Sequence[str], scheme: str = "http") -> None:
@@ -79,36 +79,39 @@ class Cluster:
         self.given = [_url(address, scheme) for address in given]
         self.id = ""
         self.partition_count = 0
-        """0: not known yet."""
+        """Zero until the cluster has been discovered."""
         self.scheme = urlsplit(self.given[0]).scheme
         self._named: list[str] = []
         self._leaders: dict[int, str] = {}
         self._reached: set[str] = set()
         self._silent: dict[str, tuple[int, float]] = {}
-        """How often in a row, and until when nobody asks."""
+        """Per URL: the number of consecutive failures, and the time until which it is skipped."""
         self._turn = count(random.randrange(len(self.given)))
 
     def learn(self, status: Mapping[str, Any]) -> None:
-        """What ``GET /v1/status`` says."""
+        """Update this view from a ``GET /v1/status`` response."""
         self.id = status["cluster_id"] or ""
         self.partition_count = status["partitions"]["partition_count"]
         for member in status["membership"]["nodes"]:
             self.name(member["address"])
 
     def knows(self, url: str) -> bool:
-        """Whether it is certain that this is a node of the cluster. Nodes name addresses of their
-        own network: from here nobody may be there, or a node of another cluster."""
+        """Return True if ``url`` is known to be a server of this cluster.
+
+        Servers advertise addresses on their own network. From the client, such an address may be
+        unreachable or belong to another cluster.
+        """
         return url in self.given or url in self._reached
 
     def name(self, address: str) -> str:
-        """The URL of a node that another one speaks of."""
+        """Record an address that another server advertised, and return its URL."""
         url = _url(address, self.scheme)
         if url not in self.given and url not in self._named:
             self._named.append(url)
         return url
 
     def any(self, now: float, *, everywhere: bool = False) -> str:
-        """The next one that answers; when none is known to, the next of all."""
+        """Pick the next responsive server round-robin, or the next of all if none is responsive."""
         turn = next(self._turn)
         for urls in ([*self.given, *self._named] if everywhere else self.given, self._named):
             answering = [url for url in urls if self.answers(url, now)]
@@ -117,11 +120,11 @@ class Cluster:
         return [*self.given, *self._named][turn % (len(self.given) + len(self._named))]
 
     def has_others(self, now: float) -> bool:
-        """Whether somebody is left to be asked at once."""
+        """Return True if any server can be tried immediately."""
         return any(self.answers(url, now) for url in (*self.given, *self._named))
 
     def answers(self, url: str, now: float) -> bool:
-        """Whether there is no reason to think that it does not."""
+        """Return True unless ``url`` is being skipped after a failure."""
         return url not in self._silent or self._silent[url][1] <= now
 
     def answered(self, url: str) -> None:
@@ -130,7 +133,7 @@ class Cluster:
 
     def was_silent(self, url: str, now: float) -> None:
         if not self.answers(url, now):
-            return  # all requests that were on their way say so, and it is one silence
+            return  # all in-flight requests report the same failure; count it once
         times, _ = self._silent.get(url, (0, 0.0))
         silence_s = min(SILENCE_S * 2.0 ** min(times, DOUBLINGS_MAX), SILENCE_S_MAX)
         if not self.knows(url):
@@ -138,7 +141,7 @@ class Cluster:
         self._silent[url] = times + 1, now + silence_s
 
     def leader(self, cid: str) -> str | None:
-        """Who led the partition of ``cid`` when it was last heard of."""
+        """Return the last known leader of the partition of ``cid``."""
         if not self.partition_count or not _CID.fullmatch(cid):
             return None
         return self._leaders.get(partition_of(cid, self.partition_count))
@@ -156,9 +159,9 @@ def _url(address: str, scheme: str) -> str:
 class Place(NamedTuple):
     url: str
     forward: bool
-    """Whether the node shall pass the request on to the leader, rather than name it."""
+    """If true, the server forwards the request to the leader instead of redirecting."""
     answer_s: float
-    """How long it may take."""
+    """The server-side timeout of this attempt."""
 
     @property
     def timeout_ms(self) -> int:
@@ -167,32 +170,31 @@ class Place(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Request:
-    """What is asked, and how often it may be."""
+    """An HTTP request with its routing and retry policy."""
 
     method: str
     path: str
     parameters: Mapping[str, str] = field(default_factory=dict)
     body: Any = None
-    """What :func:`to_json` takes, or bytes that are sent as they are."""
+    """A value for :func:`to_json`, or bytes that are sent unchanged."""
     content_type: str = "application/json"
     idempotency_key: str | None = None
     repeatable: bool = False
-    """Harmless when it is executed twice, or has a key under which it is not."""
+    """True if the request is idempotent, either by nature or through its idempotency key."""
     cid: str | None = None
-    """Whose leader is asked, where that helps."""
+    """If set, the request is routed to the leader of this CID's partition."""
     accept: frozenset[int] = frozenset()
-    """Statuses that are answers, beside those of success."""
+    """Status codes besides 2xx that are returned instead of raised."""
     everywhere: bool = False
-    """Whether it is work enough to spread over all nodes, not only those whose address was
-    given."""
+    """If true, load is spread over all servers, not only the given addresses."""
     answer_s: float = ANSWER_S
-    """How long a node may take at first; twice as long each time that this was not enough."""
+    """The initial server-side timeout. It doubles after each timeout."""
     once_s: float = ANSWER_S_MAX
-    """The same where there is no second attempt."""
+    """The server-side timeout when retries are disabled."""
     timed: bool = True
-    """Whether it can say how long it may take: a query in its body, all others in a parameter."""
+    """True if the endpoint accepts ``timeout_ms``: in the body for queries, else in the URL."""
     forwarded: bool = False
-    """Whether it belongs to one leader, and can say if it shall be passed on."""
+    """True if the request targets one leader and accepts the ``forward`` parameter."""
 
     def parameters_at(self, place: Place) -> dict[str, str]:
         found = dict(self.parameters)
@@ -215,8 +217,11 @@ class Request:
 
 
 class Attempts:
-    """See the module. ``timeout_s``: after that no other attempt is made; with 0 there is only one,
-    which may take the request's ``once_s``."""
+    """Retry state of one request: chooses the server and the backoff for each attempt.
+
+    No attempt starts after ``timeout_s``. If it is 0, there is a single attempt, which may take the
+    request's ``once_s``.
+    """
 
     def __init__(self, cluster: Cluster, request: Request, timeout_s: float, now: float) -> None:
         self._cluster = cluster
@@ -224,23 +229,23 @@ class Attempts:
         self._timeout_s = timeout_s
         self._deadline = now + timeout_s
         self._asked: list[str] = []
-        """Since the last pause."""
+        """The URLs tried since the last backoff."""
         self._leader = None if request.cid is None else cluster.leader(request.cid)
         self._pauses = 0
         self._answer_s = request.answer_s
         self._unknown = False
-        """Whether it may have been executed without our knowledge."""
+        """True if an earlier attempt may have been executed."""
 
     def place(self, now: float) -> Place:
-        """Who is asked next."""
+        """Choose the server for the next attempt."""
         answer_s = self._request.once_s
         if self._timeout_s:
             answer_s = max(0.1, min(self._answer_s, ANSWER_S_MAX, self._deadline - now))
         if self._leader is not None and self._cluster.answers(self._leader, now):
             place = Place(self._leader, forward=False, answer_s=answer_s)
         else:
-            # Only a node can tell where something new belongs. And a leader may be out of our
-            # reach.
+            # Ask for forwarding if only a server can determine the partition, as for a new entity,
+            # or if the leader is unreachable from this client.
             forward = self._request.cid is None or self._leader is not None
             url = self._cluster.any(now, everywhere=self._request.everywhere)
             place = Place(url, forward, answer_s)
@@ -248,16 +253,16 @@ class Attempts:
         return place
 
     def answered(self, now: float) -> None:
-        """All is well. A stream that breaks later has as much time as at first to go on."""
+        """Record a success and reset the deadline, so a broken stream gets the full timeout."""
         self._cluster.answered(self._asked[-1])
         self._deadline = now + self._timeout_s
         self._asked = self._asked[-1:]
         self._pauses = 0
 
     def refused(self, error: ProblemError, now: float) -> float:
-        """Seconds until it is tried again. Raises ``error`` when it is not."""
+        """Return the seconds to wait before retrying, or raise ``error`` if there is no retry."""
         url = self._asked[-1]
-        if isinstance(error, Unavailable):  # of this node: others may be well
+        if isinstance(error, Unavailable):  # affects this server only; others may be healthy
             return self._elsewhere(url, error, error.retry_after_s, now)
         self._cluster.answered(url)
         if isinstance(error, NotLeader) and error.problem.leader is not None:
@@ -274,7 +279,7 @@ class Attempts:
         return self._pause(error, error.retry_after_s, now)
 
     def unanswered(self, error: KotobaError, now: float, *, sent: bool) -> float:
-        """As :meth:`refused`. ``sent``: the node may have got the request."""
+        """Like :meth:`refused`, for no response. ``sent`` means the request may have arrived."""
         self._unknown |= sent
         return self._elsewhere(self._asked[-1], error, 0.0, now)
 

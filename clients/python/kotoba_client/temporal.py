@@ -1,4 +1,4 @@
-"""Dates, times and durations, between the database's and those of the standard library."""
+"""Temporal values (dates, times, durations) and conversion to and from ``datetime`` types."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _DURATION: Final = r"P(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?[\d.]+)S)
 
 
 class Temporal:
-    """A temporal value as the database has it: ``Temporal("date", "1984-10-11")``.
+    """A temporal value in the database's representation: ``Temporal("date", "1984-10-11")``.
 
-    Answers have these, for Python's own types know neither nanoseconds nor months. Both can be
-    sent. A plain class, since msgspec would take a Struct or a dataclass apart.
+    Responses use this class because Python's types cannot represent nanoseconds or months. Requests
+    accept both. It is a plain class because msgspec would serialize a Struct or dataclass by field.
     """
 
     __slots__ = ("kind", "text")
@@ -31,7 +31,7 @@ class Temporal:
 
     @classmethod
     def of(cls, value: Native) -> Temporal:
-        """A naive time is a local one."""
+        """Convert a standard library value. Naive times and datetimes become local ones."""
         if isinstance(value, timedelta):
             sign, size = "-" * (value.days < 0), abs(value)
             return cls("duration", f"{sign}P{size.days}DT{size.seconds}.{size.microseconds:06}S")
@@ -45,7 +45,10 @@ class Temporal:
         return cls("datetime", f"{value.isoformat()}[{zone}]" if zone else value.isoformat())
 
     def to_native(self) -> Native:
-        """Without nanoseconds. Raises ValueError for months, and for years beyond 1 to 9999."""
+        """Convert to a standard library value, dropping nanoseconds.
+
+        Raises ValueError for a duration with months, or a year outside 1 to 9999.
+        """
         if self.kind == "duration":
             match = re.fullmatch(_DURATION, self.text)
             if match is None:
@@ -56,7 +59,7 @@ class Temporal:
             return date.fromisoformat(self.text)
         if self.kind in ("time", "localtime"):
             return time.fromisoformat(self.text)
-        from zoneinfo import ZoneInfo  # not for every start of a command
+        from zoneinfo import ZoneInfo  # imported lazily to keep CLI startup fast
 
         text, _, zone = self.text.partition("[")
         value = datetime.fromisoformat(text)

@@ -1,7 +1,8 @@
-"""Values of properties, between Python and the JSON of the API.
+"""JSON encoding and decoding of property values.
 
-A value is None, a bool, an int of 64 bits, a finite float, a str, bytes, a :class:`Link`, a
-:class:`Temporal`, or a list of these. What JSON does not have is an object with the key ``/``.
+A value is None, a bool, a 64-bit int, a finite float, a str, bytes, a :class:`Link`, a
+:class:`Temporal`, or a list of these. Types that JSON lacks are encoded as objects with the key
+``/``.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ __all__ = ["Link", "Scalar", "Value", "properties_from_json", "to_json", "value_
 
 
 class Link(msgspec.Struct, frozen=True):
-    """A link to any CID, also one of another system."""
+    """A link to any CID, including one from another system."""
 
     cid: str = msgspec.field(name="/")
 
@@ -34,13 +35,13 @@ _LEFT_ALONE: Final = (
     *(Temporal, bytes, bytearray, decimal.Decimal, uuid.UUID),
     *(datetime.datetime, datetime.date, datetime.time, datetime.timedelta),
 )
-"""What msgspec would make strings of, which would come back as strings."""
+"""Types that msgspec would encode as strings, which would lose their type."""
 
 
 def to_json(document: Any) -> bytes:
-    """``document`` as the API wants it: anything of this package, mappings, lists, values.
+    """Encode ``document`` for the API. Accepts this package's types, mappings, lists and values.
 
-    Raises ValueError for a float that is not finite, TypeError for what no property can hold.
+    Raises ValueError for a non-finite float and TypeError for an unsupported type.
     """
     plain = msgspec.to_builtins(document, builtin_types=_LEFT_ALONE, enc_hook=_plain)
     text = json.dumps(
@@ -50,7 +51,7 @@ def to_json(document: Any) -> bytes:
 
 
 def properties_from_json(properties: dict[str, Any]) -> dict[str, Any]:
-    """The same mapping, its values made those of Python."""
+    """Decode the values of ``properties`` in place and return it."""
     for name, value in properties.items():
         if isinstance(value, dict | list):
             properties[name] = value_from_json(value)
@@ -71,7 +72,7 @@ def value_from_json(value: Any) -> Any:
 
 
 def _plain(value: object) -> object:
-    """What msgspec does not know by itself."""
+    """Encoding hook for the collection types that msgspec does not support."""
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, Sequence | Set):
@@ -80,7 +81,7 @@ def _plain(value: object) -> object:
 
 
 def _spelled(value: object) -> object:
-    """What json does not know by itself."""
+    """Encoding hook for the types that ``json`` does not support."""
     if isinstance(value, bytes | bytearray):
         return {"/": {"bytes": b64encode(value).rstrip(b"=").decode()}}
     if isinstance(value, Temporal | Native):

@@ -1,1 +1,1 @@
-"""The client with asyncio. Without it: ``_sync``, which ``make clients`` writes from this."""
+"""Asynchronous client. ``make clients`` generates the synchronous ``_sync`` package from it."""

@@ -1,4 +1,4 @@
-"""Very many operations: in batches, a few of them on their way at a time."""
+"""Batched writes: splits operations into batches and keeps a bounded number in flight."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ __all__ = ["Outcome", "write_many"]
 Outcome: TypeAlias = OperationAnswer | ProblemError
 
 BATCH_BYTES: Final = 8 << 20
-"""Half of what a node takes."""
+"""Half of the server's request size limit."""
 ANSWER_S: Final = 20.0
-"""For a batch, where much is under way."""
+"""Initial timeout of one batch, long enough for a busy cluster."""
 
 
 class _Answer(msgspec.Struct):
@@ -48,7 +48,7 @@ async def write_many(
 
 
 async def _batches(operations: Source[Operation], size: int) -> AsyncIterator[bytes]:
-    """NDJSON, one operation a line."""
+    """Encode operations as NDJSON batches, one operation per line."""
     lines: list[bytes] = []
     length = 0
     async for operation in each(operations):
@@ -63,8 +63,11 @@ async def _batches(operations: Source[Operation], size: int) -> AsyncIterator[by
 
 
 async def _write(connection: AsyncConnection, batch: bytes, timeout_s: float) -> list[Outcome]:
-    """What became of each operation. While one may still succeed all are sent again under the same
-    key: those that did are not executed twice, and give their first answers."""
+    """Write one batch and return the outcome of each operation.
+
+    While any operation has a retryable error, the whole batch is resent with the same idempotency
+    key. Operations that already succeeded return their original responses and are not re-executed.
+    """
     request = Request(
         method="POST",
         path="/v1/operations/batch",
@@ -91,7 +94,7 @@ async def _write(connection: AsyncConnection, batch: bytes, timeout_s: float) ->
 
 
 def _known(earlier: Outcome, later: Outcome) -> Outcome:
-    """That a repetition did not get through takes nothing back that was, or may have been, done."""
+    """Combine two attempts. A failed retry never hides an earlier success or unknown outcome."""
     if isinstance(earlier, OperationAnswer):
         return earlier
     return earlier if isinstance(earlier, Timeout) and isinstance(later, RetryError) else later

@@ -1,4 +1,4 @@
-"""The client that programs see."""
+"""Public client API: Cypher, writes, reads, change events and cluster administration."""
 
 from __future__ import annotations
 
@@ -61,22 +61,22 @@ T = TypeVar("T")
 Consistency: TypeAlias = Literal["strong", "read_your_writes", "eventual"]
 Direction: TypeAlias = Literal["out", "in", "both"]
 OrderBy: TypeAlias = str | Sequence[str]
-"""Properties; ``-age`` is descending."""
+"""Property names to sort by. A leading minus, as in ``-age``, sorts in descending order."""
 
 TIMEOUT_S: Final = 30.0
 
 
 class AsyncClient:
-    """A cluster, by the addresses of its nodes, or some: ``AsyncClient("db1:8080", "db2:8080")``.
+    """Cluster client, given some or all server addresses: ``AsyncClient("db1:8080", "db2:8080")``.
 
-    Each call goes to a node that answers, and is repeated elsewhere when it does not, for up to
-    ``timeout_s``. A write carries an Idempotency-Key, so it happens once, however often it is sent.
-    Errors are the tree in :mod:`kotoba_client.errors`.
+    Each call goes to a responsive server and is retried on other servers for up to ``timeout_s``.
+    Writes carry an Idempotency-Key, so a retried write is applied only once. See
+    :mod:`kotoba_client.errors` for the exception hierarchy.
 
-    ``api_key`` goes to these addresses and to the nodes that they name. ``tls`` is a file with the
-    certificate of the cluster's authority, or a context; an address that begins with ``https://``
-    does without where that authority is known to this machine. ``session``: see :attr:`session`.
-    ``on_retry`` is told why, each time that something is asked again.
+    ``api_key`` is sent to these addresses and to the servers they advertise. ``tls`` is the
+    cluster's CA certificate file or an SSL context. An ``https://`` address needs neither if the
+    system trusts the CA. For ``session``, see :attr:`session`. ``on_retry`` is called with the
+    error before each retry.
     """
 
     def __init__(
@@ -108,8 +108,11 @@ class AsyncClient:
 
     @property
     def session(self) -> str | None:
-        """The time of the newest that this client has written or read. Another client that begins
-        with it, in another process too, reads no older state with ``read_your_writes``."""
+        """The session token: the newest timestamp this client has written or read.
+
+        A client created with this token, even in another process, never reads older state under
+        ``read_your_writes``.
+        """
         return self._connection.session or None
 
     def using(
@@ -120,10 +123,10 @@ class AsyncClient:
         max_staleness_ms: int | None = None,
         timeout_s: float | None = None,
     ) -> AsyncClient:
-        """This client with other settings; both share connections and session.
+        """Return a client with different settings that shares these connections and this session.
 
-        ``client.using(as_of=yesterday)`` reads the graph as it was,
-        ``using(consistency="eventual")`` what a node has at hand.
+        ``client.using(as_of=yesterday)`` reads a past snapshot.
+        ``using(consistency="eventual")`` reads a server's local, possibly stale, state.
         """
         given = {
             "consistency": consistency,
@@ -142,10 +145,11 @@ class AsyncClient:
         *,
         idempotency_key: str | None = None,
     ) -> Table:
-        """Run a statement of Cypher, as one transaction; ``$name`` in it stands for a parameter.
-        One that writes does so once, however often it is sent.
+        """Run a Cypher statement as one transaction. ``$name`` refers to a parameter.
 
-        A mistake in it is an InvalidRequest, whose ``problem.cypher`` says where."""
+        A statement that writes is applied only once, even if it is retried. An invalid statement
+        raises InvalidRequest, whose ``problem.cypher`` gives the position of the error.
+        """
         given = {name: parameter_to_json(value) for name, value in (parameters or {}).items()}
         request = Request(
             method="POST",
@@ -156,7 +160,7 @@ class AsyncClient:
         )
         return await self._answer(request, Table)
 
-    # Writing
+    # Writes
 
     async def create_node(
         self,
@@ -165,7 +169,7 @@ class AsyncClient:
         *,
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
-        """Make a node of the graph; the answer has its ``cid``."""
+        """Create a node. The response contains its ``cid``."""
         return await self.write(CreateNode(labels, properties or {}), idempotency_key)
 
     async def update_node(
@@ -177,9 +181,11 @@ class AsyncClient:
         if_version: str | None = None,
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
-        """Merge ``properties`` with those that are there; None removes one. ``labels`` replace.
+        """Merge ``properties`` into the node and, if ``labels`` is given, replace its labels.
 
-        Raises PreconditionFailed if the node has another version than ``if_version``."""
+        A value of None removes the property. Raises PreconditionFailed if the node's version
+        differs from ``if_version``.
+        """
         operation = UpdateNode(cid, properties or {}, labels, if_version)
         return await self.write(operation, idempotency_key)
 
@@ -191,7 +197,7 @@ class AsyncClient:
         if_version: str | None = None,
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
-        """Raises HasEdges if the node has some, unless they shall go with it: ``detach``."""
+        """Delete a node. Raises HasEdges if it has edges, unless ``detach`` deletes them too."""
         return await self.write(DeleteNode(cid, detach, if_version), idempotency_key)
 
     async def merge_node(
@@ -204,8 +210,10 @@ class AsyncClient:
         on_create: Properties | None = None,
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
-        """Find the node with this unique key, or make it; however many do so at once, there is one.
-        Either way it gets ``properties`` and ``labels``, and ``on_create`` only when it is made."""
+        """Find or create the node with this unique key. Concurrent calls never create duplicates.
+
+        ``properties`` and ``labels`` are always applied, ``on_create`` only to a new node.
+        """
         operation = MergeNode(label, key, properties or {}, labels, on_create or {})
         return await self.write(operation, idempotency_key)
 
@@ -231,7 +239,7 @@ class AsyncClient:
         if_version: str | None = None,
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
-        """As :meth:`update_node`. ``source`` is where the edge begins, which saves a search."""
+        """Like :meth:`update_node`. Passing the edge's ``source`` node avoids a search."""
         return await self.write(UpdateEdge(cid, properties, source, if_version), idempotency_key)
 
     async def delete_edge(
@@ -242,7 +250,7 @@ class AsyncClient:
         if_version: str | None = None,
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
-        """``source`` is where the edge begins, which saves a search."""
+        """Delete an edge. Passing its ``source`` node avoids a search."""
         return await self.write(DeleteEdge(cid, source, if_version), idempotency_key)
 
     async def merge_edge(
@@ -255,16 +263,21 @@ class AsyncClient:
         key: Properties | None = None,
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
-        """Find the edge of this label between the two nodes, or make it. With a ``key``, as
-        ``{"role": "author"}``, there may be one for each value."""
+        """Find or create the edge with this label between the two nodes.
+
+        With a ``key`` such as ``{"role": "author"}``, there can be one edge per key value.
+        """
         operation = MergeEdge(label, source, target, properties or {}, key)
         return await self.write(operation, idempotency_key)
 
     async def write(
         self, operation: Operation, idempotency_key: str | None = None
     ) -> OperationAnswer:
-        """Execute one operation. Give an ``idempotency_key`` of your own where this program may end
-        and try again: for an hour the same key gives the first answer."""
+        """Execute one operation.
+
+        Pass your own ``idempotency_key`` if the program may restart and retry. For one hour, the
+        same key returns the original response.
+        """
         request = Request(
             method="POST",
             path="/v1/operations",
@@ -279,8 +292,11 @@ class AsyncClient:
     async def transact(
         self, operations: Iterable[Operation], *, idempotency_key: str | None = None
     ) -> list[OperationAnswer]:
-        """Execute up to 1,000 operations together or not at all. One that makes something may have
-        a ``ref="a"``, and those after it say ``"$a"`` where a CID is meant."""
+        """Execute up to 1,000 operations atomically.
+
+        An operation that creates an entity can set ``ref="a"``. Later operations can then use
+        ``"$a"`` in place of its CID.
+        """
         request = Request(
             method="POST",
             path="/v1/transactions",
@@ -293,13 +309,15 @@ class AsyncClient:
     def write_many(
         self, operations: Source[Operation], *, batch_size: int = 1_000, at_once: int = 4
     ) -> AsyncIterator[Outcome]:
-        """Execute any number of operations, each for itself. Nothing happens before you iterate
-        over what comes: for each operation, in order, its answer or its error, which is not raised.
+        """Execute any number of independent operations in batches.
 
-        ``operations`` are taken as they are needed: ``at_once`` batches are on their way. Who stops
-        early does not know what became of those; nor is it known of an operation whose error is a
-        RetryError. Batches may be executed in any order, so write nodes in one call and their edges
-        in the next. With ``at_once=1`` an edge may name :class:`ByKey` what comes before it.
+        Nothing is sent until you iterate over the result. It yields each operation's response or
+        error in input order. These errors are not raised.
+
+        ``operations`` is consumed lazily, with ``at_once`` batches in flight. If you stop early,
+        the outcome of those batches is unknown. So is the outcome of an operation whose error is a
+        RetryError. Batches may execute in any order, so write nodes in one call and their edges in
+        the next. With ``at_once=1``, an edge can refer to an earlier node with :class:`ByKey`.
         """
         if batch_size < 1 or at_once < 1:
             raise ValueError("batch_size and at_once must be 1 or more")
@@ -311,10 +329,10 @@ class AsyncClient:
             timeout_s=self._timeout_s,
         )
 
-    # Reading
+    # Reads
 
     async def get_node(self, node: NodeRef) -> Node:
-        """Raises NotFound."""
+        """Return a node by CID or unique key. Raises NotFound."""
         if isinstance(node, ByKey):
             found = await self._query({"kind": "get", "cids": [node]}, Node)
             if not found.rows:
@@ -323,19 +341,18 @@ class AsyncClient:
         return await self._answer(self._get(f"/v1/nodes/{quote(node)}", cid=node), Node)
 
     async def get_edge(self, cid: str, *, source: NodeRef | None = None) -> Edge:
-        """Raises NotFound. ``source`` is where the edge begins, which saves a search."""
+        """Return an edge, or raise NotFound. Passing its ``source`` node avoids a search."""
         source = None if source is None else await self._cid_of(source)
         hint = {} if source is None else {"source_cid": source}
         return await self._answer(self._get(f"/v1/edges/{quote(cid)}", hint, source), Edge)
 
     async def get_many(self, cids: Sequence[NodeRef]) -> list[Entity]:
-        """Up to 10,000 nodes and edges in the order of ``cids``, without those that do not
-        exist."""
+        """Return up to 10,000 nodes and edges in the order of ``cids``, omitting missing ones."""
         found: Page[Any] = await self._query({"kind": "get", "cids": cids}, dict)
         return [entity_from_json(row) for row in found.rows]
 
     async def history(self, node: NodeRef, *, limit: int = 100) -> list[Version]:
-        """The versions of a node, newest first, for as long as they are kept."""
+        """Return the retained versions of a node, newest first."""
         cid = await self._cid_of(node)
         request = self._get(f"/v1/nodes/{quote(cid)}/history", {"limit": str(limit)}, cid)
         return (await self._page(request, Version)).rows
@@ -348,12 +365,12 @@ class AsyncClient:
         label: str | None = None,
         limit: int | None = None,
     ) -> AsyncRows[Edge]:
-        """The edges of one node."""
+        """Return the edges of one node."""
         cid = ""
 
         async def ask(query: Mapping[str, Any], row: type[T]) -> Page[T]:
             nonlocal cid
-            if not cid or "cursor" not in query:  # a key may pass on between two pages
+            if not cid or "cursor" not in query:  # a key can change owner between pages
                 cid = await self._cid_of(node)
             parameters = {name: str(value) for name, value in query.items()}
             return await self._page(self._get(f"/v1/nodes/{quote(cid)}/edges", parameters), row)
@@ -369,7 +386,7 @@ class AsyncClient:
         order_by: OrderBy = (),
         limit: int | None = None,
     ) -> AsyncFound[Node]:
-        """Nodes that have all of ``labels`` and satisfy ``where``: ``prop("age") >= 18``."""
+        """Find nodes that have all ``labels`` and satisfy ``where``: ``prop("age") >= 18``."""
         query = {"kind": "find_nodes", "labels": _listed(labels), "where": _json(where)}
         return AsyncFound(self._query, {**query, "order_by": _order(order_by)}, Node, limit)
 
@@ -381,7 +398,7 @@ class AsyncClient:
         order_by: OrderBy = (),
         limit: int | None = None,
     ) -> AsyncFound[Edge]:
-        """Edges that have the ``label`` and satisfy ``where``."""
+        """Find edges that have ``label`` and satisfy ``where``."""
         query = {"kind": "find_edges", "label": label, "where": _json(where)}
         return AsyncFound(self._query, {**query, "order_by": _order(order_by)}, Edge, limit)
 
@@ -397,8 +414,11 @@ class AsyncClient:
         where_edge: Where = None,
         limit: int | None = None,
     ) -> AsyncTraversal:
-        """Walk from ``start``, breadth first, along the edges that have one of ``edge_labels`` and
-        satisfy ``where_edge``, through the nodes that satisfy ``where_node``."""
+        """Traverse the graph breadth-first from ``start``.
+
+        The traversal follows edges that have one of ``edge_labels`` and satisfy ``where_edge``,
+        through nodes that satisfy ``where_node``.
+        """
         query = {
             "kind": "traverse",
             "start": [start] if isinstance(start, str | ByKey) else start,
@@ -422,8 +442,10 @@ class AsyncClient:
         max_depth: int = 15,
         weight: str | None = None,
     ) -> PathRow | None:
-        """The path with the fewest edges, or the smallest sum of their property ``weight``; None
-        where there is none."""
+        """Return the shortest path, or None if there is no path.
+
+        The length of a path is its number of edges, or the sum of the edge property ``weight``.
+        """
         query = {
             "kind": "shortest_path",
             "source": source,
@@ -443,15 +465,17 @@ class AsyncClient:
         labels: Labels = (),
         entities: bool = False,
     ) -> AsyncIterator[Event]:
-        """What happens from now on, or since the timestamp of a Resolved. Without ``types`` all.
-        With ``entities`` each change has the node or edge as it made it.
+        """Subscribe to events from now on, or from ``since``, the timestamp of a Resolved event.
 
-        Each :class:`Change` comes once and in order, whatever becomes of the node that tells it,
-        and goes before the :class:`Resolved` that says: up to this time nothing is missing. Keep
-        its timestamp, and go on there after a restart. What happens in the cluster, a
-        :class:`ClusterEvent`, may be missed while no node answers.
+        Without ``types``, all event types are delivered. With ``entities``, each change includes
+        the node or edge as it was after the change.
 
-        Raises HistoryCollected if changes since then are not kept any more.
+        Each :class:`Change` is delivered exactly once and in order, even if the server fails. A
+        :class:`Resolved` event guarantees that all changes up to its timestamp have been delivered.
+        Store that timestamp to resume after a restart. A :class:`ClusterEvent` can be missed while
+        no server is reachable.
+
+        Raises HistoryCollected if the changes after ``since`` are no longer retained.
         """
         from kotoba_client._async.events import follow  # most programs need no WebSockets
 
@@ -463,19 +487,21 @@ class AsyncClient:
         parameters = {name: value for name, value in chosen.items() if value}
         return follow(self._connection, parameters, since, self._timeout_s)
 
-    # The cluster
+    # Cluster administration
 
     async def status(self) -> ClusterStatus:
-        """The cluster as one of its nodes sees it."""
+        """Return the cluster status as seen by one server."""
         return await self._answer(_plain("GET", "/v1/status"), ClusterStatus)
 
     async def indexes(self) -> list[Index]:
         return (await self._answer(_plain("GET", "/v1/indexes"), _Indexes)).indexes
 
     async def create_index(self, label: str, *properties: str, unique: bool = False) -> Index:
-        """Declare an index, which is built while writes go on. Until its ``state`` is ``ready``
-        queries do without. With ``unique`` there is one node for each value: see
-        :meth:`merge_node`."""
+        """Create an index. It is built in the background without blocking writes.
+
+        Queries use the index once its ``state`` is ``ready``. A ``unique`` index allows one node
+        per value; see :meth:`merge_node`.
+        """
         body: dict[str, Any] = {"label": label}
         body |= {"property": properties[0]} if len(properties) == 1 else {"properties": properties}
         body |= {"unique": True} if unique else {}
@@ -496,8 +522,11 @@ class AsyncClient:
         full_every_s: int | None = None,
         share: float | None = None,
     ) -> BackupJob:
-        """Let the cluster write a backup, and with ``every_s`` again and again. Returns when that
-        is decided: it is the first of ``backups``, and :meth:`backup_jobs` says how far it is."""
+        """Start a backup job, which repeats if ``every_s`` is given.
+
+        Returns once the job is accepted. The new backup is the first entry of ``backups``, and
+        :meth:`backup_jobs` reports its progress.
+        """
         schedule = {"every_s": every_s, "full_every_s": full_every_s}
         body = {"target": target, "full": full, "share": share, **schedule}
         return await self._answer(_plain("POST", "/v1/backups", body), BackupJob)
@@ -517,14 +546,17 @@ class AsyncClient:
         with_keys: bool = False,
         forget_keys: bool = False,
     ) -> Restore:
-        """Give a cluster without data the graph of a backup. Returns when that is decided; it
-        answers again when :meth:`restoring` says ``done``."""
+        """Restore a backup into an empty cluster.
+
+        Returns once the restore is accepted. The cluster serves requests again when
+        :meth:`restoring` reports ``done``.
+        """
         keys = {"with_keys": with_keys, "forget_keys": forget_keys}
         body = {"target": target, "as_of": as_of, "cluster": cluster, **keys}
         return await self._answer(_plain("POST", "/v1/restore", body), Restore)
 
     async def restoring(self) -> Restore:
-        """The last restore. Raises NotFound where there never was one."""
+        """Return the most recent restore. Raises NotFound if there has been none."""
         return await self._answer(_plain("GET", "/v1/restore"), Restore)
 
     async def request(
@@ -535,19 +567,21 @@ class AsyncClient:
         *,
         parameters: Mapping[str, str] | None = None,
     ) -> Any:
-        """Anything else of the HTTP API, as JSON. A POST is not repeated where it may have been
-        executed."""
+        """Call any other HTTP API endpoint and return the decoded JSON.
+
+        A POST is not retried if it may already have been executed.
+        """
         request = _plain(method, path, body, parameters or {}, repeatable=method != "POST")
         return msgspec.json.decode((await self.ask(request)).content)
 
     async def ask(self, request: Request) -> httpx.Response:
-        """The answer to a request that says by itself how it may be repeated, as it came."""
+        """Send a request under its own retry policy and return the raw response."""
         return await self._connection.ask(request, self._timeout_s)
 
-    # How
+    # Internals
 
     async def _cid_of(self, node: NodeRef) -> str:
-        """For a path, where no key can stand."""
+        """Resolve ``node`` to a CID, because a URL path cannot contain a unique key."""
         return node if isinstance(node, str) else (await self.get_node(node)).cid
 
     async def _answer(self, request: Request, kind: type[T]) -> T:

@@ -1,4 +1,4 @@
-"""What queries find, to be walked through or asked for a page at a time."""
+"""Lazy query results, with iteration and pagination."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 PAGE_ROWS: Final = 1_000
 ROWS_MAX: Final = 10_000
-"""Of an answer without pages."""
+"""Row limit of a response that is not paginated."""
 
 
 class Ask(Protocol):
@@ -23,10 +23,10 @@ class Ask(Protocol):
 
 
 class AsyncRows(Generic[T]):
-    """What a query finds. Nothing is asked before you iterate over it, which walks through all
-    pages, in one snapshot of the graph, or call one of its methods.
+    """Lazy query result. No request is sent until you iterate over it or call a method.
 
-    Raises Truncated behind the last row that came, if a bound of the database has cut the others.
+    Iteration reads all pages from one snapshot. If a server limit cut the result short, it raises
+    Truncated after the last row.
     """
 
     def __init__(
@@ -59,30 +59,30 @@ class AsyncRows(Generic[T]):
                 return
 
     async def page(self, cursor: str | None = None, rows: int = 100) -> Page[T]:
-        """One page, and the ``cursor`` of the next: for who shows them one at a time."""
+        """Fetch one page, which includes the ``cursor`` of the next page."""
         query = {**self._query, "limit": min(rows, self._page_rows)}
         return await self._ask(query if cursor is None else {**query, "cursor": cursor}, self._row)
 
     async def first(self) -> T | None:
-        """The first row, or None where there is none."""
+        """Return the first row, or None if the result is empty."""
         page = await self.page(rows=1)
         return page.rows[0] if page.rows else None
 
     async def all(self) -> list[T]:
-        """All rows at once."""
+        """Return all rows as a list."""
         return [row async for row in self]
 
 
 class AsyncFound(AsyncRows[T]):
-    """Nodes or edges that satisfy a condition."""
+    """Query result of the nodes or edges that satisfy a condition."""
 
     async def count(self) -> int:
-        """How many there are, without reading them where an index can tell. Raises Truncated."""
+        """Count the matches, using only an index where possible. Raises Truncated."""
         (all_,) = await self._count(None)
         return all_.count
 
     async def count_by(self, group: str) -> list[Counted]:
-        """How many there are of each value of a property, or by ``"@label"``."""
+        """Count the matches grouped by a property, or by label with ``"@label"``."""
         return await self._count(group)
 
     async def _count(self, group: str | None) -> list[Counted]:
@@ -95,18 +95,19 @@ class AsyncFound(AsyncRows[T]):
 
 
 class AsyncTraversal(AsyncRows[TraversedNode]):
-    """The nodes that are reached, each once, at its smallest depth, and what else there is to know
-    of them."""
+    """Traversal result. Iteration yields each reached node once, at its minimum depth."""
 
     def edges(self) -> AsyncRows[TraversedEdge]:
-        """The edges that are followed."""
+        """Return the traversed edges."""
         query = {**self._query, "return": "edges", "via": False}
         return AsyncRows(self._ask, query, TraversedEdge, self._limit, ROWS_MAX)
 
     async def graph(self) -> Graph:
-        """All of it, ready to be drawn: the nodes of ``start``, the edges that are followed, and
-        the nodes at their ends. Raises Truncated if there are more edges than ``limit``, or
-        10,000."""
+        """Return the traversed subgraph: the start nodes, the edges followed and their end nodes.
+
+        The result has at most ``limit`` edges. Without a ``limit``, raises Truncated if there are
+        more than 10,000.
+        """
         query = {**self._query, "return": "graph", "via": False}
         page = await self._ask({**query, "limit": self._limit or ROWS_MAX}, Graph)
         if page.truncated and self._limit is None:
@@ -114,7 +115,7 @@ class AsyncTraversal(AsyncRows[TraversedNode]):
         return page.rows[0]
 
     async def count(self) -> int:
-        """How many nodes are reached; there is no limit to that."""
+        """Count the reached nodes. The row limit does not apply."""
         page = await self._ask({**self._query, "return": "count", "via": False}, Counted)
         if page.truncated:
             raise Truncated(page.bound)

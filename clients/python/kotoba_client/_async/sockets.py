@@ -1,4 +1,4 @@
-"""WebSockets with asyncio; ``_sync/sockets.py`` has the same names."""
+"""WebSocket adapter for asyncio. ``_sync/sockets.py`` has the same interface."""
 
 from __future__ import annotations
 
@@ -10,6 +10,6 @@ __all__ = ["connect", "receive"]
 
 
 async def receive(socket: ClientConnection, timeout_s: float | None) -> str | bytes:
-    """The next message. Raises TimeoutError."""
+    """Return the next message. Raises TimeoutError."""
     async with asyncio.timeout(timeout_s):
         return await socket.recv()

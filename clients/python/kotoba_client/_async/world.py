@@ -1,4 +1,4 @@
-"""What is another thing with asyncio than with threads; ``_sync/world.py`` has the same names."""
+"""I/O and concurrency primitives for asyncio. ``_sync/world.py`` has the same interface."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ async def each(items: Source[T]) -> AsyncIterator[T]:
 async def in_order(
     work: Callable[[T], Awaitable[R]], items: AsyncIterator[T], at_once: int
 ) -> AsyncIterator[R]:
-    """What ``work`` makes of each of ``items``, in their order. Up to ``at_once`` are worked on. As
-    many more may be done and wait for the first of them; then no other is taken."""
+    """Apply ``work`` to ``items`` concurrently and yield the results in input order.
+
+    At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.
+    """
     working: deque[asyncio.Future[R]] = deque()
     free = asyncio.Semaphore(at_once)
 

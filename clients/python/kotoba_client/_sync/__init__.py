@@ -1,1 +1,4 @@
-"""The client without asyncio: written from ``_async`` by ``make clients``, but for ``world.py``."""
+"""Synchronous client, generated from ``_async`` by ``make clients``.
+
+``sockets.py`` and ``world.py`` are written by hand.
+"""

@@ -1,6 +1,6 @@
 # Written by `make clients` from _async/bulk.py; do not edit.
 
-"""Very many operations: in batches, a few of them on their way at a time."""
+"""Batched writes: splits operations into batches and keeps a bounded number in flight."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ __all__ = ["Outcome", "write_many"]
 Outcome: TypeAlias = OperationAnswer | ProblemError
 
 BATCH_BYTES: Final = 8 << 20
-"""Half of what a node takes."""
+"""Half of the server's request size limit."""
 ANSWER_S: Final = 20.0
-"""For a batch, where much is under way."""
+"""Initial timeout of one batch, long enough for a busy cluster."""
 
 
 class _Answer(msgspec.Struct):
@@ -49,7 +49,7 @@ def write_many(
 
 
 def _batches(operations: Source[Operation], size: int) -> Iterator[bytes]:
-    """NDJSON, one operation a line."""
+    """Encode operations as NDJSON batches, one operation per line."""
     lines: list[bytes] = []
     length = 0
     for operation in each(operations):
@@ -64,8 +64,11 @@ def _batches(operations: Source[Operation], size: int) -> Iterator[bytes]:
 
 
 def _write(connection: Connection, batch: bytes, timeout_s: float) -> list[Outcome]:
-    """What became of each operation. While one may still succeed all are sent again under the same
-    key: those that did are not executed twice, and give their first answers."""
+    """Write one batch and return the outcome of each operation.
+
+    While any operation has a retryable error, the whole batch is resent with the same idempotency
+    key. Operations that already succeeded return their original responses and are not re-executed.
+    """
     request = Request(
         method="POST",
         path="/v1/operations/batch",
@@ -92,7 +95,7 @@ def _write(connection: Connection, batch: bytes, timeout_s: float) -> list[Outco
 
 
 def _known(earlier: Outcome, later: Outcome) -> Outcome:
-    """That a repetition did not get through takes nothing back that was, or may have been, done."""
+    """Combine two attempts. A failed retry never hides an earlier success or unknown outcome."""
     if isinstance(earlier, OperationAnswer):
         return earlier
     return earlier if isinstance(earlier, Timeout) and isinstance(later, RetryError) else later

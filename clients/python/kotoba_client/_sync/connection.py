@@ -1,6 +1,6 @@
 # Written by `make clients` from _async/connection.py; do not edit.
 
-"""Requests to a cluster: each goes around until it is answered, or its time is over."""
+"""HTTP transport: retries each request across servers until it succeeds or times out."""
 
 from __future__ import annotations
 
@@ -30,16 +30,19 @@ Tls: TypeAlias = ssl.SSLContext | str | os.PathLike[str] | None
 
 CONNECT_S: Final = 2.0
 ON_THE_WAY_S: Final = 1.0
-"""Longer than the node may take, so that its own answer is seen."""
+"""Added to the server-side timeout so that the server's own timeout response can arrive."""
 IDLE_S: Final = 60.0
-"""A node closes what is idle for 75 s."""
+"""Keep-alive expiry. Servers close idle connections after 75 s."""
 NOT_SENT: Final = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 SESSION: Final = "Kotoba-Session"
 STATUS: Final = Request(method="GET", path="/v1/status", repeatable=True, timed=False)
 
 
 class Connection:
-    """``session``: the newest timestamp that was seen; every request says it."""
+    """Connection pool and retry loop for one cluster.
+
+    ``session`` is the newest timestamp seen so far. It is sent with every request.
+    """
 
     def __init__(
         self,
@@ -56,7 +59,7 @@ class Connection:
             self.key_header["Authorization"] = f"Bearer {_sendable(api_key, 'api_key')}"
         self.session = session or ""
         self._seeing = Lock()
-        """Threads may share a client, and a session never goes back."""
+        """Keeps the session monotonic when threads share a client."""
         self._on_retry = on_retry
         self._http = Http(
             verify=self.tls or False,
@@ -68,20 +71,22 @@ class Connection:
         self._http.close()
 
     def ask(self, request: Request, timeout_s: float) -> httpx.Response:
-        """The answer, if it is a good one. Raises KotobaError."""
-        if timeout_s:  # who asks only once needs nobody else
+        """Send a request with retries and return the successful response. Raises KotobaError."""
+        if timeout_s:  # a single attempt needs no server discovery
             self.meet(timeout_s)
         return self._ask(request, timeout_s)
 
     def meet(self, timeout_s: float) -> None:
-        """Once, before all else: who are the nodes?"""
+        """Discover the cluster's servers, once, before the first request."""
         if not self.cluster.partition_count:
             status = self._ask(STATUS, timeout_s)
             self.cluster.learn(msgspec.json.decode(status.content))
 
     def recognise(self, url: str) -> None:
-        """Before anything is sent to an address that only others have named. Raises ConnectError if
-        no node of this cluster is there."""
+        """Verify an advertised address before its first use.
+
+        Raises ConnectError if no server of this cluster responds there.
+        """
         if self.cluster.knows(url):
             return
         self.meet(CONNECT_S)
@@ -146,7 +151,10 @@ class Connection:
 
 
 def _sendable(text: str, name: str) -> str:
-    """For a header. What httpx says of a bad one looks like a dead node, and shows the secret."""
+    """Validate a header value.
+
+    The httpx error for an invalid value looks like a server failure and reveals the secret.
+    """
     if not (text and text.isascii() and text.isprintable() and text == text.strip()):
         raise ValueError(f"{name} must be printable ASCII, without white space at its ends")
     return text
@@ -159,7 +167,7 @@ def _context(tls: Tls) -> ssl.SSLContext:
 
 
 def _is_untrusted(error: BaseException | None) -> bool:
-    """Whether a certificate is the reason, somewhere below what was raised."""
+    """Return True if a certificate verification failure is in the exception chain."""
     while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
         error = error.__cause__ or error.__context__
     return error is not None

@@ -1,6 +1,6 @@
 # Written by `make clients` from _async/events.py; do not edit.
 
-"""A stream of events that goes on at another node where it breaks."""
+"""Event subscription over WebSocket, with failover to another server when the stream breaks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from kotoba_client.routing import Attempts, Request
 __all__ = ["follow"]
 
 SILENCE_S: Final = 10.0
-"""A node that follows all partitions says something each second."""
+"""Receive timeout. A server that tracks all partitions sends a message every second."""
 PING_S: Final = 5.0
 
 
@@ -32,7 +32,7 @@ def follow(
     since: str | None,
     timeout_s: float,
 ) -> Iterator[Event]:
-    """``timeout_s``: for how long a node is looked for that goes on. Raises KotobaError then."""
+    """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``."""
     connection.meet(timeout_s)
     request = Request(method="GET", path="/v1/events", repeatable=True)
     feed = Feed(since)
@@ -43,7 +43,7 @@ def follow(
             connection.recognise(place.url)
             for event in _listen(connection, place.url, parameters, feed, attempts):
                 yield event
-                attempts.answered(monotonic())  # the time that the reader took is not the nodes'
+                attempts.answered(monotonic())  # the consumer's time does not count as waiting
             raise AssertionError("endless")
         except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
             problem = _problem(error)
@@ -62,7 +62,7 @@ def _listen(
     feed: Feed,
     attempts: Attempts,
 ) -> Iterator[Event]:
-    """What one node says, behind what has come already."""
+    """Yield events from one server, resuming after those already delivered."""
     feed.begin()
     where = urlencode({**parameters, **({} if feed.since is None else {"since": feed.since})})
     has_changes = "Change" in parameters.get("types", "Change").split(",")
@@ -82,13 +82,14 @@ def _listen(
                 text = receive(socket, SILENCE_S if has_changes else None)
                 yield from feed.receive(text)
         finally:
-            # Without changes a good stream may say nothing for days; who refuses closes at once.
+            # A healthy stream without changes can be silent for days. A server that rejects the
+            # subscription closes it immediately.
             if not has_changes and monotonic() - opened > CONNECT_S:
                 attempts.answered(monotonic())
 
 
 def _problem(error: Exception) -> ProblemError | None:
-    """What a node has said before it closed; None where it has just gone."""
+    """Return the error that the server reported on closing, or None if it just disconnected."""
     if isinstance(error, InvalidStatus):
         return error_of_answer(error.response.status_code, bytes(error.response.body or b""))
     if isinstance(error, ConnectionClosed) and error.rcvd is not None:

@@ -1,4 +1,4 @@
-"""WebSockets without asyncio; ``_async/sockets.py`` has the same names."""
+"""Blocking WebSocket adapter. ``_async/sockets.py`` has the same interface."""
 
 from __future__ import annotations
 
@@ -8,5 +8,5 @@ __all__ = ["connect", "receive"]
 
 
 def receive(socket: ClientConnection, timeout_s: float | None) -> str | bytes:
-    """The next message. Raises TimeoutError."""
+    """Return the next message. Raises TimeoutError."""
     return socket.recv(timeout_s)

@@ -1,4 +1,4 @@
-"""What is another thing with threads than with asyncio; ``_async/world.py`` has the same names."""
+"""I/O and concurrency primitives for threads. ``_async/world.py`` has the same interface."""
 
 from __future__ import annotations
 
@@ -26,8 +26,10 @@ def each(items: Source[T]) -> Iterator[T]:
 
 
 def in_order(work: Callable[[T], R], items: Iterator[T], at_once: int) -> Iterator[R]:
-    """What ``work`` makes of each of ``items``, in their order. Up to ``at_once`` are worked on. As
-    many more may be done and wait for the first of them; then no other is taken."""
+    """Apply ``work`` to ``items`` concurrently and yield the results in input order.
+
+    At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.
+    """
     working: deque[Future[R]] = deque()
     with ThreadPoolExecutor(at_once, thread_name_prefix="kotoba") as threads:
         try:
