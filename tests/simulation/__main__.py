@@ -1,8 +1,11 @@
-"""``python -m tests.simulation --first 0 --count 1000``: many seeds, several at a time.
+"""Command line of the deterministic simulator: runs many seeds in parallel.
 
---for 60 --first now    fresh seeds for a minute
---regressions           those that failed once (regressions.txt), before all others
---first 4711            one run, played again
+``python -m tests.simulation`` takes, for example:
+
+--first 0 --count 1000  run seeds 0 to 999
+--for 60 --first now    run fresh seeds for a minute
+--regressions           run the seeds in regressions.txt before all others
+--first 4711            replay one seed
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Many runs in several processes: progress, throughput, and how to play a failure again."""
+"""Simulation campaigns: run many seeds in worker processes and report progress and failures."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ PROGRESS_S: Final = 10.0
 REGRESSIONS: Final = Path(__file__).with_name("regressions.txt")
 
 Play = tuple[int, Plan]
-"""A seed, and what its run is made of."""
+"""A seed and the parameters of its run."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of one run. ``failure`` is empty when it held all it promised."""
+    """The result of one run. ``failure`` is empty if all checks passed."""
 
     seed: int
     plan: Plan
@@ -39,8 +39,8 @@ class Outcome:
 
 
 def play(seed: int, plan: Plan) -> Outcome:
-    """One run, in a worker process."""
-    # A run that fails leaves coroutines behind, and they complain when they are collected.
+    """Run one seed in a worker process."""
+    # A failed run leaves coroutines behind, which emit warnings when they are collected.
     warnings.simplefilter("ignore")
     started = time.perf_counter()
     try:
@@ -62,7 +62,7 @@ def play(seed: int, plan: Plan) -> Outcome:
 
 
 def regressions(parse: Callable[[list[str]], Play]) -> list[Play]:
-    """The runs of ``regressions.txt``: on each line a seed, its options, and what it is about."""
+    """Parse ``regressions.txt``. Each line has a seed, its options and a comment."""
     lines = REGRESSIONS.read_text().splitlines()
     words = (shlex.split(line, comments=True) for line in lines)
     return [parse(["--first", *line]) for line in words if line]
@@ -70,12 +70,12 @@ def regressions(parse: Callable[[list[str]], Play]) -> list[Play]:
 
 @dataclass(slots=True)
 class Campaign:
-    """Runs as many plays at a time as there are ``jobs``; ``say`` prints a line."""
+    """Runs seeds in ``jobs`` parallel processes and prints through ``say``."""
 
     jobs: int
     say: Callable[[str], None]
     each: bool = False
-    """Say a line for every run, not only for those that fail."""
+    """Print a line for every run, not only for failures."""
     done: int = 0
     failed: list[Outcome] = field(default_factory=list)
     virtual_s: float = 0.0
@@ -84,7 +84,7 @@ class Campaign:
     _told: float = 0.0
 
     def run(self, plays: Iterable[Play], *, for_s: float | None = None) -> None:
-        """All of ``plays``, or as many as are begun within ``for_s`` seconds."""
+        """Run all of ``plays``, or as many as can be started within ``for_s`` seconds."""
         until = None if for_s is None else time.perf_counter() + for_s
         upcoming = iter(plays)
         with ProcessPoolExecutor(self.jobs, mp_context=get_context("spawn")) as pool:
@@ -126,6 +126,6 @@ class Campaign:
 
     @property
     def verdict(self) -> str:
-        """The last word: how much was run, and how to play again what failed."""
+        """The final report: totals, and the command that replays each failure."""
         again = [f"  {outcome.plan.command(outcome.seed)}" for outcome in self.failed]
         return "\n".join([self.progress, *(["to play again:"] if again else []), *again])

@@ -1,4 +1,4 @@
-"""One run of the simulated cluster from a seed: trouble first, then rest, then the verdict."""
+"""One randomized simulation run: workloads under fault injection, recovery, then final checks."""
 
 from __future__ import annotations
 
@@ -29,22 +29,21 @@ from tests.simulation.harness.world import SIM_CONFIG, World, simulate
 __all__ = ["FORGETFUL", "Plan", "Run", "run"]
 
 _RECOVERY_S: Final = 30.0
-"""Of virtual time, in which a cluster without faults must be whole again."""
+"""Virtual time within which the cluster must recover once all faults have ended."""
 _TRACE_LINES: Final = 60
 
 _IMPATIENT_MS: Final = 20
-"""Of a coordinator's silence, after which others decide for it: its transactions are recovered
-while it is still at work on them."""
+"""A coordinator timeout so short that recovery races with coordinators that are still working."""
 
 FORGETFUL: Final = replace(
     SIM_CONFIG, replication=replace(SIM_CONFIG.replication, history_retention_ms=3_000)
 )
-"""Old versions are collected while a run goes on."""
+"""A configuration with short retention, so that MVCC garbage collection happens during a run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """What a run is made of, beside its seed: the arguments of :func:`run`."""
+    """The parameters of a run other than its seed: the arguments of :func:`run`."""
 
     nodes: int = 3
     seconds: float = 15.0
@@ -63,7 +62,7 @@ class Plan:
     only: tuple[str, ...] = ()
 
     def command(self, seed: int) -> str:
-        """What plays ``seed`` again."""
+        """Return the command line that replays ``seed`` with this plan."""
         usual = Plan()
         words = [
             f" --{name.replace('_', '-')} {getattr(self, name):g}"
@@ -89,13 +88,13 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What is left of a run that held all it promised."""
+    """The final state and the histories of a run that passed all checks."""
 
     world: World
     history: History
     bank: Bank
     configurations: int
-    """Changes of the groups' configurations."""
+    """The number of Raft configuration changes in all groups."""
     hubs: Hubs
     edge_history: EdgeBatchHistory
     cypher_history: CypherHistory
@@ -133,17 +132,20 @@ def run(
     backups: bool = False,
     only: Collection[str] = (),
 ) -> Run:
-    """Run ``seed``. Raises an AssertionError that begins with the seed when anything is wrong.
+    """Run ``seed``. Any failure raises an AssertionError whose message starts with the seed.
 
-    With more ``nodes`` than a partition has replicas, no node has all of them. ``only`` names the
-    kinds of faults that are wanted (``chaos.py``). Every third seed forgets its past soon; every
-    fifth is ``impatient``, and decides for coordinators that are still at work. With ``detach_clients``
-    a vertex with three edges is deleted in chunks (``detach.py``). ``unique_key_clients`` work with vertices
-    by their unique keys (``unique_keys.py``). With ``ids`` there are no more
-    different ones, so that entities meet whose CIDs begin alike (``id_collisions.py``). With
-    ``turnover`` members come and go (``turnover.py``). ``edge_batch_clients`` send batches of edges
-    (``edge_batches.py``), ``cypher_clients`` statements (``cypher.py``). With ``backups`` some are made all the
-    while (``backups.py``).
+    Every third seed uses a short history retention, and every fifth is ``impatient``.
+
+    - ``nodes``: the number of servers. Above the replication factor, no server has all partitions.
+    - ``only``: the kinds of faults to inject (``chaos.py``).
+    - ``impatient``: recover transactions whose coordinators are still working.
+    - ``ids``: the number of distinct entity ids, to force collisions (``id_collisions.py``).
+    - ``turnover``: servers join and leave (``turnover.py``).
+    - ``backups``: take backups throughout the run (``backups.py``).
+    - ``detach_clients`` delete vertices with three or more edges in chunks (``detach.py``).
+    - ``unique_key_clients`` address vertices by unique key (``unique_keys.py``).
+    - ``edge_batch_clients`` send batches of edges (``edge_batches.py``).
+    - ``cypher_clients`` send Cypher statements (``cypher.py``).
     """
     plan = Plan(
         nodes=nodes,
@@ -297,7 +299,7 @@ async def _live(
 
 
 async def _recover(bank: Bank, watch: Watch) -> None:
-    """Liveness: without faults, every node is ready and serves reads of everything, and writes."""
+    """Check liveness: without faults, all servers get ready, reads and writes succeed."""
     world, history = bank.world, bank.history
     await world.until_ready(_RECOVERY_S)
     client = Client(world, history, "auditor", attempts=30)

@@ -1,11 +1,11 @@
-"""Strict serializability, looked at closely: writers whose steps follow each other in real time
-only, and snapshots of all that they write.
+"""A simulation workload that targets strict serializability, especially the causal reverse anomaly.
 
-A *walker* owns some vertices in different partitions and writes them in turn, each at the node that
-leads its partition. What it is told at one it carries to the next at once, faster than any frame:
-so a write that was acknowledged with a high timestamp is followed by one of another partition with
-a low one, and no snapshot may show the second without the first (*causal reverse*). *Lookers* take
-snapshots; walkers look at single vertices between their steps.
+A *walker* owns vertices in different partitions and writes them in turn, each at the leader of its
+partition. It starts the next write as soon as the last is acknowledged, faster than any message
+between servers. A write with a high timestamp can therefore be followed in real time by one with a
+low timestamp in another partition. No snapshot may show the second without the first.
+
+*Lookers* read all vertices in one snapshot. Walkers also read single vertices between their writes.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from tests.simulation.harness.world import SIM_CONFIG, SimNode, World, simulate
 __all__ = ["run_strict"]
 
 UNEVEN: Final = NetworkFaults(latency_max=0.001, slow_rate=0.1, slow=20.0)
-"""One stream may take many times as long as another."""
+"""Network latencies that vary widely between streams."""
 
 
 @dataclass
 class _Stage:
-    """What all know together."""
+    """State shared by all clients of a run."""
 
     world: World
     history: History = field(default_factory=History)
@@ -41,9 +41,9 @@ class _Stage:
     transactions: list[Transaction] = field(default_factory=list)
     named: int = 0
     glances: float = 0.3
-    """How often walkers look at a vertex before their next step."""
+    """The probability that a walker reads a vertex before its next write."""
     at_work: Digest = b""
-    """The vertex that somebody began to write last."""
+    """The vertex of the most recently started write."""
 
     def name(self) -> str:
         self.named += 1
@@ -56,7 +56,7 @@ class _Person(Client):
         self.stage = stage
 
     async def see(self, digests: list[Digest], node: SimNode | None = None) -> None:
-        """Read all of ``digests`` at once: who wrote each of them last."""
+        """Read ``digests`` in one snapshot and record the last writer of each."""
         query = Get(cids=tuple(digests))
         call = self.history.position()
         result, _ = await self._attempt(
@@ -76,10 +76,10 @@ class _Walker(_Person):
     def __init__(self, stage: _Stage, name: str, home: SimNode | None = None) -> None:
         super().__init__(stage, name, home)
         self._own: dict[Digest, str] = {}
-        """Its vertices, and who wrote them last: itself."""
+        """This walker's vertices, each with the name of the transaction that last wrote it."""
 
     async def settle_down(self, count: int) -> None:
-        """Create its vertices, in different partitions if possible."""
+        """Create this walker's vertices, in different partitions if possible."""
         operation = CreateNode(("Stone",), {"by": INITIAL})
         for number in range(count):
             key = f"{self.name}-{number}"
@@ -104,7 +104,7 @@ class _Walker(_Person):
             await asyncio.sleep(think)
 
     async def _glance(self) -> None:
-        """Look at what somebody else writes just now, before the next step."""
+        """Read the vertex of the most recently started write, which may still be in flight."""
         digest = self.stage.at_work
         with contextlib.suppress(NotExecuted, Unsure):
             await self.see([digest], _leader(self.world, digest))
@@ -114,7 +114,7 @@ class _Walker(_Person):
         steps = [BatchOperation(UpdateNode(digest, {"by": name})) for digest in digests]
 
         async def ask(cluster: Any, timeout_ms: int) -> int:
-            if len(steps) == 1:  # with a key it would be a transaction of two places
+            if len(steps) == 1:  # an idempotency key would make it a two-partition transaction
                 alone = steps[0].operation
                 done = await cluster.execute_operation(alone, timeout_ms=timeout_ms)
             else:

@@ -1,4 +1,4 @@
-"""What `make sim` and `make sim-ci` promise: commands that replay, seeds that are kept."""
+"""Tests of simulation campaigns (`make sim`, `make sim-ci`): replay commands, regression seeds."""
 
 from __future__ import annotations
 

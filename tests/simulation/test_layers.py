@@ -1,4 +1,4 @@
-"""The folders of the simulation build on each other in one direction, and nobody on a test."""
+"""Tests of the simulator's import layers: imports go one way, and no module imports a test."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ABOVE: Final = {
     "schedules": ("scenarios", "mutants"),
     "mutants": ("scenarios",),
 }
-"""What each folder does not know."""
+"""The folders that each folder must not import."""
 
 
 def imports_of(path: Path) -> list[str]:
@@ -35,7 +35,7 @@ def files(folder: Path) -> list[Path]:
 
 
 def test_nobody_imports_a_test() -> None:
-    """What two need has a place of its own, such as ``schedules/``."""
+    """Code that two tests share belongs in a module of its own, for example in ``schedules/``."""
     found = [
         (path.name, one) for path in files(HERE) for one in imports_of(path) if ".test_" in one
     ]

@@ -1,4 +1,4 @@
-"""What the README here shows is a scenario that holds, and a mutant that it notices."""
+"""Tests of the examples in the simulator's README: the scenario passes and detects the mutant."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = BROKEN_RUNS
 
 @pytest.fixture(scope="module")
 def page() -> dict[str, Any]:
-    """What the programs of the page define, one after the other."""
+    """Execute the README's Python blocks in order and return the names that they define."""
     defined: dict[str, Any] = {}
     for program in blocks_of(ROOT / "tests/simulation/README.md", "python"):
         exec(program, defined)

@@ -1,4 +1,4 @@
-"""Backups beside what the logs have committed: each has exactly the graph of its moment."""
+"""Backup checker: each backup must hold exactly the graph that was committed at its timestamp."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from cluster_core.jobs.archive.verify import verify
 __all__ = ["Versions", "compare_backups", "rows_of"]
 
 Versions = Mapping[tuple[Timestamp, Digest], Digest | None]
-"""Which one an entity got when; None: it was deleted."""
+"""The version that each entity got at each commit timestamp. None is a deletion."""
 
 
 async def compare_backups(target: Target, versions: Versions) -> list[Manifest]:
-    """Of all that ``target`` has, which are returned."""
+    """Check every backup in ``target`` against ``versions``, and return the manifests."""
     repository = BackupRepository(target)
     found = await repository.catalogue()
     assert not found.damaged, found.damaged
@@ -47,7 +47,7 @@ def _compare(backup: Manifest, rows: list[Row], versions: Versions) -> None:
     assert archived.items() <= committed.items(), f"{span.folder} has what was never committed"
     assert _graph(archived) == _graph(committed), f"{span.folder} has another graph"
     if span.after is not None:
-        # What one transaction creates and deletes has no row.
+        # An entity that is created and deleted in one transaction has no row.
         missing = [at for at in committed.keys() - archived.keys() if _matters(at, versions)]
         assert not missing, f"{span.folder} lacks {len(missing)} changes"
 

@@ -1,14 +1,14 @@
 """A linearizability checker for recorded histories.
 
-A history is linearizable when every operation can be given one moment between its call and its
-return at which it takes effect, such that a sequential object would have given the same answers
-(Herlihy & Wing 1990). The search is Wing & Gong's (1993) with Lowe's memory of what was already
-tried (2017), as in porcupine: walk the history, linearise any operation whose call comes before
-the first return that is still open, and go back when a return is met whose operation is not yet
-linearised. Keys are independent, so each is searched alone (Herlihy & Wing, theorem 1: locality).
+A history is linearizable if every operation can be assigned a point between its call and its return
+at which it takes effect, such that a sequential object would have given the same responses (Herlihy
+& Wing 1990). The search is Wing & Gong's (1993) with Lowe's memoization (2017), as in Porcupine:
+walk the history, linearize any operation that was called before the first pending return, and
+backtrack on reaching the return of an operation that is not yet linearized. Keys are independent,
+so each is searched separately (Herlihy & Wing, theorem 1: locality).
 
-An operation of unknown outcome has no return: it may take effect at any moment after its call, or
-never. A search ends well when every operation *with* a return is linearised.
+An operation of unknown outcome has no return: it may take effect at any time after its call, or
+never. The search succeeds when every operation *with* a return is linearized.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ class _Mark(enum.Enum):
 
 
 REJECTED: Final = _Mark.REJECTED
-"""What a model answers when the operation cannot have given this output in this state."""
+"""Returned by a model if the operation cannot have produced this output in this state."""
 
 UNKNOWN: Final = _Mark.UNKNOWN
-"""The output of an operation whose outcome nobody knows."""
+"""The output of an operation whose outcome is unknown."""
 
 Rejected = Literal[_Mark.REJECTED]
 
@@ -39,8 +39,8 @@ Rejected = Literal[_Mark.REJECTED]
 class Operation:
     """One operation of a history.
 
-    ``call`` and ``returned`` are positions in the history: unique, growing, and exact where two
-    events share a moment of virtual time. ``returned`` is None for an unknown outcome.
+    ``call`` and ``returned`` are unique, increasing positions in the history, so they also order
+    events at the same virtual time. ``returned`` is None for an unknown outcome.
     """
 
     client: str
@@ -50,7 +50,7 @@ class Operation:
     call: int
     returned: int | None
     note: str = ""
-    """Shown in reports: when, through which node."""
+    """Context for reports, such as the time and the server."""
 
     def __post_init__(self) -> None:
         assert (self.returned is None) == (self.output is UNKNOWN)
@@ -61,22 +61,23 @@ State = TypeVar("State", bound=Hashable)
 
 
 class Model(Protocol[State]):
-    """A sequential object: what it answers, and what it is afterwards."""
+    """The sequential specification of an object, as a state machine."""
 
     def initial(self) -> State: ...
 
     def step(self, state: State, action: Any, output: Any) -> State | Rejected:
-        """The state after ``action`` answered ``output``; REJECTED when it cannot have.
+        """Return the state after ``action`` produced ``output``, or REJECTED if that is impossible.
 
-        With ``output`` UNKNOWN the action is known to take effect here (that it never does is the
-        checker's business): the state after its success, or REJECTED when it cannot succeed.
+        If ``output`` is UNKNOWN, assume that the action takes effect here: return the state after
+        its success, or REJECTED if it cannot succeed. The checker covers the case that it never
+        does.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """``undecided`` means that the search met its bound: neither proven nor disproven."""
+    """The checker's verdict. ``undecided`` means that the search reached its step limit."""
 
     outcome: Literal["linearizable", "violation", "undecided"]
     steps: int
@@ -89,10 +90,10 @@ class Result:
 
 
 def check(history: Iterable[Operation], model: Model[Any], *, steps_max: int = 2_000_000) -> Result:
-    """Whether ``history`` is linearizable for an object like ``model`` at each key.
+    """Check that ``history`` is linearizable, with one instance of ``model`` per key.
 
-    ``steps_max`` bounds the search over all keys together. A violation at any key wins over a
-    search that had to be given up at another.
+    ``steps_max`` bounds the total search over all keys. A violation at any key takes precedence
+    over an undecided search at another.
     """
     undecided: Result | None = None
     steps = 0
@@ -115,10 +116,10 @@ def _by_key(history: Iterable[Operation]) -> dict[Hashable, list[Operation]]:
 
 
 class _Search(Generic[State]):
-    """The search at one key.
+    """The backtracking search for one key.
 
-    Events are numbered in the order of the history, 1 to n, and form a doubly linked list from
-    which linearised operations are lifted (Knuth's dancing links); 0 is its head, -1 its end.
+    Events are numbered 1 to n in history order and form a doubly linked list, from which linearized
+    operations are unlinked (Knuth's dancing links). The head is 0 and the end is -1.
     """
 
     def __init__(self, operations: Sequence[Operation], model: Model[State], steps_max: int):
@@ -155,7 +156,7 @@ class _Search(Generic[State]):
 
     def run(self) -> Literal["linearizable", "violation", "undecided"]:
         state = self.model.initial()
-        done = 0  # bitset of linearised operations
+        done = 0  # bitset of linearized operations
         tried: set[tuple[int, State]] = {(done, state)}
         trail: list[tuple[int, State]] = []  # (event of the call, state before it)
         event = self._next[0]
@@ -167,8 +168,8 @@ class _Search(Generic[State]):
                 if self.steps > self.steps_max:
                     return "undecided"
                 after = self.model.step(state, operation.action, operation.output)
-                # One of unknown outcome that would change nothing may as well not have happened: to
-                # try both would double the search for each.
+                # Skip an operation of unknown outcome that changes nothing. That equals its never
+                # happening, and trying both would double the search for each such operation.
                 idle = operation.returned is None and after == state
                 if after is not REJECTED and not idle:
                     mark = (done | 1 << index, after)
@@ -182,8 +183,8 @@ class _Search(Generic[State]):
                         continue
                 event = self._next[event]
                 continue
-            # A return whose operation is not linearised, or the end with returns still open:
-            # what was chosen last cannot have been next.
+            # This is the return of an operation that is not linearized, or the end of the list with
+            # returns still pending. The last choice was wrong, so backtrack.
             if not trail:
                 return "violation"
             event, state = trail.pop()
@@ -223,7 +224,7 @@ class _Search(Generic[State]):
             self.best = tuple(self._operation[event] for event, _ in trail)
 
     def report(self, key: Hashable, verdict: str) -> str:
-        """The key's history as a reader can follow it: longest explanation first, then the rest."""
+        """Format the key's history: the longest linearization found, then the other operations."""
         lines = [f"{verdict} at key {_short(key)}: {len(self.operations)} operations"]
         lines.append(f"longest linearisation found ({len(self.best)} operations):")
         state = self.model.initial()
@@ -252,7 +253,7 @@ def _line(operation: Operation) -> str:
 
 
 def _short(value: Any) -> str:
-    """``repr`` with long byte strings cut to what tells them apart."""
+    """Format ``value`` for a report, with long byte strings cut to a hex prefix."""
     if isinstance(value, bytes) and len(value) > 6:
         return value[:4].hex()
     if isinstance(value, tuple):

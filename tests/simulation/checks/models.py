@@ -1,4 +1,4 @@
-"""Sequential objects that histories are checked against."""
+"""Sequential models for the linearizability checker: a versioned register and a graph entity."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """Register: answers (value, version). Entity: (value, version), or None when there is none."""
+    """A read of a register or entity. Returns (value, version), or None for a missing entity."""
 
     def __str__(self) -> str:
         return "read"
@@ -31,7 +31,7 @@ class Read:
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Register: answers the version that the write made."""
+    """A register write. Returns the new version."""
 
     value: Any
 
@@ -41,7 +41,7 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class CompareAndSet:
-    """Register: answers the new version, or None when the register's version is another."""
+    """A conditional register write. Returns the new version, or None on a version mismatch."""
 
     version: int
     value: Any
@@ -51,7 +51,7 @@ class CompareAndSet:
 
 
 class RegisterModel:
-    """One value, and the number of writes that it has seen as its version."""
+    """A register whose version is the number of writes so far."""
 
     def initial(self) -> tuple[Any, int]:
         return (None, 0)
@@ -74,7 +74,7 @@ class RegisterModel:
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """Entity: answers its first version."""
+    """The creation of an entity. Returns its first version."""
 
     value: Any
 
@@ -84,7 +84,7 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """Entity: answers the new version, or Failed."""
+    """An update of an entity. Returns the new version, or Failed."""
 
     value: Any
     if_version: bytes | None = None
@@ -96,7 +96,7 @@ class Update:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Entity: answers True, or Failed."""
+    """The deletion of an entity. Returns True, or Failed."""
 
     if_version: bytes | None = None
 
@@ -107,7 +107,7 @@ class Delete:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """Nothing was changed: the entity is ``not_found``, or has another ``version``."""
+    """The output of a write that changed nothing: the entity is missing or has another version."""
 
     why: Literal["not_found", "version"]
 
@@ -117,7 +117,7 @@ class Failed:
 
 @dataclass(frozen=True, slots=True)
 class EntityState:
-    """``version`` is None while nobody was told it: the write that made it had no answer."""
+    """The state of an entity. ``version`` is None if its write got no response and is unread."""
 
     life: Literal["unborn", "alive", "dead"]
     value: Any = None
@@ -129,9 +129,9 @@ class EntityState:
 
 
 class EntityModel:
-    """A vertex or an edge: created once, updated, deleted, never created again.
+    """A vertex or edge that is created once, updated, deleted, and never created again.
 
-    Values are unique in a history, so a read tells which write it saw.
+    Values are unique within a history, so each read identifies the write that it saw.
     """
 
     def initial(self) -> EntityState:
@@ -166,7 +166,7 @@ class EntityModel:
     def _change(
         state: EntityState, expected: bytes | None, output: Any, after: EntityState
     ) -> EntityState | Rejected:
-        """A version that nobody was told may be the expected one as well as another."""
+        """Apply an update or delete. An unknown version may or may not match the expected one."""
         if isinstance(output, Failed):
             if output.why == "not_found":
                 return REJECTED if state.life == "alive" else state

@@ -1,5 +1,7 @@
-"""The past, asked for again: a read as of the time of a write sees that write, or is told that the
-time is no longer kept."""
+"""Checker for historical reads.
+
+A read as of a write's timestamp must see that write, or be refused as below the GC threshold.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ _SAMPLES: Final = 40
 
 
 async def compare_past(world: World, history: History) -> int:
-    """Ask random nodes for random writes that were acknowledged; how many were still kept."""
+    """Read sampled writes as of their timestamps. Return how many were still retained."""
     source = random.Random(f"{world.seed}/past")
     count = min(_SAMPLES, len(history.acknowledged))
     kept = 0
@@ -48,7 +50,7 @@ async def _compare(node: SimNode, action: Any, result: OperationResult) -> bool:
 
 
 def _highest_horizon(world: World) -> Timestamp:
-    """Of all replicas: whoever was asked may have asked another node."""
+    """Return the highest GC threshold of any replica, because a read may have been forwarded."""
     founded = [node.founded for node in world.nodes]
     replicas = [one for node in founded if node for one in node.host.replicas.values()]
     return max(replica.horizon for replica in replicas)

@@ -1,8 +1,8 @@
-"""Strict serializability of statements: one after the other, they give the answers that they gave.
+"""Strict serializability checker for Cypher statements, by serial replay against a model.
 
-The cluster says which order it means: that of the timestamps of commits and snapshots. So there is
-nothing to search for. Plain Python does in that order what each statement says, which catches
-phantoms and write skew as well as lost updates; and the order has to agree with real time.
+Commit and snapshot timestamps give the serial order that the cluster claims, so no search is
+needed. Each statement is replayed in that order in plain Python and must give the recorded result.
+This detects phantoms and write skew as well as lost updates. The order must also respect real time.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ State = TypeVar("State")
 
 @dataclass(slots=True, kw_only=True)
 class Happened(Generic[State]):
-    """A transaction. Each of its ``steps`` changes a state, and gives what it should answer."""
+    """A recorded transaction. Each step updates the model and returns the expected result."""
 
     name: str
     steps: Sequence[Callable[[State], Any]]
     answers: Sequence[Any] | None
-    """None: they never arrived."""
+    """The result of each step, or None if no response arrived."""
     timestamp: Timestamp
     wrote: bool
     call: int
     returned: int | None
     is_blind: bool = False
-    """It read nothing, so its timestamp owes nothing to those of other partitions."""
+    """True for a blind write, whose timestamp is independent of those of other partitions."""
 
 
 def replay(history: Sequence[Happened[State]], state: State) -> None:
-    """Raises an AssertionError at the first that cannot have happened where it stands."""
+    """Replay ``history`` in timestamp order, asserting its results and its real-time order."""
     ordered = sorted(history, key=lambda one: (one.timestamp, not one.wrote))
     for place, one in enumerate(ordered):
         expected = [step(state) for step in one.steps]

@@ -1,17 +1,19 @@
-"""A serializability checker for recorded histories of transactions: it looks for cycles.
+"""A serializability checker for transaction histories, by cycle detection.
 
-The direct serialization graph of Adya ("Weak Consistency", 1999, §3.2) has an edge wherever one
-transaction must come before another: *ww*, it wrote the version that the other replaced; *wr*, it
-wrote the version that the other read; *rw*, it read the version that the other replaced. A history
-is serializable exactly when the graph has no cycle. Which version follows which is not guessed:
-every write here replaces a version that its transaction read, so versions are a chain per key.
+Adya's direct serialization graph ("Weak Consistency", 1999, §3.2) has an edge wherever one
+transaction must precede another:
 
-With *rt* edges (one had returned before the other was called) the order must also agree with what
-clients could see outside of the database: strict serializability. ``in_real_time`` says for which
-pairs that is promised.
+- *ww*: it wrote the version that the other replaced.
+- *wr*: it wrote the version that the other read.
+- *rw*: it read the version that the other replaced.
 
-A transaction of unknown outcome counts when somebody saw a version of it; then all of it must
-have happened.
+A history is serializable exactly when the graph is acyclic. The version order is known, because
+every write here replaces a version that its transaction read, so each key's versions form a chain.
+
+Strict serializability adds *rt* (real-time) edges: one transaction returned before the other was
+called. ``in_real_time`` selects the pairs for which that order is guaranteed.
+
+A transaction of unknown outcome counts as committed, in full, if any of its versions was read.
 """
 
 from __future__ import annotations
@@ -25,19 +27,22 @@ from typing import Any, Final, Literal
 __all__ = ["INITIAL", "Transaction", "Verdict", "check", "everything", "nothing"]
 
 INITIAL: Final = "initial"
-"""The writer of what was there before the first transaction."""
+"""The writer name of versions that existed before the first transaction."""
 
 Key = Any
-"""Anything that can be a key of a dictionary."""
+"""Any hashable value."""
 
 Kind = Literal["ww", "wr", "rw", "rt"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transaction:
-    """``reads`` names, for each key, the transaction whose version was read (INITIAL: none);
-    ``writes`` are keys, each of which was read as well. ``returned`` is None for an unknown
-    outcome. ``failed``: it certainly did nothing."""
+    """One transaction of a history.
+
+    ``reads`` maps each key to the transaction whose version was read, or to INITIAL. Every key in
+    ``writes`` must also be in ``reads``. ``returned`` is None for an unknown outcome. ``failed``
+    means that the transaction definitely had no effect.
+    """
 
     name: str
     reads: Mapping[Key, str]
@@ -46,7 +51,7 @@ class Transaction:
     returned: int | None
     failed: bool = False
     past: bool = False
-    """It was read at a time of the past, so it may come before what had returned."""
+    """True for a historical read, which may be ordered before transactions that had returned."""
 
     def __post_init__(self) -> None:
         assert self.name != INITIAL
@@ -66,7 +71,7 @@ class Verdict:
 @dataclass(slots=True)
 class _Graph:
     before: dict[str, dict[str, tuple[Kind, Key]]] = field(default_factory=dict)
-    """For each transaction those that come before it, and why."""
+    """The predecessors of each transaction, each with the kind and key of the dependency."""
 
     def add(self, first: str, then: str, kind: Kind, key: Key = None) -> None:
         if INITIAL not in (first, then) and first != then:
@@ -74,12 +79,12 @@ class _Graph:
 
 
 def nothing(first: Transaction, then: Transaction) -> bool:
-    """Plain serializability: clients may be told things in another order."""
+    """Require real-time order for no pair: plain serializability."""
     return False
 
 
 def everything(first: Transaction, then: Transaction) -> bool:
-    """Strict serializability."""
+    """Require real-time order for every pair: strict serializability."""
     return True
 
 
@@ -87,7 +92,7 @@ def check(
     transactions: Sequence[Transaction],
     in_real_time: Callable[[Transaction, Transaction], bool] = everything,
 ) -> Verdict:
-    """Whether the history is serializable, in an order that agrees with ``in_real_time``."""
+    """Check that the history is serializable in an order that respects ``in_real_time``."""
     by_name = {one.name: one for one in transactions}
     assert len(by_name) == len(transactions), "names are unique"
     seen = {writer for one in transactions for writer in one.reads.values() if not one.failed}

@@ -1,4 +1,4 @@
-"""The checker itself: histories that must pass, histories that must fail, and properties."""
+"""Tests of the linearizability checker: valid histories, violations, and property tests."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ V1, V2, V3 = b"version-one", b"version-two", b"version-three"
 
 
 def history(text: str, **actions: tuple[Any, Any]) -> list[Operation]:
-    """Lines of ``name |---|`` as in papers: a column is a moment, ``>`` an outcome never known."""
+    """Parse timelines like ``name: |---|``. Columns are time, and ``>`` is an unknown outcome."""
     operations = []
     for line in filter(str.strip, text.splitlines()):
         name, _, lane = line.partition(":")
@@ -322,7 +322,7 @@ def test_reads_of_unknown_outcome_do_not_widen_the_search() -> None:
 
 
 class AtomicRegister:
-    """A real register; an operation on it takes effect the moment it is applied."""
+    """A correct register, on which each operation takes effect atomically."""
 
     def __init__(self) -> None:
         self.value: Any = None
@@ -340,7 +340,7 @@ class AtomicRegister:
 def real_history(
     source: random.Random, *, clients: int, operations: int, keys: int, lost: float
 ) -> list[Operation]:
-    """What concurrent clients see of real registers: call, effect and return interleave freely."""
+    """Generate a history of correct registers, with calls, effects and returns interleaved."""
     registers = {key: AtomicRegister() for key in range(keys)}
     running: dict[int, dict[str, Any]] = {}
     done: list[Operation] = []
@@ -404,7 +404,7 @@ def test_what_a_real_register_does_is_always_linearizable(
 
 
 def brute_force(operations: list[Operation], model: Model[Any]) -> bool:
-    """Every order of every choice of the unknown operations, straight from the definition."""
+    """Decide linearizability by trying every order with every subset of the unknown operations."""
     known = [operation for operation in operations if operation.returned is not None]
     unknown = [operation for operation in operations if operation.returned is None]
     return any(
@@ -430,7 +430,7 @@ def _explains(order: tuple[Operation, ...], model: Model[Any]) -> bool:
 
 
 def _corrupt(source: random.Random, operations: list[Operation]) -> list[Operation]:
-    """The same history with one answer replaced by another that is possible somewhere."""
+    """Return the history with one output replaced by a random plausible one."""
     answered = [place for place, each in enumerate(operations) if each.returned is not None]
     if not answered:
         return operations

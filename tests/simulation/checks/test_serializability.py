@@ -1,4 +1,4 @@
-"""The checker itself: histories that must pass, and histories that must fail."""
+"""Tests of the serializability checker: valid histories and known anomalies."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_an_old_snapshot_is_serializable_but_not_strictly() -> None:
         ("version of another key", [txn("a", {"x": I}, "x"), txn("b", {"y": "a"})]),
         (
             "read-only anomaly",
-            # Fekete, O'Neil, O'Neil 2004: serializable without the one that only reads.
+            # Fekete, O'Neil, O'Neil 2004: serializable without the read-only transaction.
             [
                 txn("deposit", {"y": I}, "y"),
                 txn("withdraw", {"x": I, "y": I}, "x"),
@@ -105,7 +105,7 @@ def test_a_version_of_a_failed_transaction_must_not_be_seen() -> None:
 
 
 def test_causal_reverse_is_found_only_in_real_time() -> None:
-    """b began when a had returned, but a reader sees b without a."""
+    """b starts after a has returned, but a reader sees b without a."""
     history = [
         txn("a", {"x": I}, "x", at=(0, 1)),
         txn("b", {"y": I}, "y", at=(2, 3)),

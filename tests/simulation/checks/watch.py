@@ -1,4 +1,4 @@
-"""Looks at the invariants while a run goes on, and once more when it has come to rest."""
+"""Invariant monitor: checks the invariants during a run, and further ones at quiescence."""
 
 from __future__ import annotations
 
@@ -37,16 +37,18 @@ from tests.simulation.harness.world import World
 __all__ = ["Watch"]
 
 _INTERVAL_S: Final = 0.02
-"""Of virtual time between two looks at the logs; leaders are looked at after every turn."""
+"""Virtual time between two checks of the logs. Election safety is checked after every turn."""
 _GROWTH_BYTES: Final = 1_000
-"""Of a log between two looks. Nodes keep 3,000 here, and what was dropped unseen is missed."""
+"""A change in log size that triggers an early check. Simulated servers retain 3,000 bytes, and
+entries that are truncated before a check are never seen.
+"""
 
 
 class Watch:
-    """Ends the run with an AssertionError the moment that something does not hold."""
+    """Ends the run with an AssertionError as soon as an invariant is found violated."""
 
     def __init__(self, world: World, *, beside: bool = False):
-        """``beside``: the watch of another cluster goes on."""
+        """With ``beside``, the watch of another cluster on the same loop keeps running."""
         self._world = world
         self._views = Views(world)
         watch_quarantines(world)
@@ -71,7 +73,7 @@ class Watch:
         ]
         self._next = 0.0
         self._sizes: dict[Life, int] = {}
-        """Of the logs, when they were looked at."""
+        """The size of each log at the last check."""
         self._leaders_noted = 0
         self._before = world.loop.after_turn if beside else None
         world.loop.after_turn = self._after_turn
@@ -103,8 +105,11 @@ class Watch:
             self._leaders_noted = len(leaders)
 
     def is_level(self) -> bool:
-        """All replicas of a group have applied all of its log, none is being made anew, and no
-        transaction is undecided."""
+        """Return True if all replicas have caught up.
+
+        In each group, all have applied the same, entire log. No replica is being replaced by a
+        snapshot, and no intent is unresolved.
+        """
         if any(
             node.founded is not None and node.founded.host.is_renewing for node in self._world.nodes
         ):
@@ -117,7 +122,7 @@ class Watch:
         return all(len(positions) == 1 for positions in groups.values())
 
     def at_rest(self, history: History) -> None:
-        """Faults have ended, nothing is in flight, all replicas have caught up."""
+        """Check the invariants that need quiescence: no faults, requests or lagging replicas."""
         replicas = self._views()
         answers = [result for _, result in history.acknowledged]
         for invariant in (
@@ -133,7 +138,7 @@ class Watch:
             invariant.check(replicas)
 
     def moves_are_settled(self) -> bool:
-        """Every node knows that every group has what is wanted, and has done its part."""
+        """Return True if every server sees all replica moves as finished and has done its part."""
         founded = [node.founded for node in self._world.nodes]
         return all(
             node is not None
@@ -142,7 +147,7 @@ class Watch:
         )
 
     def indexes_are_settled(self) -> bool:
-        """Every node knows of every index that it is ready, and of none that is on its way out."""
+        """Return True if every index that any server knows is READY."""
         founded = [node.founded for node in self._world.nodes]
         known = [one for node in founded if node is not None for one in node.indexes.known()]
         return all(one.state is IndexState.READY for one in known)

@@ -1,4 +1,4 @@
-"""An administrator who has backups made while everything goes wrong: by a schedule, and by hand."""
+"""Backup workload: takes scheduled and manual backups during fault injection."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = ["BackupClient"]
 
 
 class BackupClient(Client):
-    """:meth:`audit` looks at all that came of it."""
+    """Requests full and incremental backups. :meth:`audit` verifies them after the run."""
 
     async def _do_something(self) -> None:
         with suppress(Unsure, AlreadyExists):
@@ -33,8 +33,11 @@ class BackupClient(Client):
         return job
 
     async def audit(self, versions: Versions) -> None:
-        """Without faults one more is made, which has all that was acknowledged; and no increments
-        have failed to add up."""
+        """Take a final backup without faults, then verify all backups.
+
+        The final backup must contain every acknowledged write, and no chain of incremental backups
+        may have failed its checksum comparison.
+        """
         acknowledged = max(result.timestamp for _, result in self.history.acknowledged)
         job = await self._last_one()
         assert job.upto is not None
@@ -43,7 +46,7 @@ class BackupClient(Client):
         await compare_backups(self.world.target, versions)
 
     async def _last_one(self) -> BackupJobStatus:
-        """A step whose frame was lost at the end of the faults may take its time."""
+        """Take a full backup and wait for it. A step whose frame was lost may first time out."""
         number, deadline = None, within(STEP_S_MAX + 30)
         while within(0) < deadline:
             with suppress(Unsure, NotExecuted, AlreadyExists):

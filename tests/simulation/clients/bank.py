@@ -1,14 +1,16 @@
-"""Transactions over partitions under faults: a bank, and doctors on call.
+"""Bank workload: cross-partition transfers, and the on-call doctors test for write skew.
 
-Accounts lie in all partitions. *Transfers* read two or three accounts in one snapshot and move
-money between them, all or nothing, each update on the condition that the version is still the one
-that was read. Some accounts are only *guarded*: read by an update that changes nothing, so that the
-transaction depends on them. Pairs of vertices are *doctors*, of whom one must stay on call: whoever
-goes off duty guards the other. *Auditors* read everything in one snapshot, of now or of the past.
+Accounts are spread over the partitions. A *transfer* reads two or three accounts in one snapshot
+and moves money atomically, with each update conditional on the version that was read. A third
+account is only *guarded*: an empty conditional update makes the transaction depend on it. *Doctors*
+come in pairs, of which one must stay on call, so a doctor who goes off duty guards the other. An
+*audit* reads everything in one current or historical snapshot.
 
-What must hold: the sum of all accounts in every snapshot; a doctor of each pair on call in every
-snapshot (write skew would end that); and the history of all transactions is serializable, with all
-versions told apart by who wrote them.
+The workload checks that:
+
+- the sum of all accounts is the same in every snapshot;
+- each pair has a doctor on call in every snapshot, which write skew would violate;
+- the history is serializable. Each version records the transaction that wrote it.
 """
 
 from __future__ import annotations
@@ -45,7 +47,7 @@ _TIMESTAMPS_KEPT: Final = 20
 
 @dataclass
 class Bank:
-    """What all tellers know together, and what they saw."""
+    """The accounts, doctors and transaction history that all bank clients share."""
 
     world: World
     history: History
@@ -53,7 +55,7 @@ class Bank:
     doctors: list[Digest] = field(default_factory=list)
     transactions: list[Transaction] = field(default_factory=list)
     moments: list[Timestamp] = field(default_factory=list)
-    """Of the past, for reads as of then."""
+    """Recent timestamps, for historical reads."""
     begun: int = 0
 
     @property
@@ -68,7 +70,7 @@ class Bank:
         self.moments = [*self.moments[-_TIMESTAMPS_KEPT:], moment]
 
     def look(self, rows: list[Vertex], when: str) -> None:
-        """What holds in every snapshot."""
+        """Assert the invariants of a snapshot: the total balance, and a doctor on call per pair."""
         by_digest = {row.digest: row.properties for row in rows}
         assert by_digest.keys() == set(self.everybody), f"{when}: a vertex is missing"
         balances = [by_digest[account]["balance"] for account in self.accounts]
@@ -82,8 +84,11 @@ class Bank:
         return [self.doctors[at : at + 2] for at in range(0, DOCTORS, 2)]
 
     def check(self) -> None:
-        """The whole history, when the run is over: strictly serializable, but for reads as of the
-        past, which see the order of timestamps."""
+        """Check the full history for strict serializability after the run.
+
+        Historical reads see timestamp order, so with them included, real-time order is required
+        only between transactions that share a key.
+        """
         present = [one for one in self.transactions if not one.past]
         verdict = check(present)
         assert verdict.ok, verdict.report
@@ -92,19 +97,19 @@ class Bank:
 
 
 def _have_met(first: Transaction, then: Transaction) -> bool:
-    """Two writers without a key in common have timestamps of different leaders' clocks."""
+    """Return True if they share a key. If not, their timestamps may be from unrelated clocks."""
     return bool(first.reads.keys() & then.reads.keys())
 
 
 class BankClient(Client):
-    """A client of the bank."""
+    """Runs random transfers, duty changes and audits."""
 
     def __init__(self, bank: Bank, name: str, *, home: SimNode | None = None, attempts: int = 5):
         super().__init__(bank.world, bank.history, name, home=home, attempts=attempts)
         self.bank = bank
 
     async def open_accounts(self) -> None:
-        """Before anything goes wrong. Each by itself, so that they lie in many partitions."""
+        """Create the vertices before faults start, one by one so they spread over partitions."""
         for number in range(ACCOUNTS):
             operation = CreateNode(("Account",), {"balance": BALANCE, "by": INITIAL})
             self.bank.accounts.append(await self._found(operation, number))
@@ -157,7 +162,7 @@ class BankClient(Client):
     async def _transact(
         self, name: str, rows: list[Vertex], changes: dict[Digest, dict[str, Any]]
     ) -> None:
-        """Write ``changes`` if all of ``rows`` are still as they were read."""
+        """Write ``changes`` if all of ``rows`` still have the versions that were read."""
         operations = [
             BatchOperation(
                 UpdateNode(row.digest, changes.get(row.digest, {}), if_version=row.version)
@@ -189,7 +194,7 @@ class BankClient(Client):
         self.world.note(f"{self.name} {name} on {[row.digest[:3].hex() for row in rows]}: {note}")
 
     async def build_and_tear_down(self) -> None:
-        """Vertices and an edge that appear together, and one of them takes the edge with it."""
+        """Create a vertex and two edges atomically, and sometimes detach-delete the vertex."""
         account = self.random.choice(self.bank.accounts)
         operations = [
             BatchOperation(CreateNode(("Note",), {"text": "hello"}), "note"),
@@ -224,7 +229,8 @@ class BankClient(Client):
         try:
             rows = await self._snapshot(self.bank.everybody, as_of, node)
         except (HistoryCollected, InvalidRequest):
-            # Gone, or in the future of a node whose clock jumped back while it heard of nobody.
+            # The timestamp is below the GC threshold, or in the future of an isolated server whose
+            # clock jumped back.
             assert past, "the present is never out of reach"
             return
         when = f"t={self.world.loop.time():.3f}" + (f" as of {as_of}" if as_of else "")

@@ -1,9 +1,12 @@
-"""A client that speaks Cypher: it merges with and without a unique key, reads here and writes
-there, counts what others create, alone and in transactions of several statements; and it writes
-between all that by plain operations, which read nothing.
+"""Cypher workload, checked for strict serializability by serial replay.
 
-What is asked under an Idempotency-Key is asked again in the end, until there is an answer. All else
-that writes leaves a *receipt*, which tells whether it happened, how often, and when.
+Clients merge with and without a unique constraint, read one node and write another, and count what
+other clients create, in auto-commit and multi-statement transactions. They also make blind writes
+through the operations API.
+
+A request with an idempotency key and an unknown outcome is retried after the run until it gets a
+response. A write without a key creates a *receipt* node, which shows whether, how often and when
+it committed.
 """
 
 from __future__ import annotations
@@ -30,18 +33,18 @@ __all__ = ["CypherClient", "CypherHistory"]
 CELLS: Final = 3
 NAMES: Final = ("red", "green")
 LABELS: Final = ("Tag", "Badge")
-"""The names of badges are unique."""
+"""A Badge has a unique constraint on its name. A Tag has none."""
 
 _RECEIPT: Final = "CREATE (:Receipt {of: $receipt})"
 
 _Outcome = tuple[list[Any], Timestamp, bool]
-"""The answer of each step, the timestamp, and whether anything was written."""
+"""The result of each step, the timestamp, and whether anything was written."""
 _Request = Callable[[KotobaCluster, int], Coroutine[Any, Any, _Outcome]]
 
 
 @dataclass
 class _Graph:
-    """The ``n`` of each cell, of the nodes with a label and a name, of the edges of two cells."""
+    """The model: the ``n`` of each cell, of nodes by label and name, and of edges by their ends."""
 
     cells: list[int] = field(default_factory=lambda: [0] * CELLS)
     things: dict[tuple[Any, Any], list[int]] = field(default_factory=dict)
@@ -66,7 +69,7 @@ class _Graph:
 
 @dataclass(frozen=True)
 class _Step:
-    """A statement up to its RETURN, the one column that it returns, and what it means."""
+    """A statement without its RETURN, the column that it returns, and its effect on the model."""
 
     text: str
     column: str
@@ -84,18 +87,20 @@ class _Step:
 
 @dataclass
 class CypherHistory:
-    """What the scribes know together."""
+    """The history that all Cypher clients share."""
 
     history: History = field(default_factory=History)
     cells: list[Digest] = field(default_factory=list)
     happened: list[Happened[_Graph]] = field(default_factory=list)
     unanswered: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     receipts: dict[str, Happened[_Graph] | bool] = field(default_factory=dict)
-    """Whether there has to be one; or what has happened if there is."""
+    """Per request: whether its receipt must exist or, for an unknown outcome, the transaction to
+    replay if it does.
+    """
 
 
 class CypherClient(Client):
-    """See the module."""
+    """Runs random statements, transactions and blind writes, and records them for replay."""
 
     def __init__(
         self, cypher_history: CypherHistory, world: World, name: str, *, home: SimNode | None = None
@@ -104,7 +109,7 @@ class CypherClient(Client):
         self.cypher_history = cypher_history
 
     async def open(self) -> None:
-        """Before the others begin."""
+        """Create the cells and the unique constraint. Call this before the workload starts."""
         self.attempts = 30
         for number in range(CELLS):
             made, _ = await self._attempt(
@@ -133,10 +138,10 @@ class CypherClient(Client):
         else:
             await self._state(name, self._some_step(), is_keyed=kind < 0.8)
 
-    # What there is to say.
+    # Statement generation.
 
     def _cell(self, variable: str, number: int) -> str:
-        """Found by its CID, or by a search."""
+        """Return a MATCH clause that finds a cell by CID or by name."""
         if self.random.random() < 0.3:
             return f"MATCH ({variable}:Cell {{name: {number}}})"
         cid = cid_text(self.cypher_history.cells[number])
@@ -177,10 +182,10 @@ class CypherClient(Client):
         text, column, means = chosen = random.choice(steps + looks)
         return _Step(text, column, {"n": n}, means, writes=chosen in steps)
 
-    # How it is said.
+    # Execution.
 
     async def _state(self, name: str, step: _Step, *, is_keyed: bool) -> None:
-        """Under a key some leave no receipt, and may change nothing."""
+        """Run one auto-commit statement. Some keyed ones omit the receipt, so may write nothing."""
         has_receipt = step.writes and (not is_keyed or self.random.random() < 0.5)
         text, parameters = step.asked(name if has_receipt else None)
 
@@ -207,7 +212,7 @@ class CypherClient(Client):
                     await transaction.run(_RECEIPT, {"receipt": name})
                 return answers, await transaction.commit(), writes
             except TooLarge as error:
-                raise Conflict(error.detail) from None  # its time was over: it did not happen
+                raise Conflict(error.detail) from None  # it expired, so it did not commit
 
         await self._record(self._begun(name, steps), request, is_keyed=False, has_receipt=writes)
 
@@ -265,10 +270,10 @@ class CypherClient(Client):
         self.attempts = 30
         await record()
 
-    # The end.
+    # Final checks.
 
     async def conclude(self) -> None:
-        """Without faults: ask again what has no answer."""
+        """Retry the keyed requests of unknown outcome. Call this after all faults have ended."""
         unanswered, self.cypher_history.unanswered = self.cypher_history.unanswered, []
         for ask_again in unanswered:
             with suppress(NotExecuted):
@@ -278,7 +283,7 @@ class CypherClient(Client):
         assert not self.cypher_history.unanswered, "a statement gets no answer without any fault"
 
     async def audit(self) -> None:
-        """When nothing is undecided any more."""
+        """Check the receipts and replay the history. No transaction may still be undecided."""
         cypher_history = self.cypher_history
         rows = (await self._ask("MATCH (r:Receipt) RETURN r.of, r")).rows
         written = {name: receipt.record.created_at for name, receipt in rows}

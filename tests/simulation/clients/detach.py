@@ -1,9 +1,9 @@
-"""Clients that delete vertices with more edges than go in one step, and look while it happens.
+"""Detach-delete workload: checks that deleting a vertex and its edges in chunks appears atomic.
 
-A *hub* is made in one transaction, with spokes to and from a few leaves that hubs share; all of its
-edges have a label of their own. From then on nobody adds or removes one; some of their properties
-change. Deleted with ``detach``, it has to go at one moment with all of its edges: whoever looks, in
-any way, at any time, sees all of it or nothing.
+A *hub* is created in one transaction, with edges (*spokes*) to and from a few shared leaves. The
+spokes have a label that is unique to the hub. After that, none is added or removed, but their
+properties may change. A delete with ``detach`` must remove the hub and all its edges at one
+timestamp: every kind of query, at any timestamp, sees all of them or none.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from tests.simulation.harness.world import SIM_CONFIG
 __all__ = ["HUB_LIMITS", "DetachClient", "Hub", "Hubs"]
 
 HUB_LIMITS: Final = replace(SIM_CONFIG.limits, detach_step_edges_max=2, detach_chunk_keys_max=1)
-"""Deletions in chunks of half an edge, four edges a page."""
+"""Limits that force chunked deletion: one key (half an edge) per chunk, four edges per page."""
 
 _SPOKES: Final = (3, 20)
 _LEAVES: Final = 3
@@ -42,18 +42,18 @@ class Hub:
     digest: Digest
     edges: list[Digest]
     sources: list[Digest]
-    """Where each edge begins."""
+    """The source vertex of each edge."""
     made: Timestamp
     untouched: Timestamp
-    """Nobody had tried to delete it by then."""
+    """A timestamp by which no client had tried to delete the hub."""
     tried: bool = False
-    """Somebody tries to delete it, or has."""
+    """True if a deletion is in progress or may have committed."""
     gone: Timestamp = 0
-    """When it was deleted, once that is known."""
+    """The timestamp of the deletion, or 0 while none is known."""
 
 
 class Hubs:
-    """What the surveyors share."""
+    """The hubs, leaves and counters that all detach clients share."""
 
     def __init__(self) -> None:
         self.leaves: list[Digest] = []
@@ -68,7 +68,7 @@ class Hubs:
 
 
 class DetachClient(Client):
-    """See the module; what it finds wrong ends the run."""
+    """Creates, updates, queries and deletes hubs. Seeing part of a hub fails the run."""
 
     def __init__(self, hubs: Hubs, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -91,7 +91,7 @@ class DetachClient(Client):
             await self.look(self._recent_hub())
 
     def _recent_hub(self) -> Hub:
-        """Which may be on its way out."""
+        """Pick a recent hub, whose deletion may be in progress."""
         return self.random.choice(self.hubs.hubs[-4:])
 
     async def plant(self) -> None:
@@ -151,7 +151,7 @@ class DetachClient(Client):
             self.world.note(f"{self.name} tears {hub.label} down at {hub.gone} [{note}]")
 
     async def paint(self, hub: Hub) -> None:
-        """Two edges that change while their end goes."""
+        """Update one or two spokes, racing with the deletion of their hub."""
         paint: dict[str, Value] = {"paint": self.history.value()}
         spokes = [self.random.randrange(len(hub.edges)) for _ in "ab"]
         changes = [UpdateEdge(hub.edges[one], paint, hub.sources[one]) for one in spokes]
@@ -167,7 +167,7 @@ class DetachClient(Client):
             pass
 
     async def visit(self, hub: Hub) -> None:
-        """One more edge, of a label that nobody counts, while its end goes."""
+        """Add an edge with a label that no query counts, racing with the deletion of the hub."""
         ends = [hub.digest, self.random.choice(self.hubs.leaves)]
         self.random.shuffle(ends)
         try:
@@ -190,7 +190,7 @@ class DetachClient(Client):
                 )
             )
         except (HistoryCollected, InvalidRequest, Unsure, NotExecuted):
-            return  # collected, or ahead of the clock of the node that was asked
+            return  # below the GC threshold, ahead of the server's clock, or no response
         if past:
             standing, gone = moment <= hub.untouched, bool(hub.gone) and moment >= hub.gone
         elif standing and not hub.tried:
@@ -207,7 +207,7 @@ class DetachClient(Client):
             self._complain(hub, f"{seen} of {whole} are seen by {query} [{note}] as of {past}")
 
     def _some_query(self, hub: Hub) -> tuple[Query, int]:
-        """A question about the hub, and what it counts while the hub stands."""
+        """Return a random query about the hub, and its expected count while the hub exists."""
         edges = len(hub.edges)
         leaves = tuple(self.hubs.leaves)
         choice = self.random.randrange(8)

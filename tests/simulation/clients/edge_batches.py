@@ -1,9 +1,9 @@
-"""Clients that send edges by the batch, so that they go in bundles (``txn/edge_batches.py``).
+"""Edge batch workload: exercises the bundled commit of new edges (``txn/edge_batches.py``).
 
-Most edges are between *pegs*, which nobody deletes. Others have an end that is being deleted, or
-never was. Each has a number of its own, by which it is looked for in the end: once where it was
-acknowledged, not at all where it certainly failed, and never twice. Merged edges have few keys, so
-that merges meet, also within a batch.
+Most edges connect *pegs*, vertices that are never deleted. Others have an end that is being deleted
+or never existed. Each edge has a unique number, by which the final audit finds it: exactly once if
+it was acknowledged, not at all if it definitely failed, and never twice. Merged edges have few
+distinct keys, so merges conflict, even within one batch.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _NOBODY: Final = bytes(32)
 
 @dataclass(slots=True)
 class _Thread:
-    """One edge that was asked for, and what was said of it."""
+    """One requested edge and its reported outcome."""
 
     edge: CreateEdge
     result: OperationResult | None = None
@@ -47,7 +47,7 @@ class _Thread:
 
 
 class EdgeBatchHistory:
-    """What the weavers share."""
+    """The pegs and requested edges that all edge batch clients share."""
 
     def __init__(self) -> None:
         self.pegs: list[Digest] = []
@@ -57,7 +57,7 @@ class EdgeBatchHistory:
 
     @property
     def bundled(self) -> int:
-        """Edges that were made at the same time as others."""
+        """The number of edges committed in bundles, inferred from equal timestamps."""
         times = Counter(one.result.timestamp for one in self.threads if one.result)
         return sum(count for count in times.values() if count >= EDGES_MIN)
 
@@ -66,7 +66,7 @@ class EdgeBatchHistory:
 
 
 class EdgeBatchClient(Client):
-    """See the module."""
+    """Sends batches of edge creations and merges. :meth:`audit` verifies them after the run."""
 
     def __init__(self, edge_history: EdgeBatchHistory, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -96,8 +96,10 @@ class EdgeBatchClient(Client):
             await self._write(DeleteNode(vertex, detach=True))
 
     async def weave(self, odd: Digest) -> None:
-        """A batch in which two edges have the end ``odd``: once without a key, or under one twice,
-        the second time while the first may be under way."""
+        """Send a batch in which two edges have ``odd`` as an end.
+
+        The batch is sent once without an idempotency key, or twice with one, possibly concurrently.
+        """
         ends = [self.random.choices(self.edge_history.pegs, k=2) for _ in range(EDGES_MIN + 3)]
         for pair in self.random.sample(ends, 2):
             pair[self.random.randrange(2)] = odd
@@ -175,7 +177,7 @@ class EdgeBatchClient(Client):
         return [row for row in result.rows if isinstance(row, Edge)]
 
     async def audit(self) -> None:
-        """When all is at rest."""
+        """Compare the stored edges with the reported outcomes. Requires quiescence."""
         edges = await self._edges(FindEdges(limit=self.world.config.limits.query_rows_max))
         woven = [edge for edge in edges if edge.label == "WOVEN"]
         for one in self.edge_history.threads:

@@ -1,8 +1,8 @@
-"""A consumer of the change feed: it begins again, somewhere else, wherever it was cut off.
+"""Change feed workload: a consumer that resumes on a random server after every disconnection.
 
-It keeps what it was given only up to the last Resolved, as a careful program would, and begins
-behind that. Then it must have seen every change that was ever committed, once and in order; but for
-those that it gave up on when it came back later than they are kept.
+The consumer keeps changes only up to the last Resolved event and resumes from there. It must then
+see every committed change exactly once and in order, except in intervals that it skipped because it
+fell behind the GC threshold.
 """
 
 from __future__ import annotations
@@ -28,28 +28,28 @@ Seen = tuple[Timestamp, int, str]
 _CATCH_UP_S: Final = 30.0
 
 _PATIENCE_S: Final = 2.0
-"""At most so long at one node before the reader goes to another."""
+"""The longest time that the reader stays on one server while ``disturbed``."""
 
 
 class FeedReader:
-    """One consumer. ``changes`` holds what it has for good."""
+    """A change feed consumer. ``changes`` holds the changes that a Resolved event has confirmed."""
 
     def __init__(self, world: World, name: str, *, entities: bool = False) -> None:
         self.name = name
         self.entities = entities
-        """Whether it wants them along, and looks at each."""
+        """True to request the entity with each change and verify it."""
         self.changes: list[Seen] = []
         self.resolved: Timestamp | None = None
         self.begins: list[tuple[Timestamp, Timestamp]] = []
-        """Times that it could not see: before its beginning, and where it was away for too long."""
+        """The skipped intervals: before the first subscription, and after falling behind."""
         self.disturbed = True
-        """Whether it still goes from node to node."""
+        """True while the reader keeps switching servers."""
         self._world = world
         self._random = random.Random(f"{world.seed}/{name}")
         self._unsure: list[Seen] = []
 
     async def run(self) -> None:
-        """Follow until cancelled."""
+        """Consume the feed until cancelled."""
         while True:
             node = self._random.choice(self._world.nodes)
             try:
@@ -66,7 +66,7 @@ class FeedReader:
     async def finish(
         self, following: asyncio.Future[None], committed: set[tuple[Timestamp, int, Digest]]
     ) -> None:
-        """Nothing goes wrong any more: wait until it has everything, and compare."""
+        """After faults have ended, wait for the reader to catch up and check what it received."""
         self.disturbed = False
         upto = max((change[0] for change in committed), default=0)
         await self._world.until(
@@ -123,7 +123,7 @@ class FeedReader:
         last = self.begins.pop()[0] if self.begins else 0
         if timestamp >= last:
             self.begins.append((last, timestamp))
-        else:  # this node knows less than the one before: what lies between comes again
+        else:  # this server is behind the previous one, so it will resend the difference
             self.changes = [seen for seen in self.changes if seen[0] <= timestamp]
             self.begins = [(begin, min(end, timestamp)) for begin, end in self.begins]
 
@@ -133,7 +133,7 @@ class FeedReader:
             self.resolved = None
 
     def check(self, committed: set[tuple[Timestamp, int, Digest]], upto: Timestamp) -> None:
-        """Compare with all changes that were committed, up to ``upto``."""
+        """Assert that the reader has reached ``upto`` and received exactly ``committed``."""
         assert self.resolved is not None, f"{self.name} never got a Resolved"
         assert self.resolved >= upto, f"{self.name} has not come to the end"
         expected = sorted(

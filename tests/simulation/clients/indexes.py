@@ -1,8 +1,8 @@
-"""A client that declares and drops property indexes, and asks through them what a scan knows too.
+"""Index workload: creates and drops property indexes, and compares indexed queries with scans.
 
-Whatever the indexes are at that moment (building, ready, on their way out, or not where a node
-takes them to be), a query on a label gives what a scan of the same snapshot gives, which takes no
-index since it names no label.
+A query on a label must return the same rows as a scan of the same snapshot, whether the index is
+building, ready, being dropped, or in another state than the server believes. The scan names no
+label, so it uses no index.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ _ROWS: Final = 10_000
 
 
 class IndexClient(Client):
-    """``disagreements`` that it finds end the run."""
+    """Creates, drops and queries indexes. A query that disagrees with a scan fails the run."""
 
     used = 0
-    """Answers that a property index gave."""
+    """The number of queries that a property index served."""
 
     async def _do_something(self) -> None:
         kind = self.random.random()
@@ -54,7 +54,7 @@ class IndexClient(Client):
             await self.compare()
 
     async def declare(self, label: str, name: str) -> bool:
-        """False when nobody knows what became of it."""
+        """Declare an index. Return False if the outcome is unknown."""
         try:
             await self._attempt(
                 lambda cluster, timeout_ms: cluster.declare_index(
@@ -76,7 +76,7 @@ class IndexClient(Client):
         self.world.note(f"{self.name} drops the index on {label}.{name}")
 
     async def compare(self) -> None:
-        """Ask with the label, then without it at the same time, and filter here."""
+        """Compare a query on a label with a scan at the same timestamp, filtered in the client."""
         label, name = self.random.choice(_INDEXES)
         where, descending = self._some_condition(name), self.random.random() < 0.5
         order = (OrderBy(name, descending),) if self.random.random() < 0.5 else ()

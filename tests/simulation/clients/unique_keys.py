@@ -1,7 +1,7 @@
-"""A client that works with vertices by their unique keys: a few names, and each vertex has one.
+"""Unique constraint workload: clients contend for a few names, each a vertex's unique key.
 
-It merges, creates, renames, swaps and deletes. To a name all of that is about who owns it, so the
-history of each name is one of an owner, and checked as that.
+Clients merge, create, rename, swap and delete vertices by name. Each operation reads or changes the
+owner of a name, so each name's history is checked for linearizability against :class:`OwnerModel`.
 """
 
 from __future__ import annotations
@@ -25,31 +25,31 @@ __all__ = ["OwnerModel", "UniqueKeyClient"]
 
 LABEL: Final = "Member"
 FICKLE: Final = "Fickle"
-"""All have this label too; its unique index comes and goes."""
+"""A second label on every vertex. Its unique index is repeatedly created and dropped."""
 NAMES: Final = [f"name{number}" for number in range(5)]
 
 SOMEBODY: Final = b"?"
-"""An owner of whom nobody was told."""
+"""An owner whose identity is unknown, because its write got no response."""
 
 
 @dataclass(frozen=True, slots=True)
 class Merge:
-    """Answers the owner, and whether it was made."""
+    """A merge on the name. Returns the owner, and whether it was created."""
 
 
 @dataclass(frozen=True, slots=True)
 class Arrive:
-    """Answers who has the name from now on, or Held by whom it is."""
+    """An attempt to take the name. Returns the new owner, or Held with the existing one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """Answers who had the name, or None."""
+    """A release of the name. Returns the previous owner, or None."""
 
 
 @dataclass(frozen=True, slots=True)
 class Exchange:
-    """Answers who had the name, and who has it."""
+    """A swap with another name. Returns the previous owner and the new one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class Held:
 
 
 class OwnerModel:
-    """Who owns one name."""
+    """The sequential model of one name. Its state is the owning vertex, or None."""
 
     def initial(self) -> bytes | None:
         return None
@@ -101,10 +101,10 @@ def _may_be(state: bytes | None, owner: bytes) -> bool:
 
 
 class UniqueKeyClient(Client):
-    """See the module. Registrars share a history of their own."""
+    """Runs random operations by unique key. These clients share a separate history."""
 
     async def open(self) -> None:
-        """Before the others begin: some members, and the index on their names."""
+        """Create some vertices and the unique index. Call this before the workload starts."""
         for name in NAMES[:3]:
             await self.create(name)
         await self._attempt(
@@ -197,14 +197,14 @@ class UniqueKeyClient(Client):
         )
 
     async def link(self, one: str, other: str) -> None:
-        """No name changes its owner; that there is one edge at most is seen in the end."""
+        """Merge an edge. No owner changes, and ``UniqueOwnership`` checks for duplicate edges."""
         ends = {"source_cid": _key(one), "target_cid": _key(other)}
         merge = MergeEdge(label=ONLY, properties={"value": self.history.value()})
         with suppress(NotFound, Unsure):
             await self._write(FindingOperation(merge, ends))
 
     async def change_mind(self) -> None:
-        """Of the other unique index: whatever it does is seen in the end."""
+        """Create or drop the unique index on FICKLE. ``UniqueOwnership`` checks the result."""
         is_declared = self.random.random() < 0.6
         with suppress(NotFound, Unsure):
             await self._attempt(
@@ -224,8 +224,11 @@ class UniqueKeyClient(Client):
         held: str = "",
         missing: Sequence[str] = (),
     ) -> None:
-        """One event for each name that the answer tells of. ``held``: the name that somebody else
-        may have; ``missing``: those that nobody may have, by the index of the operation."""
+        """Await a request and record one event for each name that its outcome concerns.
+
+        ``held`` is the name that may already be taken. ``missing`` lists the names that may have no
+        owner, by operation index.
+        """
         call, began, note = self.history.position(), self.world.loop.time(), ""
         try:
             result, note = await asking
@@ -238,7 +241,7 @@ class UniqueKeyClient(Client):
             actions, told = {name: Leave()}, {name: None}
         except AlreadyExists as error:
             if error.extra.get("label") == FICKLE and not held:
-                return  # a dropped index may refuse until all partitions have heard of it
+                return  # a dropped index may reject writes until all partitions know of the drop
             if not held:
                 self.world.failures.append(f"{self.name} was refused: {error!r}")
                 return

@@ -1,15 +1,14 @@
-"""Clients of the simulated cluster: what they do, what they were told, and the history of it.
+"""The base simulation client, its random read/write workload, and the history that it records.
 
-A client is sequential: it waits for the outcome of one operation before it begins the next. It
-asks a random node, retries under the same idempotency key like a careful program would, and writes
-down one of four outcomes:
+A client is sequential: it waits for the outcome of one operation before it starts the next. It
+sends requests to random servers, retries with the same idempotency key, and sees one of four
+outcomes:
 
-- an answer;
-- a refusal that is certain (not found, another version): an answer as well;
-- *certainly not executed* by every attempt (rule: 307, 409 conflict and 503 mean that): the
-  operation is left out of the history, so if it did take effect after all, a read will see a
-  value that nobody wrote;
-- *unknown*: some attempt ended without an answer.
+- Success.
+- A definite rejection (not found, version mismatch), which is recorded as the operation's output.
+- *Definitely not executed* by any attempt, as 307, 409 conflict and 503 guarantee. The operation is
+  left out of the history, so if it did take effect, a read will see a value that has no write.
+- *Unknown*: some attempt ended without a response.
 """
 
 from __future__ import annotations
@@ -57,34 +56,36 @@ __all__ = ["Client", "Entity", "History", "NotExecuted"]
 T = TypeVar("T")
 
 _ATTEMPT_MS: Final = (100, 300, 1_000, 3_000)
-"""Patience of a client for one attempt: around every time-out inside, so that retries meet what
-they retry in every state."""
+"""Timeouts for one attempt. They straddle the internal timeouts, so that a retry can find the
+original request in any state.
+"""
 
 _PATIENCE_S: Final = 0.5
-"""Beyond its time-out a node that says nothing stands still; the client hangs up."""
+"""How long after a request's timeout the client gives up on a silent server."""
 
 _CROWD: Final = 6
-"""Everybody works on the newest few entities, so that operations meet."""
+"""Clients work on this many of the newest entities, so that their operations conflict."""
 
 _UNSURE = (OutcomeUnknown, Unreachable, StorageFailed, ProcessDied, TimeoutError)
 
 
 _CARELESS: Final = 0.15
-"""Share of the changes that are asked for once, without a key: their outcome is what the first
-attempt says, and only the cluster may try again."""
+"""The fraction of writes, other than creations, that are sent once and without an idempotency key.
+The first attempt decides their outcome, and only the cluster may retry them.
+"""
 
 
 class NotExecuted(Exception):
-    """Every attempt said for certain that it did nothing."""
+    """Every attempt definitely had no effect."""
 
 
 class Unsure(Exception):
-    """Some attempt may have taken effect, or may yet."""
+    """The outcome is unknown: some attempt may have taken effect, or still may."""
 
 
 @dataclass(slots=True, eq=False)
 class Entity:
-    """What the clients know together of one vertex or edge."""
+    """The clients' shared knowledge of one vertex or edge."""
 
     kind: Literal["vertex", "edge"]
     digest: bytes
@@ -96,15 +97,15 @@ class Entity:
 
 
 class History:
-    """What all clients saw, in the order in which it happened."""
+    """The operations that all clients observed, in real-time order."""
 
     def __init__(self) -> None:
         self.events: list[Event] = []
         self.entities: list[Entity] = []
         self.acknowledged: list[tuple[Any, OperationResult]] = []
-        """Writes that were answered with success, each with its model action."""
+        """The acknowledged writes, each with its model action."""
         self.detached: list[tuple[int, bytes]] = []
-        """Attempts to delete a vertex with its edges: when each began, and which."""
+        """The start position and the vertex of each attempted detach-delete."""
         self._position = 0
         self._values = 0
 
@@ -113,7 +114,7 @@ class History:
         return self._position
 
     def value(self) -> int:
-        """A property value that nobody else writes."""
+        """Return a property value that is unique in this history."""
         self._values += 1
         return self._values
 
@@ -132,9 +133,9 @@ class History:
         )
 
     def with_cascades(self) -> list[Event]:
-        """All events, and for each edge the deletions that may have come with one of its ends.
+        """Return all events, plus the edge deletions that detach-deletes may have caused.
 
-        Whether they did is left open: an operation of unknown outcome says just that.
+        These deletions may or may not have happened, so they are operations of unknown outcome.
         """
         edges = [entity for entity in self.entities if entity.kind == "edge"]
         cascades = [
@@ -158,9 +159,9 @@ class History:
 
 
 class Client:
-    """One sequential client. ``attempts`` bounds the retries of one operation.
+    """A sequential client that makes at most ``attempts`` attempts per operation.
 
-    Mostly it asks its ``home``, so that a node in trouble does not take all clients with it.
+    It prefers its ``home`` server, so that one faulty server does not stall all clients.
     """
 
     def __init__(
@@ -181,7 +182,7 @@ class Client:
         self._requests = 0
 
     async def run(self, until: float, think: float = 0.03) -> None:
-        """Do random things until virtual time ``until``."""
+        """Run random operations until virtual time ``until``."""
         while self.world.loop.time() < until:
             with contextlib.suppress(NotExecuted):
                 await self._do_something()
@@ -205,7 +206,7 @@ class Client:
             await self.delete(self.random.choice(vertices), detach=self.random.random() < 0.5)
 
     def _recent(self, alive: list[Entity]) -> list[Entity]:
-        """What is alive, and what was not long ago."""
+        """Return ``alive`` plus the newest entities, including deleted ones."""
         return alive + self.history.entities[-_CROWD:]
 
     # Operations.
@@ -233,7 +234,7 @@ class Client:
         source: bytes,
         target: bytes,
     ) -> Entity | None:
-        """A creation whose outcome stays unknown has no CID that anybody could ask for."""
+        """Create an entity. If the outcome is unknown, so is the CID, and nothing is recorded."""
         call, began = self.history.position(), self.world.loop.time()
         try:
             result, note = await self._write(operation)
@@ -246,7 +247,7 @@ class Client:
         return entity
 
     async def _look_at(self, entity: Entity) -> None:
-        """At once after a write, while some replicas have not heard of it."""
+        """Sometimes read right after a write, while some replicas have not yet applied it."""
         if self.random.random() < 0.3:
             await self.read(entity)
 
@@ -319,7 +320,7 @@ class Client:
         self._note(began, note, f"{action} {entity.digest[:4].hex()} -> {result.version[:4].hex()}")
 
     async def read(self, entity: Entity, node: SimNode | None = None) -> bool:
-        """A strong read; False when no node answered it."""
+        """Make and record a strong read. Return False if no server responded."""
         call, began = self.history.position(), self.world.loop.time()
         query = Get(cids=(entity.digest,))
         try:
@@ -342,7 +343,7 @@ class Client:
         return True
 
     def _some_version(self, entity: Entity) -> bytes | None:
-        """Mostly none; else the newest that anybody knows, or an older one."""
+        """Pick a version precondition: usually none, otherwise one of the three newest known."""
         if self.random.random() < 0.6:
             return None
         return self.random.choice(entity.versions[-3:])
@@ -368,7 +369,7 @@ class Client:
         node: SimNode | None = None,
         attempts: int | None = None,
     ) -> tuple[T, str]:
-        """The first answer of up to ``attempts`` tries, with where and when it was given."""
+        """Try up to ``attempts`` times. Return the first response and a note for the trace."""
         began = self.world.loop.time()
         unsure = False
         for attempt in range(attempts or self.attempts):
@@ -385,7 +386,7 @@ class Client:
                 if type(error).status >= 500:
                     self.world.failures.append(f"{self.name} at {asked.name}: {error!r}")
                 if unsure:
-                    # An earlier attempt may still be on its way.
+                    # An earlier attempt may still be in flight.
                     raise Unsure from error
                 raise
             else:

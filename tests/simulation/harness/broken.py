@@ -1,4 +1,4 @@
-"""What tests share that break a rule on purpose, and see that somebody notices."""
+"""Support for tests that inject a bug on purpose and expect the simulation to detect it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["BROKEN_RUNS", "assert_found"]
 
 BROKEN_RUNS: Final = [
     pytest.mark.simulation,
-    # A run that ends in the middle leaves coroutines behind, and they complain when collected.
+    # An aborted run leaves coroutines behind, which emit warnings when they are collected.
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
     pytest.mark.filterwarnings("ignore:coroutine .* was never awaited:RuntimeWarning"),
 ]
@@ -21,8 +21,10 @@ WITHIN: Final = 5
 
 
 def assert_found(first: int, scenario: Callable[[int], object]) -> None:
-    """One of a few runs says so, from seed ``first`` on: what a single one meets, and when, changes
-    with every message that is sent."""
+    """Assert that ``scenario`` fails for at least one of ``WITHIN`` seeds, starting at ``first``.
+
+    A single seed would be brittle, because any change in the messages sent changes its schedule.
+    """
     for seed in range(first, first + WITHIN):
         try:
             scenario(seed)

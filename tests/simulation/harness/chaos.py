@@ -1,4 +1,4 @@
-"""What goes wrong in a run, chosen by its seed."""
+"""Random fault injection: crashes, pauses, and network, disk and clock faults, chosen by seed."""
 
 from __future__ import annotations
 
@@ -17,31 +17,30 @@ from tests.simulation.harness.world import RESERVE_BYTES, SimNode, World
 __all__ = ["FAR_MS", "Chaos"]
 
 TURNOVER_S: Final = 90.0
-"""In which those who come and go have to be there, or gone, once nothing else goes wrong."""
+"""The time within which membership changes must finish once all other faults have ended."""
 
 FAR_MS: Final = 3_600_000
-"""A clock that is wrong is so by up to an hour."""
+"""The maximum error of a faulty clock: one hour."""
 
 
 class Chaos:
-    """Begins one fault after the other, several at a time, and ends all of them in the end.
+    """The nemesis: starts random, overlapping faults, and heals them all in :meth:`end`.
 
-    Any number of nodes may be down and any link cut at the same time: that costs availability,
-    and nothing else may be lost by it.
+    Any number of servers may be down and any links cut at the same time. That may cost
+    availability, but never safety.
     """
 
     def __init__(
         self, world: World, *, pace: float = 1.0, turnover: bool = False, only: Collection[str] = ()
     ):
-        """With ``turnover`` members come and go. ``only`` restricts it to some kinds of faults, for
-        looking at those closely."""
+        """``turnover`` adds membership changes. ``only`` selects the kinds of faults."""
         self.world = world
         self.pace = pace
         self.random = random.Random(f"{world.seed}/chaos")
         self._under_way: set[asyncio.Task[None]] = set()
         self._longer: set[asyncio.Task[None]] = set()
         self._wrong: SimNode | None = None
-        """Whose clock is far off."""
+        """The server whose clock currently has a large error."""
         self._faults: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._crash,
             self._crash,
@@ -70,7 +69,7 @@ class Chaos:
             self._faults += [*[self._move_replicas] * 4, self._prefer_leader]
         lasting = Turnover(world, self.random).faults if turnover else []
         self._lasting = {fault.__name__ for fault in lasting}
-        """They may need a cluster without other faults to come to their end."""
+        """The names of faults that may not finish until all other faults have ended."""
         self._faults += [*lasting, *lasting]
         if only:
             known = {fault.__name__[1:] for fault in self._faults}
@@ -89,7 +88,7 @@ class Chaos:
             task.add_done_callback(under_way.discard)
 
     async def end(self) -> None:
-        """Let what is under way end, then put everything right."""
+        """Wait for the running faults to finish, then heal everything and start all servers."""
         if self._under_way:
             await asyncio.wait(self._under_way)
         self.world.note("all faults end")
@@ -106,7 +105,7 @@ class Chaos:
             await self._tell_whom_to_ask(node)
 
     async def _tell_whom_to_ask(self, node: SimNode) -> None:
-        """Whom a newcomer was told may have left since, or moved."""
+        """Restart a joining server with current addresses if all its peers have left or moved."""
         if node.founded is None and not set(node.peers).intersection(self.world.addresses):
             if node.alive:
                 await node.crash()
@@ -117,7 +116,7 @@ class Chaos:
         return self.random.choice(self.world.nodes)
 
     def _some_time(self, longest: float) -> float:
-        """Mostly short, sometimes long: both sides of every time-out."""
+        """Draw a duration, biased to short ones, so that faults fall on both sides of timeouts."""
         return longest * self.random.random() ** 2
 
     async def _crash(self) -> None:
@@ -129,7 +128,7 @@ class Chaos:
                 node.start()
 
     async def _crash_all(self) -> None:
-        """The power fails everywhere, sometimes while the disks have fallen behind."""
+        """Cut the power of all servers, sometimes after slow syncs have built up a backlog."""
         if self.random.random() < 0.5:
             source = self.random
             for node in self.world.nodes:
@@ -164,8 +163,10 @@ class Chaos:
         await self._cut(ways, self._some_time(6), hold=self.random.random() < 0.5)
 
     async def _strand(self) -> None:
-        """Cut off from all or some for as long as it takes to elect others, and no longer: who
-        asked the old leaders in between is still waiting when they come back."""
+        """Cut a server off from some or all peers, just long enough for an election.
+
+        Clients that sent requests to the old leaders are still waiting when the network heals.
+        """
         ways = self._ways_of(self._some_node())
         some = [ways[at : at + 2] for at in range(0, len(ways), 2) if self.random.random() < 0.8]
         ways = [way for both in some for way in both] or ways
@@ -177,7 +178,7 @@ class Chaos:
         await self._cut([(source, target)], self._some_time(6), hold=hold)
 
     def _ways_of(self, node: SimNode) -> list[tuple[str, str]]:
-        """All that leads to a node or away from it."""
+        """Return all directed links to and from ``node``."""
         others = [other for other in self.world.addresses if other != node.address]
         return [way for other in others for way in ((node.address, other), (other, node.address))]
 
@@ -196,8 +197,11 @@ class Chaos:
         faults.frame_loss_rate = faults.call_loss_rate = 0.0
 
     async def _mute(self) -> None:
-        """What a node says as a member of Raft groups is lost until others lead, and what it asks
-        and answers is not: it prepares transactions that nobody will ever have prepared."""
+        """Drop one server's outgoing Raft messages until other leaders are elected.
+
+        Its requests and responses still arrive, so it prepares transactions whose intents are never
+        committed to the log.
+        """
         node, network = self._some_node(), self.world.network
         if node.address in network.mute:
             return
@@ -207,7 +211,7 @@ class Chaos:
         network.mute.discard(node.address)
 
     async def _stray_frames(self) -> None:
-        """Raft messages come late, in another order, and twice."""
+        """Delay, reorder and duplicate Raft messages."""
         faults = self.world.network.faults
         faults.stray_rate = self.random.uniform(0.02, 0.4)
         await asyncio.sleep(self._some_time(4))
@@ -235,8 +239,10 @@ class Chaos:
         node.disk.sync_delay = node.normal_sync_delay
 
     async def _fill_disk(self) -> None:
-        """Of one node or of all, to the last byte or not quite, with what it held in reserve or
-        without: writes are refused, then fail, and the node opens its store again at the end."""
+        """Fill the disk of one server or of all, completely or nearly, with or without the reserve.
+
+        Writes are first refused and then fail. The server reopens its store once there is space.
+        """
         everywhere, with_reserve = self.random.random() < 0.2, self.random.random() < 0.4
         nodes = self.world.nodes if everywhere else [self._some_node()]
         free = self.random.choice([0, 300, RESERVE_BYTES // 3])
@@ -249,7 +255,7 @@ class Chaos:
             self.world.note(f"{node.name}: the disk has room")
 
     async def _break_disk(self) -> None:
-        """Writes and syncs fail, which is the end of the process; the disk is well after it."""
+        """Fail a disk's writes and syncs, which is fatal, then restart with a healthy disk."""
         node = self._some_node()
         node.disk.fail_writes, node.may_complain = StorageFailed, True
         self.world.note(f"{node.name}: the disk fails")
@@ -263,7 +269,7 @@ class Chaos:
             node.start()
 
     async def _move_replicas(self) -> None:
-        """One partition, a few times: also back, and elsewhere before it has arrived."""
+        """Move one partition's replicas a few times, including reversed and redirected moves."""
         partition = self.random.randrange(self.world.config.partition_count)
         for _ in range(self.random.randint(1, 4)):
 
@@ -271,7 +277,7 @@ class Chaos:
                 here = [one.node_id for one in (await cluster.partition(partition)).replicas]
                 others = [node.name for node in self.world.nodes if node.name not in here]
                 if not others:
-                    return  # it moves already
+                    return  # a move is already in progress
                 source, target = self.random.choice(here), self.random.choice(others)
                 await cluster.move_partition(partition, source, target, timeout_ms=1_000)
                 self.world.note(f"partition {partition} is to move from {source} to {target}")
@@ -280,7 +286,7 @@ class Chaos:
             await asyncio.sleep(self._some_time(2))
 
     async def _prefer_leader(self) -> None:
-        """Somebody wants another node to lead a partition."""
+        """Request a leader transfer for one partition, as an operator would."""
         partition = self.random.randrange(self.world.config.partition_count)
         node = self._some_node().name
 
@@ -290,13 +296,13 @@ class Chaos:
         await self._ask(self._some_node(), transfer)
 
     async def _jump_clock(self) -> None:
-        """As NTP or an operator sets it, within what nodes take for usual."""
+        """Step a clock, as NTP or an operator would, within the offset that servers tolerate."""
         node = self._some_node()
         milliseconds = self.random.choice([-1, 1]) * self._some_time(400)
         self._set_clock(node, milliseconds)
 
     async def _wrong_clock(self) -> None:
-        """Of one node, far ahead or behind. Two at a time would be a majority."""
+        """Set one clock far ahead or behind. Only one at a time: two could be a majority."""
         if self._wrong is not None:
             return
         node = self._wrong = self._some_node()
@@ -310,7 +316,7 @@ class Chaos:
         node.clock.offset_ms = node.usual_offset_ms + milliseconds
 
     async def _transfer_leaderships(self) -> None:
-        """Of one node, each to some other one, wanted there or not."""
+        """Transfer each leadership of one server to a random server, preferred or not."""
         others = [node.name for node in self.world.nodes]
         targets = {group: self.random.choice(others) for group in self.world.groups}
 
@@ -322,7 +328,7 @@ class Chaos:
         await self._ask(self._some_node(), transfer)
 
     async def _depose_leaders(self) -> None:
-        """Again and again some leader steps down, in the middle of whatever it is about."""
+        """Repeatedly force the leader of a random group to step down, whatever it is doing."""
         until = self.world.loop.time() + self._some_time(4)
         while self.world.loop.time() < until:
             group = self.random.choice(self.world.groups)

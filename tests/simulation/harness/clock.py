@@ -1,4 +1,4 @@
-"""Wall clocks that are wrong, each in its own way."""
+"""Simulated wall clocks with offset, drift and jumps."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Final
 __all__ = ["EPOCH_MS", "SimClock"]
 
 EPOCH_MS: Final = 1_700_000_000_000
-"""Virtual time begins here: any moment at which real clocks could stand."""
+"""The wall-clock time at which virtual time starts. Any realistic value would do."""
 
 
 class SimClock:
-    """A port ``Clock`` over the loop's time: ``offset_ms`` off, and ``drift`` fast."""
+    """The ``Clock`` port on the loop's virtual time, off by ``offset_ms`` and fast by ``drift``."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, *, offset_ms: float = 0.0, drift: float = 0.0
@@ -28,5 +28,5 @@ class SimClock:
         return self._loop.time()
 
     def jump(self, milliseconds: float) -> None:
-        """What an operator or NTP does to a clock, in either direction."""
+        """Step the clock in either direction, as NTP or an operator would."""
         self.offset_ms += milliseconds

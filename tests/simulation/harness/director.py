@@ -1,4 +1,4 @@
-"""For schedules that are played step by step: what happens in which turn of the event loop."""
+"""Event-loop hook for scripted schedules: runs an action at an exact point of a simulation."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["Director"]
 
 
 class Director:
-    """Does something in the very turn of the event loop after which a condition holds."""
+    """Runs an action right after the first event-loop turn that makes a condition true."""
 
     def __init__(self, world: World) -> None:
         self._loop = world.loop

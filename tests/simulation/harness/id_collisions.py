@@ -1,4 +1,4 @@
-"""Entities whose names begin alike: what takes 2^32 tries outside happens all the time here."""
+"""Forced entity id collisions, which would otherwise take about 2^32 entities to occur."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ __all__ = ["few_ids"]
 
 @contextmanager
 def few_ids(count: int) -> Iterator[None]:
-    """All digests of blocks begin with one of ``count`` ids, but for that they are what they are;
-    0: as outside."""
+    """Make every block digest start with one of ``count`` ids. The other bytes are unchanged.
+
+    A count of 0 leaves digests as they are.
+    """
 
     class Digest:
         def __init__(self, block: bytes) -> None:

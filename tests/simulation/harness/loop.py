@@ -1,10 +1,10 @@
-"""A deterministic event loop with virtual time, and processes that can be killed inside it.
+"""A deterministic event loop with virtual time, and simulated processes that can be killed.
 
-Time stands still while anything is ready to run, and jumps to the next timer when nothing is. No
-threads, no sockets, no wall clock: a run depends on the code and on the random source alone.
+Time stands still while any callback is ready, and jumps to the next timer when none is. There are
+no threads, sockets or wall clock, so a run depends only on the code and the random source.
 
-A :class:`Process` owns the tasks and timers that start in its context (a context variable, which
-asyncio hands on to every task, timer and callback), so that a crash can end exactly those.
+A :class:`Process` owns the tasks and timers that start in its context, so a crash can end exactly
+those. Ownership is a context variable, which asyncio propagates to every task, timer and callback.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ T = TypeVar("T")
 _OWNER: ContextVar[Process | None] = ContextVar("simulated process", default=None)
 
 _REAP_ROUNDS_MAX: Final = 100
-"""A dying task may catch its cancellation a few times; one that does it for ever is a bug."""
+"""A task may catch its cancellation a few times. One that does so indefinitely is a bug."""
 
 
 class Deadlock(RuntimeError):
-    """Nothing is ready and no timer is set, so nothing can happen any more."""
+    """No callback is ready and no timer is set, so the simulation cannot make progress."""
 
 
 class ProcessDied(Exception):
-    """The process that was asked crashed before it answered: the outcome is unknown."""
+    """The process crashed before it responded. The outcome of the request is unknown."""
 
 
 class SimLoop(asyncio.BaseEventLoop):
-    """``asyncio`` as it is, with a turn of the loop of its own: no selector, and its own clock."""
+    """The ``asyncio`` event loop with a virtual clock and no selector."""
 
     _scheduled: list[asyncio.TimerHandle]
     _ready: deque[asyncio.Handle]
@@ -48,9 +48,9 @@ class SimLoop(asyncio.BaseEventLoop):
         super().__init__()
         self._now = 0.0
         self.failures: list[str] = []
-        """What asyncio would have logged: exceptions that nobody awaited, failed callbacks."""
+        """Errors that asyncio would have logged: unretrieved exceptions and failed callbacks."""
         self.after_turn: Callable[[], None] | None = None
-        """Called after each turn: whatever it raises ends the run."""
+        """Called after each turn. An exception from it ends the run."""
         self.set_task_factory(_make_task)  # type: ignore[arg-type]
         self.set_exception_handler(_note_failure)  # type: ignore[arg-type]
 
@@ -63,7 +63,7 @@ class SimLoop(asyncio.BaseEventLoop):
         return future
 
     def drop_timers(self, process: Process) -> None:
-        """Forget every timer that was set by ``process``."""
+        """Cancel and remove every timer that ``process`` set."""
         kept = [handle for handle in self._scheduled if not _is_owned(handle, process)]
         for handle in self._scheduled:
             if _is_owned(handle, process):
@@ -74,7 +74,7 @@ class SimLoop(asyncio.BaseEventLoop):
         self._timer_cancelled_count = sum(1 for handle in kept if handle.cancelled())
 
     def _run_once(self) -> None:
-        """One turn: what is ready now, and nothing that becomes ready by it."""
+        """Run one turn: the callbacks that are ready now, but not those that they schedule."""
         ready, timers = self._ready, self._scheduled
         while timers and timers[0].cancelled():
             self._forget(heapq.heappop(timers))
@@ -99,7 +99,7 @@ class SimLoop(asyncio.BaseEventLoop):
             self.after_turn()
 
     def thaw(self, process: Process) -> None:
-        """Everything that ``process`` slept through happens now, in its order."""
+        """Resume a frozen process. The callbacks that it missed run now, in their order."""
         if process.frozen is not None:
             self._ready.extend(process.frozen)
             process.frozen = None
@@ -122,19 +122,18 @@ def _is_owned(handle: asyncio.TimerHandle, process: Process) -> bool:
 
 
 class Process:
-    """A simulated operating system process: what runs in it can be killed as a whole.
+    """A simulated operating system process, whose tasks and timers can be killed together.
 
-    The order of a kill: the ports of the process must be dead before :meth:`kill` is called (its
-    transport mute, its disk failing), so that ``except`` and ``finally`` blocks, which a real
-    crash would not run, can reach nothing that survives. Then its timers are dropped and its
-    tasks cancelled until none is left.
+    Disable the ports of the process (transport and disk) before calling :meth:`kill`. Cancellation
+    runs ``except`` and ``finally`` blocks that a real crash would not run, and they must not affect
+    anything that survives. ``kill`` then drops the timers and cancels tasks until none is left.
     """
 
     def __init__(self, name: str, loop: SimLoop):
         self.name = name
         self.alive = True
         self.frozen: list[asyncio.Handle] | None = None
-        """While the process is stopped: what became ready meanwhile."""
+        """The callbacks that became ready while the process was frozen. None if it is running."""
         self._loop = loop
         self._tasks: list[weakref.ref[asyncio.Task[Any]]] = []
         self._tasks_kept = 64
@@ -147,16 +146,16 @@ class Process:
 
     @staticmethod
     def current() -> Process | None:
-        """The process in which the code runs that asks."""
+        """Return the process in which the caller runs, if any."""
         return _OWNER.get()
 
     def freeze(self) -> None:
-        """Stop it where it is, as SIGSTOP does, or a machine that is starved; see `thaw`."""
+        """Suspend the process, as SIGSTOP or CPU starvation would. See :meth:`SimLoop.thaw`."""
         if self.alive and self.frozen is None:
             self.frozen = []
 
     def adopt(self, task: asyncio.Task[Any]) -> None:
-        """Weakly, as the loop itself does: a task that nobody holds is a bug to be noticed."""
+        """Track ``task`` weakly, as asyncio does, so that an unreferenced task shows as a bug."""
         self._tasks.append(weakref.ref(task))
         if len(self._tasks) > self._tasks_kept:
             self._tasks = [weakref.ref(each) for each in self._running()]
@@ -167,12 +166,12 @@ class Process:
         return [task for task in tasks if task is not None and not task.done()]
 
     def call(self, function: Callable[..., T], *args: Any) -> T:
-        """Run ``function`` here: what it starts belongs to this process."""
+        """Call ``function`` in this process, which owns any tasks and timers that it starts."""
         assert self.alive
         return self.context.copy().run(function, *args)
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
-        """Run ``coroutine`` here for a caller outside, who gets ProcessDied when this one dies."""
+        """Run ``coroutine`` in this process. The future fails with ProcessDied if it is killed."""
         answer: asyncio.Future[T] = self._loop.create_future()
         if not self.alive:
             coroutine.close()
@@ -186,14 +185,14 @@ class Process:
         return answer
 
     async def kill(self) -> None:
-        """End everything that runs here, at this moment of virtual time."""
+        """End all tasks and timers of this process without advancing virtual time."""
         self.alive = False
-        self._loop.thaw(self)  # so that it can be cancelled
+        self._loop.thaw(self)  # frozen tasks cannot be cancelled
         self._loop.drop_timers(self)
         for answer in list(self._callers):
             if not answer.done():
                 answer.set_exception(ProcessDied(self.name))
-                answer.exception()  # whoever asked may be gone
+                answer.exception()  # mark it as retrieved, because the caller may be gone
         for _ in range(_REAP_ROUNDS_MAX):
             tasks = self._running()
             if not tasks:
@@ -240,7 +239,7 @@ def _make_task(
 
 
 def _note_failure(loop: SimLoop, context: dict[str, Any]) -> None:
-    """A failure in a process that was killed is part of the kill; any other is a bug."""
+    """Record an unhandled exception as a bug, unless its process was killed."""
     source = context.get("task") or context.get("future") or context.get("handle")
     owner = _owner_of(source)
     if owner is not None and not owner.alive:

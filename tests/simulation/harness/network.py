@@ -1,20 +1,19 @@
-"""A simulated network, and the ``Transport`` port over it.
+"""A simulated network with fault injection, and the ``Transport`` port on top of it.
 
-What it keeps: the frames of one stream arrive in order and at most once, and never after those of
-a newer stream in the same direction. What it does not keep is up to :class:`NetworkFaults`, the
-partitions and the crashes of a run:
+The frames of one stream arrive in order and at most once, and never after those of a newer stream
+in the same direction. :class:`NetworkFaults`, network partitions and crashes add these faults:
 
-- every chunk and every call takes a random time, and longer where hosts are far apart;
-- a frame may vanish without notice, as from a full send queue;
-- a frame with Raft messages may stray: it arrives late, behind what was sent after it, and half of
-  them in time as well, so twice. TCP does neither; Raft has to bear both. Requests are spared, for
-  the port promises that they arrive in order and at most once;
-- a stream may break: a suffix of what is under way is lost, both ends hear ``on_peer_down``, the
-  sender connects anew;
-- a direction may be cut (:meth:`SimNetwork.cut`): nothing is refused, nothing arrives. What was
-  sent is lost, or with ``hold`` arrives late if the cut ends in time, as TCP would have it. After
-  ``watchdog`` seconds of a cut in either direction both ends give the streams up (frames of one
-  direction are acknowledged on the other), and cannot connect before it ends.
+- Every chunk and every call has a random latency, plus the distance between the hosts.
+- A frame may be dropped silently, as by a full send queue.
+- A frame with Raft messages may *stray*: it arrives late and out of order. Half of such frames also
+  arrive on time, and so are duplicated. TCP does neither, but Raft must tolerate both. Requests are
+  exempt, because the port guarantees in-order, at-most-once delivery for them.
+- A stream may break. A suffix of the in-flight frames is lost, both ends get ``on_peer_down``, and
+  the sender reconnects.
+- One direction of a link may be cut (:meth:`SimNetwork.cut`), which makes it a black hole. Frames
+  are lost or, with ``hold``, delivered late if the cut heals in time, as with TCP. After
+  ``watchdog`` seconds of a cut in either direction, both ends close both streams, because frames in
+  one direction are acknowledged in the other. They cannot reconnect until the cut heals.
 """
 
 from __future__ import annotations
@@ -39,41 +38,41 @@ from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 __all__ = ["NetworkFaults", "SimNetwork", "SimTransport"]
 
 _FRAME_GAP: Final = 1e-6
-"""Seconds between two chunks of one stream: keeps their order where times would be equal."""
+"""The minimum seconds between two chunks of one stream, which keeps them in order."""
 
 
 _RAFT_KIND: Final = bytes((RAFT,))
-"""Second byte of a frame that carries Raft messages: frames are arrays, the kind comes first."""
+"""The second byte of a frame with Raft messages. A frame is an array that starts with its kind."""
 
 
 @dataclass(slots=True, kw_only=True)
 class NetworkFaults:
-    """Knobs; times in seconds, rates as probabilities. May be turned while a run is going on."""
+    """Network fault settings, adjustable during a run. Times are seconds, rates probabilities."""
 
     latency_min: float = 0.000_2
     latency_max: float = 0.002
     slow_rate: float = 0.0
-    """Share of the chunks and calls that take ``slow`` times as long."""
+    """The fraction of chunks and calls that take ``slow`` times as long."""
     slow: float = 50.0
     frame_loss_rate: float = 0.0
     stray_rate: float = 0.0
     stray_max: float = 1.0
     break_rate: float = 0.0
-    """Chance that a stream breaks, per chunk."""
+    """The probability, per chunk, that a stream breaks."""
     call_loss_rate: float = 0.0
-    """Chance that a call, or its answer, is lost."""
+    """The probability that a call or its response is lost."""
     watchdog: float = 1.5
     reconnect_min: float = 0.01
     reconnect_max: float = 0.5
 
     def calm(self) -> None:
-        """No more faults: what is left is the latency."""
+        """Turn off all faults. Only the normal latency remains."""
         self.slow_rate = self.frame_loss_rate = self.break_rate = self.call_loss_rate = 0.0
         self.stray_rate = 0.0
 
 
 class _Cut:
-    """One direction between two hosts that is silently dead."""
+    """One direction of a link between two hosts that silently delivers nothing."""
 
     def __init__(self, *, hold: bool):
         self.hold = hold
@@ -81,7 +80,7 @@ class _Cut:
 
 
 class SimNetwork:
-    """All hosts and the wires between them. ``trace`` is told of everything that happens."""
+    """All hosts and the links between them. Network events are reported to ``trace``."""
 
     def __init__(
         self,
@@ -97,12 +96,14 @@ class SimNetwork:
         self._hosts: dict[str, SimTransport] = {}
         self._cuts: dict[tuple[str, str], _Cut] = {}
         self.distance: Callable[[str, str], float] = lambda source, target: 0.0
-        """Seconds that a way between two addresses takes on top of the latency that all have."""
+        """The extra one-way latency between two addresses, in seconds."""
         self.on_frame: Callable[[bytes], None] = lambda frame: None
-        """Called with each that is sent."""
+        """Called with each frame that is sent."""
         self.mute: set[str] = set()
-        """Addresses of hosts whose Raft messages vanish, and nothing else: a send queue that is
-        full drops them first."""
+        """The addresses of hosts that lose their outgoing Raft messages but no other frames.
+
+        This models a full send queue, which drops Raft messages first.
+        """
 
     # Hosts
 
@@ -117,10 +118,10 @@ class SimNetwork:
     def host(self, address: str) -> SimTransport | None:
         return self._hosts.get(address)
 
-    # Partitions
+    # Network partitions
 
     def cut(self, source: str, target: str, *, hold: bool = False) -> None:
-        """Let nothing pass from ``source`` to ``target`` (addresses) until :meth:`heal`."""
+        """Block all traffic from address ``source`` to address ``target`` until :meth:`heal`."""
         if (source, target) in self._cuts:
             return
         self.trace(f"cut {source} -> {target}{' holding' if hold else ''}")
@@ -142,7 +143,7 @@ class SimNetwork:
             self.heal(source, target)
 
     def give_up_on(self, address: str) -> None:
-        """A host that says nothing, for it is stopped: its peers end their streams with it."""
+        """Break all streams to and from a paused host, as its peers' watchdogs would."""
         host = self._hosts.get(address)
         for other in [*self._hosts.values()]:
             for sender, receiver in ((other, address), (host, other.address)):
@@ -163,7 +164,7 @@ class SimNetwork:
             if stream:
                 stream.break_off("watchdog")
 
-    # What travels
+    # Delivery
 
     def latency(self, source: str, target: str) -> float:
         faults = self.faults
@@ -191,7 +192,7 @@ class SimNetwork:
     def pass_through(
         self, source: str, target: str, receiver: Process, deliver: Callable[[], None]
     ) -> None:
-        """Call ``deliver`` in ``receiver`` now, or when the cut in its way ends, or never."""
+        """Call ``deliver`` now if the link is intact. A cut holds it until healed, or drops it."""
         cut = self._cuts.get((source, target))
         if cut is None:
             deliver()
@@ -200,7 +201,7 @@ class SimNetwork:
 
 
 class _Stream:
-    """One connection, frames in one direction: from its sender's process to its receiver's."""
+    """A one-way connection that carries frames from one process to another."""
 
     def __init__(self, sender: SimTransport, peer: str, receiver: SimTransport):
         self.sender = sender
@@ -209,7 +210,7 @@ class _Stream:
         self.network = sender.network
         self.open = True
         self._outbox: list[bytes] = []
-        self._arrival = 0.0  # of the chunk sent last
+        self._arrival = 0.0  # arrival time of the last chunk sent
 
     def send(self, frame: bytes) -> None:
         if not self._outbox:
@@ -218,7 +219,7 @@ class _Stream:
         self.network.on_frame(frame)
 
     def _flush(self) -> None:
-        """Everything that one turn of the loop gave leaves as one chunk."""
+        """Send all frames queued during one event-loop turn as one chunk."""
         frames, self._outbox = self._outbox, []
         if not self.open:
             return
@@ -232,7 +233,7 @@ class _Stream:
             self._at_arrival(lambda: self._pass(frames))
 
     def _strays(self, frame: bytes) -> bool:
-        """Whether ``frame`` arrives late instead of in its place; some arrive in both."""
+        """Maybe schedule a late delivery of ``frame``. Return True to skip the timely delivery."""
         network = self.network
         if not network.strays(frame):
             return False
@@ -255,14 +256,14 @@ class _Stream:
     def _deliver(self, frames: list[bytes]) -> None:
         receiver, loop = self.receiver, self.network.loop
         if loop.time() < receiver.deaf_until:
-            # Later than all that waits already.
+            # Deliver after all chunks that are already waiting.
             receiver.deaf_until += _FRAME_GAP
             loop.call_at(receiver.deaf_until, receiver.receive, self, frames)
         else:
             receiver.receive(self, frames)
 
     def break_off(self, why: str) -> None:
-        """Both ends notice, each in its own time; what has not arrived by then is lost."""
+        """Break the stream. Each end notices after a delay, and undelivered frames are lost."""
         if not self.open:
             return
         self.open = False
@@ -278,9 +279,11 @@ class _Stream:
 
 
 class _Link:
-    """One peer as a transport sees it, by the rules of the shipped transport: it is *up* while the
-    outgoing stream stands and the incoming one is not lost; a new stream, either way, clears that;
-    every change is reported once."""
+    """The connection state of one peer, following the rules of the production transport.
+
+    The peer is *up* while the outgoing stream is open and the incoming one is not marked as lost. A
+    new stream in either direction clears that mark. Every change is reported once.
+    """
 
     __slots__ = ("connecting", "incoming", "incoming_lost", "outgoing", "up")
 
@@ -293,7 +296,7 @@ class _Link:
 
 
 class SimTransport:
-    """The ``Transport`` of one simulated process. ``address`` is where its host stands."""
+    """The ``Transport`` of one simulated process, which listens at ``address``."""
 
     def __init__(
         self,
@@ -310,9 +313,11 @@ class SimTransport:
         self._links: dict[str, _Link] = {}
         self._closed = False
         self.deaf_until = 0.0
-        """A process that stood still looks at its sockets in any order: clients' before these."""
+        """Incoming frames wait until this time. A resumed process polls its sockets in any order,
+        so it may serve clients before it reads from its peers.
+        """
 
-    # The port
+    # The Transport port
 
     async def listen(self, address: str, receiver: Receiver) -> None:
         assert address == self.address, "a host has one address"
@@ -351,7 +356,7 @@ class SimTransport:
             raise Unreachable(f"no answer from {address} within {timeout} s") from None
 
     async def drain(self) -> None:
-        """Requests of clients do not pass here."""
+        """Do nothing: client requests do not pass through this transport."""
 
     async def close(self) -> None:
         self.vanish()
@@ -359,7 +364,7 @@ class SimTransport:
     # Crash and close
 
     def vanish(self) -> None:
-        """The process is gone or leaves: its kernel closes what was open, so peers hear of it."""
+        """Close all streams, as the kernel does when a process exits, so that peers notice."""
         self._closed = True
         self.network.detach(self)
         for link in self._links.values():
@@ -397,7 +402,7 @@ class SimTransport:
         if link.connecting or link.outgoing is not None or peer not in self._peers:
             return
         link.connecting = True
-        delay = 2 * self.network.latency(self.address, self._peers[peer].address)  # and back
+        delay = 2 * self.network.latency(self.address, self._peers[peer].address)  # a round trip
         self._later(delay, self._connected, peer, backoff)
 
     def _later(self, delay: float, action: Callable[..., None], *args: Any) -> None:
@@ -422,7 +427,7 @@ class SimTransport:
         self._judge(peer, link)
 
     def _accepting(self, peer: str) -> SimTransport | None:
-        """The host of ``peer``, if a stream to it can be opened now."""
+        """Return the transport of ``peer`` if a stream to it can be opened now."""
         address = self._peers[peer].address
         host = self.network.host(address)
         if host is None or host.process.frozen is not None:
@@ -434,7 +439,7 @@ class SimTransport:
         return None if any(self.network.is_cut(*way) for way in ways) else host
 
     def admits(self, hello: Hello | None) -> bool:
-        """Streams are refused before both know who they are; then the node decides."""
+        """Refuse a stream until both ends have an identity. After that, the server decides."""
         if hello is None or self._receiver is None:
             return False
         try:
@@ -445,7 +450,7 @@ class SimTransport:
         return hello.node_id in self._peers
 
     def accept(self, peer: str, stream: _Stream) -> None:
-        """A new incoming stream; an older one is over, and what was under way on it is lost."""
+        """Accept an incoming stream. It replaces any older one, whose in-flight frames are lost."""
         link = self._link(peer)
         if link.incoming is not None:
             link.incoming_lost = True
@@ -500,7 +505,7 @@ class SimTransport:
             raise Unreachable("this node is closed")
         await asyncio.sleep(self.network.latency(source, target))
         if self.network.loses_call() or self.network.is_cut(source, target):
-            await asyncio.sleep(3600)  # whoever calls has a shorter time-out
+            await asyncio.sleep(3600)  # the caller times out first
 
     async def _answered(self, answer: asyncio.Future[Any]) -> bytes | KotobaError:
         done, _ = await asyncio.wait([answer])

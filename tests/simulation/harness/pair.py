@@ -1,4 +1,7 @@
-"""Two clusters under one clock, each with a network of its own, and the line between them."""
+"""Two simulated clusters, for primary and standby scenarios.
+
+They share virtual time. Each has its own network, and a :class:`Line` in each direction joins them.
+"""
 
 from __future__ import annotations
 
@@ -15,19 +18,19 @@ __all__ = ["Line", "Pair", "in_pair"]
 
 
 class Line:
-    """From one cluster to the nodes of the world ``to``. Implements ``ports.OtherCluster``."""
+    """The link from one cluster to the servers of ``to``. Implements ``ports.OtherCluster``."""
 
     def __init__(self, to: World) -> None:
         self.addresses = [f"https://{address}" for address in to.addresses]
         self.to = to
-        """Whom these addresses lead to by now."""
+        """The cluster that these addresses currently lead to."""
         self.is_cut = False
         self.loss = 0.0
-        """Of questions, and of answers."""
+        """The probability that a request or a response is lost."""
         self.before: Callable[[bytes], Awaitable[None]] | None = None
-        """Sees each question on its way, and may hold it up."""
+        """Called with each request before it is sent, and may delay it."""
         self.forge: Callable[[bytes], bytes] | None = None
-        """Makes another of each answer."""
+        """Rewrites each response."""
 
     async def ask(self, address: str, question: bytes) -> bytes:
         if self.before is not None:
@@ -48,7 +51,7 @@ class Line:
 
 
 class Pair:
-    """``first`` is the world of the run; ``second`` is founded beside it."""
+    """Two linked clusters. ``first`` is the world of the run, and ``second`` is created here."""
 
     def __init__(self, first: World, config: ClusterConfig | None = None) -> None:
         self.first = first
@@ -63,5 +66,5 @@ class Pair:
 def in_pair(
     schedule: Callable[[Pair], Coroutine[Any, Any, None]],
 ) -> Callable[[World], Coroutine[Any, Any, None]]:
-    """A scenario as others are."""
+    """Adapt a schedule for a pair of clusters to a scenario that takes one world."""
     return lambda world: schedule(Pair(world))

@@ -1,4 +1,4 @@
-"""Any run, with clients that read a vertex as a gateway does: promptly first."""
+"""Scenario wrapper that sends single-vertex reads to the point-read fast path, as gateways do."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ __all__ = ["PointReader"]
 
 @dataclass(frozen=True, slots=True)
 class PointReader:
-    """Gives how many reads were answered so."""
+    """Runs ``scenario`` with the fast path enabled and returns the number of reads it served."""
 
     scenario: Callable[[int], object]
 

@@ -1,4 +1,4 @@
-"""Virtual time, and killing one process among several."""
+"""Tests of the simulated event loop: virtual time, and freezing and killing processes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def in_loop(main: Callable[[SimLoop], Coroutine[Any, Any, None]]) -> SimLoop:
     loop = SimLoop()
     with asyncio.Runner(loop_factory=lambda: loop) as runner:
         runner.run(main(loop))
-    gc.collect()  # asyncio notices an exception that nobody awaited when its task is collected
+    gc.collect()  # asyncio reports an unretrieved exception only when its task is collected
     return loop
 
 

@@ -1,4 +1,4 @@
-"""The simulated network keeps its promises, and breaks what it may break."""
+"""Tests of the simulated network: its delivery guarantees and its faults."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.simulation.harness.network import NetworkFaults, SimNetwork, SimTrans
 
 
 class Node:
-    """A receiver that writes down what it is told."""
+    """A transport receiver that records every callback."""
 
     def __init__(self, world: Mesh, name: str):
         self.name = name
@@ -275,7 +275,7 @@ def test_calls_answer_refuse_and_fail() -> None:
             with pytest.raises(Unreachable):
                 await a.transport.call("b", "echo", b"", timeout=2)
             rpc.network.heal(*way)
-        # refused, echoed and hung, and the call whose answer was lost was executed as well
+        # Echo, refuse and hang were executed, and so was the call whose response was lost.
         assert b.calls == 4
 
     simulate(main)

@@ -1,9 +1,9 @@
-"""Members that come and go while everything else goes wrong.
+"""Membership churn as faults: servers join, leave, change address, and lose or corrupt disks.
 
-A run with turnover begins with the nodes that found the cluster, and has from three to six of them
-at any time. What must hold is what holds without: nothing that was acknowledged is lost. Only one
-disk at a time is lost for good, and the next one when all that it had is elsewhere: a partition
-that loses a majority of its disks has lost its writes.
+A run with turnover starts with the servers that bootstrap the cluster, and has three to six servers
+at any time. The usual guarantee applies: no acknowledged write is lost. Only one disk is destroyed
+at a time, and the next only after re-replication has finished, because a partition that loses a
+majority of its disks loses writes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ MOVED_WITHIN_S: Final = 60.0
 
 
 class Turnover:
-    """See the module. ``faults`` are for :class:`~tests.simulation.harness.chaos.Chaos`."""
+    """Provides the membership ``faults`` for :class:`~tests.simulation.harness.chaos.Chaos`."""
 
     def __init__(self, world: World, random: Random):
         self.world = world
@@ -51,9 +51,11 @@ class Turnover:
             self._move_all,
         ]
         self._busy = False
-        """Somebody leaves, or has lost its disk: one at a time."""
+        """True while a server leaves or recovers from disk loss. Only one does at a time."""
         self._moving = False
-        """Machines move on when all know where they are: else nobody knows anybody."""
+        """True until all servers know the new addresses. Overlapping address changes could leave
+        servers unable to find each other.
+        """
 
     async def _join_node(self) -> None:
         if len(self.world.nodes) < MEMBERS_MAX:
@@ -61,7 +63,7 @@ class Turnover:
             self.world.add(peers=some).start()
 
     async def _drain_node(self) -> None:
-        """And perhaps keep it after all."""
+        """Decommission a server, and sometimes cancel the decommissioning."""
         if self._busy or len(self.world.nodes) <= MEMBERS_MIN:
             return
         self._busy = True
@@ -78,7 +80,7 @@ class Turnover:
         self._busy = False
 
     async def _lose_disk(self) -> None:
-        """A machine gets a new disk, and joins again under its name."""
+        """Replace a server's disk with an empty one. It rejoins under the same name."""
         if self._busy:
             return
         self._busy = True
@@ -96,7 +98,7 @@ class Turnover:
         self._busy = False
 
     async def _corrupt_disk(self) -> None:
-        """A disk loses the end of its log, or a block. The server has itself replaced."""
+        """Lose the tail of a disk's log, or corrupt a block. The server arranges its own repair."""
         if self._busy:
             return
         self._busy = True
@@ -109,7 +111,7 @@ class Turnover:
             self.world.note(f"{node.name}: the disk loses the end of its log")
             if node.alive:
                 await node.crash()
-            if node.alive:  # another fault has started it meanwhile
+            if node.alive:  # another fault has restarted it
                 self._busy = False
                 return
             volume.roll_back(before)
@@ -129,13 +131,13 @@ class Turnover:
         self._busy = False
 
     async def _move_node(self) -> None:
-        """It comes back at another address, and knows that of one of the others at most."""
+        """Restart one server at a new address, with at most one peer address configured."""
         node = self.random.choice(self.world.nodes)
         others = [other.address for other in self.world.nodes if other is not node]
         await self._move([node], self.random.sample(others, self.random.randint(0, 1)))
 
     async def _move_all(self) -> None:
-        """All are at new addresses, and are told those."""
+        """Restart all servers at new addresses, each configured with the full new list."""
         await self._move([*self.world.nodes], self.world.addresses)
 
     async def _move(self, nodes: list[SimNode], peers: list[str]) -> None:
@@ -160,7 +162,7 @@ class Turnover:
         self._moving = False
 
     async def _remembers(self, node: SimNode) -> bool:
-        """Whether it knows where all are, and would after a crash."""
+        """Return True if ``node`` knows all current addresses and has synced them to disk."""
         if not self._knows_all(node):
             return False
         try:
@@ -170,7 +172,7 @@ class Turnover:
         return True
 
     def _knows_all(self, node: SimNode) -> bool:
-        """Where they are."""
+        """Return True if ``node`` knows the current address of every server."""
         if node.founded is None:
             return False
         known = node.founded.member_directory
@@ -180,14 +182,13 @@ class Turnover:
             for other in self.world.nodes
         )
 
-    # Asking.
+    # Requests.
 
     async def _until_whole(self) -> None:
         await self._until(_require_whole)
 
     async def _until(self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
-        """Ask one node after the other, until one answers: the others may have to notice first that
-        somebody is dead."""
+        """Retry on random servers until one succeeds. They may first have to detect a failure."""
         while True:
             answer = await self._ask_some(request)
             if answer is not None:
@@ -216,7 +217,7 @@ async def _id_of(cluster: KotobaCluster, *, name: NodeName) -> NodeId:
 
 
 async def _force_out(cluster: KotobaCluster, *, lost: NodeId) -> bool:
-    """And nobody else: an answer may be lost, and the name another one's when this is repeated."""
+    """Force out a member by id: after a lost response, a retry could find its name reused."""
     member = cluster.node.members.applied.find(lost)
     if member is not None and member.state not in ("lost", "removed"):
         await _leave(cluster, name=member.name, force=True)
@@ -237,7 +238,7 @@ async def _is_member(cluster: KotobaCluster, *, name: NodeName) -> bool:
 
 
 async def _require_whole(cluster: KotobaCluster) -> bool:
-    """Everybody is there to stay, and every replica where it is wanted."""
+    """Raise Unavailable unless all members are active and no replica is moving."""
     node = cluster.node
     await node.placements.bring_up_to_date(within(2.0))
     if any(member.state != "active" for member in node.members.applied):

@@ -1,7 +1,7 @@
-"""A world of whole cluster nodes under virtual time, and the things that happen to them.
+"""The simulated cluster: complete servers on virtual time, and the faults of their machines.
 
-The nodes are the shipped composition, with the ports replaced: their disks, clocks, network and
-randomness belong to the world, and all of it hangs on one seed.
+The servers run the production code with simulated ports. Their disks, clocks, network and
+randomness belong to the :class:`World`, and all derive from one seed.
 """
 
 from __future__ import annotations
@@ -47,45 +47,45 @@ SIM_CONFIG: Final = ClusterConfig(
     replication=ReplicationConfig(snapshot_chunk_bytes=4_000, consistency_check_interval_ms=3_000),
     storage=StorageConfig(cache_bytes_max=16_000),
 )
-"""Few partitions: what goes wrong with 64 goes wrong with 4, sixteen times faster."""
+"""Uses 4 partitions, which expose the same bugs as 64 and run sixteen times faster."""
 
 _START_TIMEOUT_S: Final = 60.0
 
 RESERVE_BYTES: Final = 20_000
-"""Of each disk: some seconds of a cluster's own bookkeeping."""
+"""The reserved space on each disk: enough for a few seconds of the cluster's internal writes."""
 
 
 class SimNode:
-    """A machine: its disk and its clock outlive the processes that run on it."""
+    """A simulated machine. Its disk and clock outlive the server processes that run on it."""
 
     def __init__(self, world: World, name: str, address: str):
         self.world = world
         self.name = name
         self.address = address
         self.peers = [*world.addresses]
-        """What it is given as such at its next start."""
+        """The peer addresses that the server is configured with at its next start."""
         self.zone: str | None = None
-        """Of its next start."""
+        """The zone that the server is configured with at its next start."""
         self.target: MemoryTarget | None = None
-        """For backups, where it does not see that of the world."""
+        """A backup target that overrides the world's for this server."""
         self.disk = self._new_disk()
         self.volume = SimVolume(self.disk)
         self.usual_offset_ms = world.random.uniform(-100, 100)
         self.clock = SimClock(world.loop, offset_ms=self.usual_offset_ms)
         self.incarnation = 0
         self.protocols = SPOKEN
-        """A test may pretend that another version of the program runs here from the next start."""
+        """The protocol versions at the next start. Tests set this to simulate another release."""
         self.folder_version = FIRST_CLUSTER_VERSION
-        """Stands for the file FORMAT: the cluster version that a program needs to open the disk."""
+        """Models the FORMAT file: the cluster version that a release needs to open the disk."""
         self.may_complain = False
-        """Whether its errors in the log are to be expected: its disk was broken on purpose."""
+        """True if logged errors are expected, because the disk was broken on purpose."""
         self._process: Process | None = None
         self._cluster: KotobaCluster | None = None
         self._transport: SimTransport | None = None
         self._starting: asyncio.Future[None] | None = None
 
     def normal_sync_delay(self) -> float:
-        """Seconds, as of a good disk; long enough for a crash to come in between."""
+        """Draw the sync latency of a healthy disk, in seconds. A crash can fall within it."""
         return self.world.random.uniform(0.000_2, 0.003)
 
     @property
@@ -99,7 +99,7 @@ class SimNode:
 
     @property
     def founded(self) -> Server | None:
-        """The composition inside, once this node belongs to a cluster and while it runs."""
+        """The ``Server`` inside, or None unless it is running and belongs to a cluster."""
         return None if self._cluster is None else self._cluster.founded
 
     @property
@@ -108,7 +108,7 @@ class SimNode:
         return self.volume.engine
 
     def start(self) -> None:
-        """Power on: the node begins to form, join or recover. One that has left stays off."""
+        """Power on: the server bootstraps, joins or recovers. A retired machine stays off."""
         assert not self.alive
         world = self.world
         if self not in world.nodes and self not in world.ghosts:
@@ -151,8 +151,7 @@ class SimNode:
             self.world.failures.append(f"{self.name} did not start: {error!r}")
 
     async def crash(self, *, and_all_unsynced: bool = False) -> None:
-        """Power off: the process is gone at once, and with it a part of what was not synced, or all
-        of it."""
+        """Power off: kill the process and lose a random part of the unsynced writes, or all."""
         process, transport = self._running()
         engine = self.disk.owner
         unsynced = "its store closed" if engine is None else f"{engine.unsynced} batches unsynced"
@@ -163,7 +162,7 @@ class SimNode:
         await self._end(process)
 
     async def pause(self, seconds: float) -> None:
-        """Stop the process for a while, as SIGSTOP does; its peers give up on it in time."""
+        """Suspend the process, as SIGSTOP does. In a long pause its peers close their streams."""
         process, transport = self._running()
         network, loop = self.world.network, self.world.loop
         self.world.note(f"{self.name} stands still")
@@ -179,7 +178,7 @@ class SimNode:
             loop.thaw(process)
 
     async def stop(self) -> None:
-        """A graceful stop, as by SIGTERM."""
+        """Shut down gracefully, as on SIGTERM."""
         process, transport = self._running()
         self.world.note(f"{self.name} stops")
         try:
@@ -195,8 +194,7 @@ class SimNode:
         return self._process, self._transport
 
     def fill_disk(self, free_bytes: int, *, with_reserve: bool) -> None:
-        """Somebody else takes what room there is, and leaves ``free_bytes``: beside what the node
-        holds in reserve, or of that."""
+        """Fill the disk until ``free_bytes`` remain. ``with_reserve`` takes the reserve as well."""
         engine, disk = self.disk.owner, self.disk
         used = disk.families.size if engine is None else engine.disk_bytes()
         held = 0 if with_reserve else disk.reserve.held
@@ -206,7 +204,7 @@ class SimNode:
         self.disk.capacity_bytes = 1 << 40
 
     def replace_disk(self) -> None:
-        """The machine gets a new disk, with nothing on it."""
+        """Give the machine a new, empty disk."""
         assert not self.alive
         self.world.note(f"{self.name} gets a new disk")
         self.disk = self._new_disk()
@@ -221,7 +219,7 @@ class SimNode:
         await process.kill()
 
     async def ask(self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
-        """Run a request inside the node. Raises ProcessDied when it is, or gets, down."""
+        """Run a request inside the server. Raises ProcessDied if it is down or crashes."""
         if not self.alive:
             raise ProcessDied(self.name)
         assert self._process is not None
@@ -229,7 +227,7 @@ class SimNode:
 
 
 class World:
-    """Nodes, network, and what is written down about a run."""
+    """One simulated cluster: its machines and network, and the trace and failures of the run."""
 
     def __init__(
         self,
@@ -246,7 +244,7 @@ class World:
         self.config = config
         self.random = random.Random(seed)
         self.target = MemoryTarget(delay_s=0.002)
-        """Where all nodes find backups."""
+        """The backup target that all servers share."""
         self.backup = replace(config.backup, targets=(self.target.url,), page_rows=7)
         self.trace: list[str] = []
         self.failures: list[str] = []
@@ -256,17 +254,17 @@ class World:
             SimNode(self, f"{name}{number}", address)
             for number, address in enumerate(self.addresses, start=1)
         ]
-        """Those that are members, or are to be."""
+        """The machines that are members or are joining."""
         self.machines = [*self.nodes]
-        """All that there ever were."""
+        """Every machine that has existed in this run."""
         self.ghosts: list[SimNode] = []
-        """Those that were given up, and may come back with what they had; nobody watches them."""
+        """Machines declared lost. They may return with their old disks; invariants skip them."""
         self.other_cluster: OtherCluster | None = None
-        """The way of its nodes to another world, from their next start on."""
+        """The link to another cluster. A server picks it up at its next start."""
         self._beside: list[World] = []
 
     def beside(self, name: str, config: ClusterConfig) -> World:
-        """Another cluster of as many nodes, under the same time; it ends with this one."""
+        """Create a second cluster of the same size on the same loop. It closes with this one."""
         other = World(self.loop, self.seed + 1, nodes=len(self.nodes), config=config, name=name)
         other.trace, other.failures = self.trace, self.failures
         self.machines += other.machines
@@ -274,7 +272,7 @@ class World:
         return other
 
     def add(self, *, peers: Sequence[SimNode]) -> SimNode:
-        """Another machine, with an empty disk, that is to join those of ``peers``."""
+        """Add a machine with an empty disk, configured to join the cluster through ``peers``."""
         number = len(self.machines) + 1
         node = SimNode(self, f"node{number}", f"node{number}:1")
         self.machines.append(node)
@@ -284,7 +282,7 @@ class World:
         return node
 
     def move(self, node: SimNode) -> None:
-        """From its next start on it is at another address."""
+        """Give a stopped machine a new address for its next start."""
         assert not node.alive
         host, port = node.address.split(":")
         moved = f"{host}:{int(port) + 1}"
@@ -293,7 +291,7 @@ class World:
         node.address = moved
 
     def give_up(self, node: SimNode) -> None:
-        """It is lost for good, as far as anybody knows."""
+        """Declare a stopped machine permanently lost and move it to ``ghosts``."""
         assert not node.alive
         self.note(f"{node.name} is given up")
         self.nodes.remove(node)
@@ -301,7 +299,7 @@ class World:
         self.ghosts.append(node)
 
     async def retire(self, node: SimNode) -> None:
-        """It has left its cluster, and is switched off."""
+        """Remove and power off a machine that has left the cluster."""
         self.note(f"{node.name} is gone")
         self.nodes.remove(node)
         self.addresses.remove(node.address)
@@ -310,14 +308,14 @@ class World:
 
     @property
     def groups(self) -> range:
-        """The numbers of all Raft groups: the meta group's, and one for each partition."""
+        """The ids of all Raft groups: the meta group and one for each partition."""
         return range(self.config.partition_count + 1)
 
     def note(self, text: str) -> None:
         self.trace.append(f"{self.loop.time():10.6f} {text}")
 
     def fingerprint(self) -> str:
-        """Two runs of one seed have the same; a difference means that something is not under it."""
+        """Hash the trace. A difference between two runs of one seed reveals nondeterminism."""
         return hashlib.sha256("\n".join(self.trace).encode()).hexdigest()
 
     def start_all(self) -> None:
@@ -326,7 +324,7 @@ class World:
                 node.start()
 
     async def until_ready(self, timeout: float = _START_TIMEOUT_S) -> None:
-        """Every node runs and says that it is ready."""
+        """Wait until every server is running and reports that it is ready."""
         for node in self.nodes:
             await self.until(partial(_is_ready, node), timeout, f"{node.name} ready")
 
@@ -347,7 +345,7 @@ class World:
 
 
 class _Complaints(logging.Handler):
-    """What a node logs as an error while its disk is well is a bug, and fails the run."""
+    """Log handler that fails the run if a server with a healthy disk logs an error."""
 
     def __init__(self, world: World):
         super().__init__(logging.ERROR)
@@ -375,7 +373,7 @@ def simulate(
     config: ClusterConfig = SIM_CONFIG,
     faults: NetworkFaults | None = None,
 ) -> World:
-    """Run ``scenario`` in a new world. Whatever failed silently is in the world's ``failures``."""
+    """Run ``scenario`` in a new world. Background errors are collected in its ``failures``."""
     loop = SimLoop()
     world = World(loop, seed, nodes=nodes, config=config, faults=faults)
 
@@ -398,7 +396,7 @@ def simulate(
 
 
 def play(seed: int, scenario: Callable[[World], Coroutine[Any, Any, None]], **how: Any) -> World:
-    """As :func:`simulate`, and nothing may have failed silently."""
+    """Run :func:`simulate` and assert that there were no background errors."""
     world = simulate(seed, scenario, **how)
     assert not world.failures, f"seed {seed}: " + "\n".join(world.failures)
     return world

@@ -1,4 +1,4 @@
-"""What a node keeps in memory of a replica is what its store says, at every time that it serves."""
+"""Invariant: the record cache agrees with the store at every timestamp that it serves."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["CacheCoherence"]
 
 
 class CacheCoherence:
-    """Looks at a replica again when it has applied something, or its node has read the store."""
+    """Rechecks a replica's cache entries after it has applied entries or the cache has missed."""
 
     def __init__(self) -> None:
         self._seen: dict[Life, tuple[int, int]] = {}

@@ -1,5 +1,4 @@
-"""No clock takes the others along: timestamps stay near true time, though one wall clock may be an
-hour ahead of it."""
+"""Invariant: hybrid logical clocks stay near true time, even if one wall clock is an hour ahead."""
 
 from __future__ import annotations
 
@@ -13,11 +12,11 @@ from tests.simulation.harness.clock import EPOCH_MS
 __all__ = ["AHEAD_MS_MAX", "ClockBounds"]
 
 AHEAD_MS_MAX: Final = 30_000
-"""Each restart begins at a ceiling three seconds ahead of what was used: many in a row add up."""
+"""Each restart resumes at a ceiling three seconds ahead, and consecutive restarts add up."""
 
 
 class ClockBounds:
-    """``true_s`` gives the seconds since the world began."""
+    """Bounds how far a clock runs ahead. ``true_s`` returns the seconds since the run started."""
 
     def __init__(self, true_s: Callable[[], float]) -> None:
         self._true_s = true_s

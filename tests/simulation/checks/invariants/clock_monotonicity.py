@@ -1,6 +1,6 @@
-"""The hybrid clock never goes back: not at a node, not in its next life, not along a group's log.
+"""Invariant: the hybrid logical clock is monotonic on a server, across restarts and along a log.
 
-A crash may forget what was merged and not yet covered by the durable ceiling, and nothing else.
+A crash may only forget merged timestamps that the durable ceiling did not yet cover.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ class ClockMonotonicity:
     def __init__(self) -> None:
         self._clocks: dict[tuple[str, int], Timestamp] = {}
         self._kept: dict[str, Timestamp] = {}
-        """Of each node: what it was seen to have given or promised, in whatever life."""
+        """Per server: the highest clock value seen that a durable ceiling covered."""
         self._logs: dict[GroupId, tuple[int, Timestamp]] = {}
-        """Per group: the index that was looked at last, and the highest timestamp up to it."""
+        """Per group: the last index checked, and the highest timestamp up to it."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         for view in replicas:
@@ -36,7 +36,7 @@ class ClockMonotonicity:
             entry = view.entry(index)
             if entry is None:
                 assert index < view.first_kept
-                return  # a snapshot brought it; somebody else has the entries
+                return  # covered by a snapshot; another replica has the entries
             command = command_of(entry)
             if command is not None and view.group != 0:
                 timestamp = command.timestamp

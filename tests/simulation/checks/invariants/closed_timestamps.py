@@ -1,7 +1,7 @@
-"""What is closed stays closed: no entry behind the index of a closed timestamp writes below it.
+"""Invariant: no log entry after a closed timestamp's index writes at or below that timestamp.
 
-Every node's newest closed timestamps are looked at, whether it led the group or was told, and every
-entry that anybody applies. A restore does write there, and nothing before its end is read.
+The check covers the newest closed timestamps on every server, leader or not, and every entry that
+any replica applies. A restore is exempt: it does write there, but nothing before its end is read.
 """
 
 from __future__ import annotations
@@ -22,20 +22,19 @@ _VERSIONED = (keys.ENTITY, keys.OUT, keys.IN)
 class ClosedTimestampsHold:
     def __init__(self) -> None:
         self.closed: dict[GroupId, Timestamp] = {}
-        """The highest timestamp that was seen to be closed, per group."""
+        """Per group: the highest closed timestamp seen."""
         self.changes: set[tuple[Timestamp, int, Digest]] = set()
-        """Of every change that was committed: when, in which partition, of which entity."""
+        """The timestamp, partition and entity of every committed change."""
         self.versions: dict[tuple[Timestamp, Digest], Digest | None] = {}
-        """The version that each of them gave its entity; None for a deletion."""
+        """The version that each change gave its entity, or None for a deletion."""
         self._written: dict[GroupId, list[Timestamp | None]] = {}
-        """Per group, from index 1: the lowest timestamp of a version that the entry writes."""
+        """Per group, from index 1: the lowest version timestamp that each entry writes."""
         self._intents: dict[GroupId, dict[bytes, Intent]] = {}
-        """By transaction: what a later entry carries out."""
+        """Per group and transaction: the intent that a later entry will resolve."""
         self._restoring: dict[GroupId, bool] = {}
         self._seen: dict[Life, Point] = {}
         self._points: dict[GroupId, list[Point]] = {}
-        """Those whose index lies beyond what was applied when they were seen, and the highest of
-        the others."""
+        """Per group: closed timestamps whose index is not yet applied, and the highest other."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         for view in replicas:
@@ -65,7 +64,7 @@ class ClosedTimestampsHold:
             entry = view.entry(index)
             if entry is None:
                 assert index < view.first_kept
-                return  # a snapshot brought it; somebody else has the entries
+                return  # covered by a snapshot; another replica has the entries
             lowest = self._lowest_written(view.group, entry)
             written.append(lowest)
             for point in points:
@@ -88,7 +87,7 @@ class ClosedTimestampsHold:
         self.versions[timestamp, change.entity] = change.version
 
     def _lowest_written(self, group: GroupId, entry: bytes) -> Timestamp | None:
-        """The lowest timestamp of a version or change that an entry writes."""
+        """Record the entry's changes, and return the lowest timestamp at which it writes."""
         command = command_of(entry)
         if command is None:
             return None

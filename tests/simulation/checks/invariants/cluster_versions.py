@@ -1,4 +1,4 @@
-"""The cluster version never falls, and no member can run a release that does not support it."""
+"""Invariant: the cluster version never falls, and no member can run a release too old for it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class ClusterVersions:
             self._newest = members
 
     def _check_folders(self, members: MemberList) -> None:
-        """A server that is joining raises its folder when the answer to its request arrives."""
+        """Check members' folder versions. A joiner raises its own only on the join response."""
         names = {member.name for member in members if member.is_present}
         for node in self._world.nodes:
             assert node.name not in names or node.folder_version >= members.cluster_version, (

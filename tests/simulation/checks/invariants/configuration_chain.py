@@ -1,11 +1,13 @@
-"""The configurations of a group are a chain: every quorum of one meets every quorum of the next
-(Raft §6), no replica id comes back once it was let go, and our own moves never lower what may fail:
-voters never become fewer, but for those of the meta group where few members are left, and never two
-where one or three would do.
+"""Invariant: Raft configuration changes are safe.
 
-Followed along the committed entries, so it holds for every log that anybody ever applies. In a
-cluster that was recovered a log begins with configurations of the one before it, whose ids are all
-below those of the founding.
+- Every quorum of a configuration intersects every quorum of the next (Raft §6).
+- A removed replica id never returns.
+- Replica moves never reduce fault tolerance: the number of voters never falls. Only the meta group
+  may shrink, when few members are left, and not below three voters.
+
+The check follows the committed entries, so it covers every log that any replica applies. After
+disaster recovery, a log starts with configurations of the previous cluster. Their replica ids are
+all below those of the new bootstrap, and they are skipped.
 """
 
 from __future__ import annotations
@@ -21,8 +23,10 @@ __all__ = ["ConfigurationChain", "quorums_meet"]
 
 
 class ConfigurationChain:
-    """``current`` is the newest configuration of each group that anybody applied, and
-    ``changes`` counts how often one followed another."""
+    """Checks each configuration against its predecessor.
+
+    ``current`` is the newest applied configuration of each group. ``changes`` counts the changes.
+    """
 
     def __init__(self) -> None:
         self.current: dict[GroupId, Configuration] = {}
@@ -40,7 +44,7 @@ class ConfigurationChain:
             self._follow(view)
 
     def changed(self, group: GroupId) -> bool:
-        """Whether the group has another configuration than it was founded with."""
+        """Return True if the group's configuration has changed since bootstrap."""
         return group in self._changed
 
     def _begin(self, view: ReplicaView) -> None:
@@ -55,7 +59,7 @@ class ConfigurationChain:
             entry = view.entry(index)
             if entry is None:
                 assert index < view.first_kept
-                return  # a snapshot brought it; somebody else has the entries
+                return  # covered by a snapshot; another replica has the entries
             self._followed[view.group] = index
             configuration = configuration_of(entry)
             if configuration and max(configuration.members) >= self._first[view.group]:
@@ -74,14 +78,14 @@ class ConfigurationChain:
         self.changes += 1
 
     def _fewest(self, group: GroupId, before: Configuration) -> int:
-        """For the meta group, three: there are never fewer members."""
+        """Return the minimum voters after ``before``. The meta group may shrink to three."""
         if group == META_GROUP:
             return min(3, len(before.voters))
         return len(before.voters)
 
 
 def quorums_meet(one: Configuration, other: Configuration) -> bool:
-    """Whether no quorum of the one is disjoint from some quorum of the other, by trying all."""
+    """Return True if all quorums of ``one`` intersect all quorums of ``other``, by brute force."""
     voters = sorted({*one.voters, *one.outgoing, *other.voters, *other.outgoing})
     for size in range(len(voters) + 1):
         for chosen in combinations(voters, size):

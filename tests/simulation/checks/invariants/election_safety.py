@@ -1,4 +1,4 @@
-"""Election safety: at most one leader in a term (Raft, figure 3)."""
+"""Invariant: election safety. Each term has at most one leader (Raft, figure 3)."""
 
 from __future__ import annotations
 

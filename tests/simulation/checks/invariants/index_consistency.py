@@ -1,9 +1,11 @@
-"""What an index says is what a scan says.
+"""Invariant: label and property indexes agree with a full scan.
 
-Seen at rest, of each replica: the label index has an entry for each label of each entity and no
-other; so has a property index, one entry for each entity with its label, in every snapshot since
-the log said that it was READY; while it is being built it has no wrong entry; once it is GONE, it
-has none.
+Checked on each replica at quiescence:
+
+- The label index has exactly one entry for each label of each entity.
+- A READY property index has exactly one entry for each entity with its label, in every snapshot
+  since it became READY.
+- A BUILDING index has no wrong entries, and a GONE index has no entries.
 """
 
 from __future__ import annotations
@@ -27,11 +29,11 @@ from tests.simulation.checks.invariants.view import ReplicaView
 __all__ = ["IndexConsistency"]
 
 Content = dict[Digest, tuple[int, dict[str, Any]]]
-"""Kind and content of each entity of a partition at one time."""
+"""The kind and content of each entity in a partition at one timestamp."""
 
 
 class IndexConsistency:
-    """Costly: looked at when a run has come to rest. ``checked`` counts complete indexes seen."""
+    """Compares indexes with scans at quiescence. ``checked`` counts the READY indexes seen."""
 
     def __init__(self) -> None:
         self.checked = 0
@@ -88,7 +90,7 @@ def _content(view: ReplicaView, at: Timestamp) -> Content:
 
 
 def _labels(view: ReplicaView, at: Timestamp) -> set[bytes]:
-    """Kind, label, NUL, digest."""
+    """Return the label index entries, each as kind, label, NUL, digest."""
     prefix = keys.table_prefix(view.group, keys.LABEL)
     found = mvcc.scan_at(view.engine, prefix, keys.after(prefix), at)
     return {user_key[len(prefix) :] for user_key, _, _ in found}
@@ -103,7 +105,7 @@ def _labels_wanted(content: Content) -> set[bytes]:
 
 
 def _values(view: ReplicaView, definition: IndexDefinition, at: Timestamp) -> set[bytes]:
-    """Kind, value, digest."""
+    """Return the property index entries, each as kind, value, digest."""
     prefix = keys.index_prefix(view.group, definition.id)
     found = mvcc.scan_at(view.engine, prefix, keys.after(prefix), at)
     return {user_key[len(prefix) :] for user_key, _, _ in found}

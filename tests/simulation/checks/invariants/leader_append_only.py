@@ -1,7 +1,7 @@
-"""Leader append-only: a leader never overwrites or deletes entries of its log (Raft, figure 3).
+"""Invariant: leader append-only. A leader never overwrites or deletes entries (Raft, figure 3).
 
-Checked from look to look: what was a leader's last entry is still there while it leads that term.
-Log matching vouches for what lies before it.
+A leader's last entry at one check must still be there at the next, if it leads the same term. Log
+matching covers the entries before it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ __all__ = ["LeaderAppendOnly"]
 class LeaderAppendOnly:
     def __init__(self) -> None:
         self._last: dict[Life, tuple[int, int, bytes | None]] = {}
-        """Of each replica that led when it was looked at: its term, and its last entry."""
+        """For each leader at the previous check: its term, last index and last entry."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         for view in replicas:

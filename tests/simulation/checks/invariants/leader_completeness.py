@@ -1,5 +1,7 @@
-"""Leader completeness: whoever leads a term has every entry that was committed in an earlier one
-(Raft, figure 3)."""
+"""Invariant: leader completeness.
+
+The leader of a term has every entry that was committed in an earlier term (Raft, figure 3).
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ __all__ = ["LeaderCompleteness"]
 
 
 class LeaderCompleteness:
-    """``safety`` knows what was applied, so committed. Each leader is looked at once a term."""
+    """Checks each leader once per term against the committed entries that ``safety`` recorded."""
 
     def __init__(self, safety: StateMachineSafety) -> None:
         self._safety = safety
@@ -33,4 +35,4 @@ class LeaderCompleteness:
                 f"group {leader.group}: {leader.node} leads term {leader.term} without entry "
                 f"{index} of term {term}, which {who} applied"
             )
-            return  # log matching vouches for what lies before
+            return  # log matching covers the earlier entries

@@ -1,7 +1,7 @@
-"""Log matching: entries of one index and term are equal, and so is all before them (figure 3).
+"""Invariant: log matching (Raft, figure 3).
 
-Checked as its induction step: whoever holds an entry of this index and term holds the same bytes,
-after an entry of the same term.
+Two logs that have an entry with the same index and term are identical up to that entry. The check
+is the induction step: such entries have the same bytes, and their predecessors have the same term.
 """
 
 from __future__ import annotations
@@ -37,6 +37,6 @@ class LogMatching:
 
 
 def _term(view: ReplicaView, index: int) -> bytes | None:
-    """None where a truncation or a snapshot took the entry away."""
+    """Return the term of an entry, or None if truncation or a snapshot has removed it."""
     entry = view.entry(index)
     return None if entry is None else entry[:_TERM_BYTES]

@@ -1,5 +1,7 @@
-"""The member list has one history: of each version there is one list, whoever tells it; a store is
-one member; and who was removed stays so.
+"""Invariant: the member list has a single history.
+
+All servers agree on the list of each version, a store belongs to one member, and a removed member
+stays removed.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""No acknowledged write is lost: every replica has it once all have caught up.
+"""Invariant: durability. Once all replicas have caught up, each has every acknowledged write.
 
-Seen by its change, as long as that is kept.
+A write is looked up by its change record, so only writes above the GC threshold are checked.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ __all__ = ["NoLostWrite"]
 
 
 class NoLostWrite:
-    """Looked at when a run has come to rest. ``acknowledged``: the answers that clients got."""
+    """Checks at quiescence that the writes in ``acknowledged`` are on all their replicas."""
 
     def __init__(self, acknowledged: list[OperationResult]):
         self._acknowledged = acknowledged

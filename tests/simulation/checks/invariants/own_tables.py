@@ -1,4 +1,7 @@
-"""What a node tells readers of its replicas is how they are, though it looks at few of them."""
+"""Invariant: the cached replica state that a server reports to readers is never stale.
+
+The server refreshes it only for groups that are marked as changed.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ __all__ = ["OwnTables"]
 
 
 class OwnTables:
-    """Each replica is as it was seen last, or will be looked at before the next answer."""
+    """Checks that each replica matches its cached state or is due for a refresh before use."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         for node in dict.fromkeys(view.founded for view in replicas):

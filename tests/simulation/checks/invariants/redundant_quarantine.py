@@ -1,4 +1,4 @@
-"""A damaged store is given up only if other disks hold every entry that it had applied."""
+"""Invariant: a damaged store is quarantined only if other disks hold every entry it had applied."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""What is remembered of a batch hangs together: each answer has an entry that leads to it, and both
-tell of the same batch. One without an entry would never be forgotten.
+"""Invariant: the idempotency records of a batch are consistent.
+
+Each stored response has a deduplication entry that leads to it, and both have the same fingerprint.
+A response without an entry would never be garbage-collected.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ __all__ = ["RememberedRequests"]
 
 
 class RememberedRequests:
-    """Looked at when a run has come to rest."""
+    """Checks the idempotency records of each replica at quiescence."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         for view in replicas:

@@ -1,7 +1,7 @@
-"""Replicas that have applied the same log keep the same data, byte for byte.
+"""Invariant: replicas at the same applied index hold the same data, byte for byte.
 
-What lies below their common horizon is compared too, as far as it is to be kept: how much of the
-rest each has collected is its own affair.
+Below their common GC threshold, only the data that must be retained is compared, because each
+replica collects garbage at its own pace.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ __all__ = ["ReplicaEquality"]
 
 
 class ReplicaEquality:
-    """Costly: a scan of everything. Looked at when a run has come to rest."""
+    """Compares replicas by a full scan. This is expensive, so it runs only at quiescence."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         first: dict[tuple[GroupId, int], ReplicaView] = {}

@@ -1,5 +1,6 @@
-"""At rest every group has the members that the table wants, each is at its node, and of those that
-left nothing is on any disk.
+"""Invariant: at quiescence, replica placement matches the partition table.
+
+Every group has the wanted members, each on its server, and removed replicas leave no data on disk.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ __all__ = ["SettledPlacement"]
 
 
 class SettledPlacement:
-    """Looked at when a run has come to rest."""
+    """Checks each server's replicas and disk against its partition table at quiescence."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         here = {(view.node, view.group): view for view in replicas}

@@ -1,4 +1,7 @@
-"""State machine safety: no two replicas apply different entries at one index (Raft, figure 3)."""
+"""Invariant: state machine safety.
+
+No two replicas apply different entries at the same index (Raft, figure 3).
+"""
 
 from __future__ import annotations
 
@@ -11,8 +14,9 @@ __all__ = ["StateMachineSafety"]
 class StateMachineSafety:
     def __init__(self) -> None:
         self.committed: dict[GroupId, dict[int, tuple[int, bytes, str]]] = {}
-        """Per group and index: term, entry, and who applied it first. An index that every replica
-        truncated before anybody looked is missing."""
+        """Per group and index: the term, the entry, and the first server seen to apply it. An index
+        is missing if every replica truncated it before a check.
+        """
         self._seen: dict[Life, int] = {}
 
     def check(self, replicas: list[ReplicaView]) -> None:

@@ -1,8 +1,12 @@
-"""Transactions over partitions happen wholly or not at all.
+"""Invariant: cross-partition transactions are atomic.
 
-Seen at rest: no intent is left; what a replica knows of transaction records without looking is what
-it has stored (one that it did not know would never be finished); an edge has its record, its entry
-at the source and its entry at the target, or none of them; and both its ends exist.
+Checked at quiescence:
+
+- No intent is left.
+- A replica's in-memory transaction records equal the stored ones. A record that is missing from
+  memory would never be finished.
+- An edge has its record and its adjacency entries at both source and target, or none of the three.
+- Both ends of every edge exist.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ __all__ = ["TransactionAtomicity"]
 
 
 class TransactionAtomicity:
-    """Looked at when a run has come to rest, so that any replica speaks for its group."""
+    """Checks atomicity at quiescence, when any replica is representative of its group."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         groups: dict[GroupId, ReplicaView] = {}
@@ -59,7 +63,7 @@ def _alive(view: ReplicaView, kind: int) -> list[EntityId]:
 
 
 def _adjacency(groups: list[ReplicaView], table: bytes) -> set[tuple[EntityId, EntityId, EntityId]]:
-    """(source, target, edge) of each entry."""
+    """Return (source, target, edge) for each adjacency entry in ``table``."""
     found = set()
     for view in groups:
         for user_key, _, _ in mvcc.scan_newest(view.engine, *_bounds(view.group, table)):

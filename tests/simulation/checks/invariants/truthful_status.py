@@ -1,7 +1,7 @@
-"""No server reports the cluster as safe or at rest before the Raft configurations are.
+"""Invariant: no server reports the cluster as healthy or settled while a Raft group lacks voters.
 
-A report is compared with the newest configuration that any replica has applied. It is judged by
-the members that the reporting server knows: news of a member takes a message to arrive.
+A report is compared with the newest configuration that any replica has applied. The check uses the
+reporting server's own member list, because membership changes take time to reach it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ __all__ = ["TruthfulStatus"]
 
 
 class TruthfulStatus:
-    """For clusters without zones. ``unsafe`` counts the checks at which a group lacked voters."""
+    """Checks the status reports of a cluster without zones.
+
+    ``unsafe`` counts the checks at which a group lacked voters.
+    """
 
     def __init__(self) -> None:
         self.unsafe = 0
@@ -50,7 +53,7 @@ class TruthfulStatus:
 
 
 def _voters(view: ReplicaView) -> list[set[NodeId]]:
-    """One set, or both halves of a joint configuration."""
+    """Return the voting servers: one set, or both halves of a joint configuration."""
     configuration, members = view.replica.raft.applied_configuration, view.replica.members
     halves = filter(None, (configuration.voters, configuration.outgoing))
     return [{members[one] for one in half if one in members} for half in halves]

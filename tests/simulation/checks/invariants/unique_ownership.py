@@ -1,8 +1,11 @@
-"""A unique key has one owner, and each vertex owns its keys.
+"""Invariant: unique constraints hold. Each key has one owner, and each vertex owns its keys.
 
-Seen at rest, over one replica of each partition: for every unique index that all partitions call
-READY, the entries are exactly the keys of the vertices that there are, now and at earlier times
-since then. Of one that is being built no entry is wrong. And whoever merges edges finds one.
+Checked at quiescence on one replica of each partition:
+
+- A unique index that is READY on all partitions has exactly the keys of the existing vertices, now
+  and at earlier timestamps since it became READY.
+- A GONE index has no entries.
+- Edge merges have created at most one edge from one vertex to another.
 """
 
 from __future__ import annotations
@@ -21,11 +24,11 @@ from tests.simulation.checks.invariants.view import ReplicaView
 __all__ = ["ONLY", "UniqueOwnership"]
 
 ONLY = "ONLY"
-"""The label of edges that are merged, and never created otherwise."""
+"""The label of edges that are only ever created by merges."""
 
 
 class UniqueOwnership:
-    """Costly: looked at when a run has come to rest."""
+    """Compares unique indexes with full scans. This is expensive, so it runs only at quiescence."""
 
     def check(self, replicas: list[ReplicaView]) -> None:
         partitions = list({view.group: view for view in replicas if view.group}.values())

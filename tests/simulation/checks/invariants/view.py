@@ -1,4 +1,4 @@
-"""What an invariant may see of a replica: read-only, and straight from where the node keeps it."""
+"""Read-only views of replicas, through which invariants inspect the servers' state directly."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ __all__ = [
 ]
 
 Life = tuple[str, int, GroupId, Replica]
-"""One replica of one process, until a snapshot replaces it: node, incarnation, group, replica."""
+"""(server, incarnation, group, replica): one replica until a restart or snapshot replaces it."""
 
 _HEAD_BYTES = 8
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaView:
-    """One replica of one running process."""
+    """A read-only view of one replica in one running server process."""
 
     node: NodeId
-    """A machine with a new disk is another one."""
+    """The server's id. A machine with a new disk has a new id."""
     store: str
-    """The id of its disk."""
+    """The id of the server's store."""
     incarnation: int
     group: GroupId
     replica: Replica
@@ -48,12 +48,12 @@ class ReplicaView:
 
     @property
     def clock(self) -> Timestamp:
-        """The highest timestamp that the node gave or merged."""
+        """The highest timestamp that the server has issued or merged."""
         return self.founded.clock.latest
 
     @property
     def ceiling(self) -> Timestamp:
-        """The highest timestamp that the node may have given: it survives a crash."""
+        """The durable upper bound on the timestamps that the server has issued."""
         return self.founded.clock.ceiling
 
     @property
@@ -79,16 +79,16 @@ class ReplicaView:
 
     @property
     def first_kept(self) -> int:
-        """Index of the oldest entry that the log still has."""
+        """The index of the oldest entry still in the log."""
         return self.replica.log.first_index()
 
     def entry(self, index: int) -> bytes | None:
-        """A byte of its kind, 7 bytes of term, then its data; the log has 8 of its own between."""
+        """Return an entry's kind (1 byte), term (7 bytes) and data, without the log's 8 bytes."""
         stored = self.engine.get(RAFT, keys.log_entry(self.group, index))
         return None if stored is None else stored[:_HEAD_BYTES] + stored[2 * _HEAD_BYTES :]
 
     def data(self) -> Iterator[tuple[bytes, bytes]]:
-        """Everything that the log has built."""
+        """Iterate over all key-value pairs of the replica's state machine."""
         prefix = keys.group_prefix(self.group)
         return self.engine.scan(DATA, prefix, keys.after(prefix))
 
@@ -98,7 +98,7 @@ class ReplicaView:
 
 
 class Invariant(Protocol):
-    """Something that must hold whenever it is looked at. ``check`` asserts it."""
+    """A property that must hold whenever it is checked. ``check`` asserts it."""
 
     def check(self, replicas: list[ReplicaView]) -> None: ...
 
@@ -108,18 +108,18 @@ def term_of(entry: bytes) -> int:
 
 
 def command_of(entry: bytes) -> Command | None:
-    """What the entry does to the state machine; None where that is nothing."""
+    """Decode the entry's state machine command. Return None if it has none."""
     is_command = len(entry) > _HEAD_BYTES and not entry[0]
     return decode_command(entry[_HEAD_BYTES:]) if is_command else None
 
 
 def configuration_of(entry: bytes) -> Configuration | None:
-    """The configuration that the entry holds, if it is one."""
+    """Decode a configuration entry. Return None for any other entry."""
     return decode_configuration(entry[_HEAD_BYTES:]) if entry[0] == CONFIGURATION else None
 
 
 class Views:
-    """Every replica of every running node. Asked for after every turn, so it remembers."""
+    """Returns views of all replicas on running servers. Cached, since it is called every turn."""
 
     def __init__(self, world: World):
         self._world = world

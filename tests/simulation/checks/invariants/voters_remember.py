@@ -1,5 +1,9 @@
-"""A voter remembers: nobody votes before it has caught up, nobody removes a replica that its group
-counts on, an id lives on one disk, and a replica that was removed does not come to life again.
+"""Invariant: Raft voters never lose their state.
+
+- A replica becomes a voter only after it has caught up.
+- No server removes a replica that is still a voter of its group.
+- A replica id exists on only one disk.
+- A removed replica never returns.
 """
 
 from __future__ import annotations
@@ -13,7 +17,7 @@ __all__ = ["VotersRemember"]
 
 
 class VotersRemember:
-    """``chain`` knows whom each group counts on; looked at before this one."""
+    """Checks voters against the configurations in ``chain``, which must be checked first."""
 
     def __init__(self, chain: ConfigurationChain) -> None:
         self._chain = chain
@@ -31,7 +35,7 @@ class VotersRemember:
                 self._look_at(node)
 
     def _look_for_log(self, view: ReplicaView) -> None:
-        """Nobody votes before it has caught up, and what it had then no crash takes away."""
+        """Assert that an added voter has a log: it caught up first, and no crash may undo that."""
         configuration = self._chain.current.get(view.group)
         if configuration is not None and view.last_written == 0:
             votes = configuration.is_voter(view.replica.id) and self._chain.changed(view.group)
