@@ -40,12 +40,17 @@ async def nobody(scope: Scope, receive: Receive, send: Send) -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "headers"), [("/" + "a" * 9_000, ""), ("/", "a: b\r\n" * 200)], ids=["long", "many"]
+    ("path", "headers", "status"),
+    [("/" + "a" * 9_000, "", b"414"), ("/", "a: b\r\n" * 200, b"431")],
+    ids=["long", "many"],
 )
-async def test_a_websocket_that_asks_for_too_much_is_answered(path: str, headers: str) -> None:
+async def test_a_websocket_that_asks_for_too_much_is_answered(
+    path: str, headers: str, status: bytes
+) -> None:
+    """Newer versions of uvicorn send the specific status; for older ones we send 400."""
     async with connected(nobody) as (reader, writer):
         writer.write(f"GET {path} HTTP/1.1\r\nHost: x\r\n{headers}{UPGRADE}\r\n".encode())
-        assert (await reader.read()).startswith(b"HTTP/1.1 400 ")
+        assert (await reader.read()).startswith((b"HTTP/1.1 400 ", b"HTTP/1.1 %b " % status))
 
 
 async def test_refused_websockets_do_not_fill_the_log(caplog: pytest.LogCaptureFixture) -> None:
