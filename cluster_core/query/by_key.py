@@ -15,7 +15,7 @@ from cluster_core.graph.unique import UniqueKey
 from cluster_core.scan.plan import Get, Query, ShortestPath, Traverse
 from cluster_core.scan.scatter_gather import ScatterGather
 
-__all__ = ["KeyLookup", "KeyedQuery", "with_owners"]
+__all__ = ["KeyLookup", "KeyedQuery", "resolve_keys"]
 
 
 class KeyedQuery(msgspec.Struct, frozen=True):
@@ -33,7 +33,7 @@ class KeyLookup(NamedTuple):
     since: Timestamp
 
 
-async def with_owners(
+async def resolve_keys(
     query: Query, sought: Mapping[Digest, KeyLookup], gather: ScatterGather
 ) -> Query:
     """Return ``query`` with each key replaced by the vertex that owns it.
@@ -44,7 +44,9 @@ async def with_owners(
     for one in sought.values():
         if gather.point.timestamp < one.since:
             since = format_timestamp(one.since)
-            detail = f"the unique index on {one.named.label} can be asked as of {since} and later"
+            detail = (
+                f"the unique index on {one.named.label} can only be read as of {since} or later"
+            )
             raise InvalidRequest(detail, errors=[{"where": "as_of", "why": detail}])
     found = await gather.owners([one.key for one in sought.values()])
     owners = dict(zip(sought, found, strict=True))

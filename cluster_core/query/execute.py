@@ -14,7 +14,7 @@ from cluster_core.errors import NotFound, OutcomeUnknown
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Edge, Entity
 from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_block
-from cluster_core.query.by_key import KeyLookup, with_owners
+from cluster_core.query.by_key import KeyLookup, resolve_keys
 from cluster_core.query.paths import shortest_path
 from cluster_core.query.traverse import traverse
 from cluster_core.scan.cursor import encode_cursor, position_of
@@ -74,10 +74,10 @@ async def execute(
     try:
         async with asyncio.timeout_at(deadline):
             if sought:
-                query = await with_owners(query, sought, gather)
+                query = await resolve_keys(query, sought, gather)
             answer = await _answer(query, gather)
     except TimeoutError:
-        detail = "the query's timeout_ms was over before its answer was complete"
+        detail = "the query exceeded timeout_ms"
         raise OutcomeUnknown(detail, bound="timeout_ms") from None
     return QueryResult(
         rows=answer.rows,
@@ -187,7 +187,7 @@ async def _find(digest: Digest, gather: ScatterGather) -> _Named:
     located = (await gather.locate([digest]))[0].get(digest)
     if located is None:
         cid = cid_text(digest)
-        raise NotFound(f"nothing here has the CID {cid}", cid=cid)
+        raise NotFound(f"no entity has the CID {cid}", cid=cid)
     return _Named(located.partition, located.version)
 
 

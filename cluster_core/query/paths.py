@@ -74,7 +74,7 @@ async def shortest_path(query: ShortestPath, gather: ScatterGather) -> ResultBui
     else:
         try:
             path, length = await _Dijkstra(query, query.weight, gather).search()
-        except _NoWeight as edge:
+        except _InvalidWeight as edge:
             raise await _refusal(edge, query.weight, gather) from None
     if path is None:
         return ResultBuilder(rows=[])
@@ -123,7 +123,7 @@ def _check_bounds(visited: int, gather: ScatterGather) -> None:
 # Fewest edges
 
 
-class _Followed:
+class _EdgeBatch:
     """A batch of followed edges, at 16 bytes each.
 
     A path uses few of them, so searching the batches at the end is much cheaper than recording a
@@ -165,7 +165,7 @@ class _Side:
         self._gather = gather
         self._hop = hop
         self._expansion: Expansion | None = None
-        self._levels: list[list[_Followed]] = []
+        self._levels: list[list[_EdgeBatch]] = []
 
     async def advance(self) -> bool:
         """Read one batch of the next level. Return True if the level is complete."""
@@ -189,7 +189,7 @@ class _Side:
     def _consume(self, entries: Entries) -> None:
         self.cost += len(entries.entries.edges)
         self.reached.update(entries.new_fars(self.seen, self.reached))
-        self._levels[-1].append(_Followed(entries))
+        self._levels[-1].append(_EdgeBatch(entries))
 
     async def meeting(self, other: _Side) -> EntityId | None:
         """Return the smallest frontier vertex that the other side has seen."""
@@ -390,7 +390,7 @@ class _Dijkstra:
 def _length_of(total: float) -> float:
     """Keep an integer total if it fits in 64 bits, like any value; otherwise use a float."""
     if isinf(total):
-        why = "the weights of the lightest path add up to more than a number can be"
+        why = "the weights of the lightest path add up to more than the largest float"
         raise InvalidRequest(why, errors=[{"where": "weight", "why": why}])
     return total if isinstance(total, float) or total <= INT_MAX else float(total)
 
@@ -398,7 +398,7 @@ def _length_of(total: float) -> float:
 def _check_held(held: int, gather: ScatterGather) -> None:
     held_max = gather.limits.query_held_max
     if held > held_max:
-        detail = f"no path among the first {held_max} edges and ways"
+        detail = f"no path among the first {held_max} edges and partial paths"
         raise TooLarge.beyond("query_held_max", held_max, detail)
 
 
@@ -432,14 +432,14 @@ class _Arcs:
         fresh = [
             vertex for vertex in vertices if vertex not in self.runs and vertex not in self._tried
         ]
-        for ones, result in await self._gather.expand_ahead(fresh, self._hop, AHEAD_ENTRIES_MAX):
+        for ones, result in await self._gather.prefetch_edges(fresh, self._hop, AHEAD_ENTRIES_MAX):
             whole = ones if result.next is None else ones[: result.next]
             self._tried.update(ones[: len(whole) + 1])
             arcs: dict[EntityId, dict[EntityId, _Arc]] = {vertex: {} for vertex in ones}
             try:
                 self._collect(arcs, Entries(ones, False, result.ins))
                 self._collect(arcs, Entries(ones, True, result.outs))
-            except _NoWeight:
+            except _InvalidWeight:
                 continue  # reported if the search reaches that edge
             for vertex in whole:
                 await self._keep(vertex, arcs[vertex])
@@ -467,7 +467,7 @@ class _Arcs:
             at += number
 
 
-class _NoWeight(Exception):
+class _InvalidWeight(Exception):
     """An edge's weight is negative or not a number."""
 
     def __init__(self, edge: EntityId, source: EntityId) -> None:
@@ -480,13 +480,13 @@ def _weight_of(value: Value, edge: EntityId, source: EntityId) -> float:
     if value is None:
         return 1
     if isinstance(value, bool) or not isinstance(value, int | float) or value < 0:
-        raise _NoWeight(edge, source)
+        raise _InvalidWeight(edge, source)
     return value
 
 
-async def _refusal(found: _NoWeight, name: str, gather: ScatterGather) -> InvalidRequest:
+async def _refusal(found: _InvalidWeight, name: str, gather: ScatterGather) -> InvalidRequest:
     places = [gather.home(found.source)]
     (stored,) = await gather.records([found.edge], kind=EDGE, partitions=places)
     edge = cid_text(as_edge(stored).digest) if stored and stored.record else "that is gone"
-    why = f"edge {edge} has a {name} that is no number, or negative"
+    why = f"edge {edge} has a {name} that is negative or not a number"
     return InvalidRequest(why, errors=[{"where": "weight", "why": why}])

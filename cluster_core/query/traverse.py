@@ -149,7 +149,7 @@ class _Walk(ABC):
         )
         bound = "limit" if len(self.rows) > len(places) else self.gather.bound
         # An ``eventual`` read may see an edge before the vertex at its other end.
-        live = [(place, one) for place, one in zip(places, found, strict=False) if _lives(one)]
+        live = [(place, one) for place, one in zip(places, found, strict=False) if _is_live(one)]
         return live, "bytes" if len(found) < len(places) else bound  # type: ignore[return-value]
 
     async def hop(self, frontier: list[EntityId], depth: int) -> list[EntityId]:
@@ -172,7 +172,7 @@ class _Walk(ABC):
         more = True
         while more and not (has_rows and self.found() >= missing):
             more = await expansion.read()
-            await self._look()
+            await self._filter_fresh()
 
     def _reach(self, entries: Entries) -> None:
         new = entries.new_fars(self.seen, self.reached)
@@ -196,12 +196,12 @@ class _Walk(ABC):
     def followed(self, entries: Entries) -> None:  # noqa: B027
         """Hook for each batch of edges followed in this hop."""
 
-    async def _look(self) -> None:
+    async def _filter_fresh(self) -> None:
         """Filter the newly reached vertices by ``where_node``."""
         fresh, self._fresh = self._fresh, []
         passed = await self._passing(fresh)
         self.passed += passed
-        self.looked(fresh, passed)
+        self.on_filtered(fresh, passed)
 
     async def _passing(self, vertices: list[EntityId]) -> list[EntityId]:
         """Return the vertices that satisfy ``where_node``."""
@@ -209,7 +209,7 @@ class _Walk(ABC):
             return vertices
         return await _existing(vertices, self.gather, self._where_node)
 
-    def looked(self, fresh: list[EntityId], passed: list[EntityId]) -> None:  # noqa: B027
+    def on_filtered(self, fresh: list[EntityId], passed: list[EntityId]) -> None:  # noqa: B027
         """Hook after filtering: ``passed`` is the subset of ``fresh`` that qualifies."""
 
     @abstractmethod
@@ -230,7 +230,7 @@ def _links(entries: Entries) -> Iterator[_Link]:
         at += number
 
 
-def _lives(stored: Stored | None) -> bool:
+def _is_live(stored: Stored | None) -> bool:
     return stored is not None and bool(stored.record)
 
 
@@ -288,7 +288,7 @@ class _EdgeWalk(_Walk):
 
     def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         super().__init__(query, gather)
-        self._told: set[_Link] = set()
+        self._earlier_edges: set[_Link] = set()
         """The edges of earlier hops."""
         self._ends: dict[_Link, EntityId] = {}
         """The far end of each edge followed in this hop."""
@@ -302,12 +302,12 @@ class _EdgeWalk(_Walk):
         self._ends, self._found = {}, 0
         passed = await super().hop(frontier, depth)
         for chunk in in_chunks(self._ends, SLICE):
-            self._told.update(chunk)
+            self._earlier_edges.update(chunk)
             await self.gather.spend(len(chunk))
         return passed
 
     def followed(self, entries: Entries) -> None:
-        ends, told = self._ends, self._told
+        ends, told = self._ends, self._earlier_edges
         room = self.gather.limits.query_visited_max - len(told)
         for link, far in zip(_links(entries), entries.entries.fars, strict=False):
             if link not in told and link not in ends:
@@ -317,7 +317,7 @@ class _EdgeWalk(_Walk):
                 ends[link] = far
                 self._fresh_fars.append(far)
 
-    def looked(self, fresh: list[EntityId], passed: list[EntityId]) -> None:
+    def on_filtered(self, fresh: list[EntityId], passed: list[EntityId]) -> None:
         if len(passed) < len(fresh):
             self._refused.update(fresh)
             self._refused.difference_update(passed)

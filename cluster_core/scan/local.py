@@ -48,7 +48,7 @@ async def run_task_bytes(host: QueryHost, request: bytes) -> bytes:
     except ReadAgain as again:
         return encode_result(Again(again.timestamp))
     except TimeoutError:
-        raise OutcomeUnknown("the query's timeout_ms is over", bound="timeout_ms") from None
+        raise OutcomeUnknown("the query exceeded timeout_ms", bound="timeout_ms") from None
 
 
 async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget) -> Result:
@@ -63,9 +63,9 @@ async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget
     try:
         result = await _run(task, TaskContext(host, point, budget, unsettled))
     except StorageDamaged as error:  # this server is about to give up its replicas
-        raise NoLeader(f"the store of {host.node_id} is damaged; ask again") from error
+        raise NoLeader(f"the store of {host.node_id} is damaged; retry the request") from error
     if replicas != [host.require_history(partition, point.timestamp) for partition in partitions]:
-        raise NoLeader("a replica was replaced while it was read; ask again")
+        raise NoLeader("a replica was replaced while it was read; retry the request")
     return result
 
 

@@ -29,9 +29,9 @@ _SPLIT: Final = {
 async def expand(task: ExpandTask, work: TaskContext) -> ExpandResult:
     await work.settle_each(task.partitions, task.vertices)
     held = {partition: set(work.host.detaching(partition)) for partition in work.unsettled}
-    result = await _Piece(task, work).read()
+    result = await _AdjacencyReader(task, work).read()
     if await _settle_far_ends(held, work, result):
-        result = await _Piece(task, work).read()
+        result = await _AdjacencyReader(task, work).read()
     if task.outward and (task.where or task.weight is not None):
         await _read_out_records(task, work, result.outs)
     result.scanned = work.scanned
@@ -74,7 +74,7 @@ class _Column:
         return Adjacency(counts, fars, edges, [], self.labels)
 
 
-class _Piece:
+class _AdjacencyReader:
     """Reads a task's adjacency entries up to its limit, from the record cache or the engine.
 
     Both give the same result. An entry holds the neighbour and edge ids, so no record is read.
@@ -128,7 +128,7 @@ class _Piece:
             label, fars, edges = run
             head = column.table + label
             if self._after > head:
-                fars, edges = _behind(self._after, head, fars, edges)
+                fars, edges = _run_after(self._after, head, fars, edges)
             if not column.loops and fars.find(vertex) >= 0:
                 fars, edges = _without(vertex, fars, edges)
             count, allowed = len(fars) // ID_BYTES, work.budget.scanned - work.scanned
@@ -200,7 +200,7 @@ def _split(joined: bytes) -> list[EntityId]:
     return ids
 
 
-def _behind(position: bytes, head: bytes, fars: bytes, edges: bytes) -> tuple[bytes, bytes]:
+def _run_after(position: bytes, head: bytes, fars: bytes, edges: bytes) -> tuple[bytes, bytes]:
     """Return the part of a run after ``position``. The run's positions start with ``head``."""
     begin = ID_BYTES * bisect_right(
         range(0, len(fars), ID_BYTES),

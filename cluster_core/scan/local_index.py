@@ -31,7 +31,7 @@ __all__ = [
     "Row",
     "entry_batches",
     "entry_id",
-    "ids_in_place",
+    "ids_ascending",
     "label_of",
     "rows_in_order",
     "value_of",
@@ -117,7 +117,7 @@ def label_of(entry: bytes) -> str:
 # By id
 
 
-def ids_in_place(
+def ids_ascending(
     access: Access, kind: int, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[list[EntityId]]:
     """Yield the ids above ``after`` in ascending order."""

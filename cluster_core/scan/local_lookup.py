@@ -15,7 +15,7 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.unique import DROPPED, index_of, lock_of
-from cluster_core.scan.task_context import TaskContext, fitting
+from cluster_core.scan.task_context import TaskContext, record_filter
 from cluster_core.scan.tasks import (
     HistoryResult,
     HistoryTask,
@@ -45,7 +45,7 @@ async def load(task: LoadTask, work: TaskContext) -> LoadResult:
             await work.settle_all(partition, skip_detach_locks=True)
     else:
         await work.settle_each(task.partitions, task.names)
-    fits = fitting(task.kind, [], task.where)
+    fits = record_filter(task.kind, [], task.where)
     result = LoadResult(0)
     size = read = weight = 0
     for partition, name in zip(task.partitions, task.names, strict=True):

@@ -20,7 +20,7 @@ from cluster_core.scan.local_index import (
     Row,
     entry_batches,
     entry_id,
-    ids_in_place,
+    ids_ascending,
     label_of,
     rows_in_order,
     value_of,
@@ -28,7 +28,7 @@ from cluster_core.scan.local_index import (
 )
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import GROUP_BY_LABEL, GROUP_BY_SOURCE, GROUP_BY_TARGET
-from cluster_core.scan.task_context import PAUSE_AFTER, TaskContext, fitting, weight_of
+from cluster_core.scan.task_context import PAUSE_AFTER, TaskContext, record_filter, weight_of
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 from cluster_core.storage import keys
 
@@ -60,11 +60,11 @@ async def scan(task: ScanTask, work: TaskContext) -> ScanResult:
 async def _scan(task: ScanTask, work: TaskContext) -> ScanResult:
     if task.access.ordered:
         return await _scan_along_index(task, work)
-    return await (_scan_ordered(task, work) if task.order_by else _scan_in_place(task, work))
+    return await (_scan_ordered(task, work) if task.order_by else _scan_by_id(task, work))
 
 
-async def _scan_in_place(task: ScanTask, work: TaskContext) -> ScanResult:
-    fits = fitting(task.kind, task.labels, task.where)
+async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
+    fits = record_filter(task.kind, task.labels, task.where)
     result = ScanResult(0, [])
     size = 0
     for partition in sorted(set(task.partitions)):
@@ -72,7 +72,7 @@ async def _scan_in_place(task: ScanTask, work: TaskContext) -> ScanResult:
         if after is None:
             continue
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
-        for pairs, told in _in_place(task, partition, after, work):
+        for pairs, told in _entities_by_id(task, partition, after, work):
             await work.yield_if_used_up()
             for key, record in pairs:
                 if not fits(record):
@@ -101,7 +101,7 @@ def _after_in(partition: int, after: bytes) -> EntityId | None:
     return after[2:] if after[:2] == here else None
 
 
-def _in_place(
+def _entities_by_id(
     task: ScanTask, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[tuple[list[tuple[bytes, bytes]], EntityId]]:
     """Yield batches of entities above ``after`` in id order, each with the last id it covers."""
@@ -113,7 +113,7 @@ def _in_place(
             yield visible, keys.entity_id(visible[-1][0]) if visible else b""
         return
     burst = min(_BURST_MAX, task.limit + 1)
-    for entities in ids_in_place(task.access, task.kind, partition, after, work):
+    for entities in ids_ascending(task.access, task.kind, partition, after, work):
         yield [], b""
         for start_at in range(0, len(entities), burst):
             some = entities[start_at : start_at + burst]
@@ -126,8 +126,8 @@ def _stored(key: bytes, record: bytes) -> Stored:
 
 async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
     """Top-k scan: keeps the best rows, and prunes when there are about twice as many as needed."""
-    fits = fitting(task.kind, task.labels, task.where)
-    best = _Best(task.limit + 1, work.budget.bytes)
+    fits = record_filter(task.kind, task.labels, task.where)
+    best = _TopK(task.limit + 1, work.budget.bytes)
     order = compile_order(task.order_by)
     for partition in sorted(set(task.partitions)):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
@@ -163,13 +163,13 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
     result = ScanResult(0, [])
     streams: list[Iterator[Row | None]] = []
     heads: list[tuple[Row, int]] = []
-    fits = fitting(task.kind, task.labels, task.where)
+    fits = record_filter(task.kind, task.labels, task.where)
     for partition in sorted(set(task.partitions)):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         (order,) = task.order_by
         stream = rows_in_order(task.access, task.kind, order, partition, task.after, work)
         streams.append(stream)
-        row = await _next_fitting(stream, fits, work)
+        row = await _next_match(stream, fits, work)
         if row is not None:
             heads.append((row, len(streams) - 1))
     heapify(heads)
@@ -182,7 +182,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
             break
         size += len(record)
         result.rows.append(_stored(key, record))
-        row = await _next_fitting(streams[number], fits, work)
+        row = await _next_match(streams[number], fits, work)
         if row is None:
             heappop(heads)
         else:
@@ -193,7 +193,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
     return result
 
 
-async def _next_fitting(
+async def _next_match(
     stream: Iterator[Row | None], fits: Callable[[bytes], bool], work: TaskContext
 ) -> Row | None:
     """Return the next matching row, or None at the end or when the budget is spent."""
@@ -206,7 +206,7 @@ async def _next_fitting(
     return None
 
 
-class _Best:
+class _TopK:
     """Top-k buffer: the first ``count`` rows in sort order, within ``size_max`` bytes.
 
     ``ceiling`` is the smallest position ever discarded. Nothing at or above it is accepted again,
@@ -322,7 +322,7 @@ def _enter_records(
     task: CountTask, partition: int, groups: _Groups, work: TaskContext
 ) -> Iterator[None]:
     """Count from records. Like all generators here, it never waits and yields often."""
-    fits = fitting(task.kind, task.labels, task.where)
+    fits = record_filter(task.kind, task.labels, task.where)
     for pairs in _in_any_order(task.access, task.kind, partition, work):
         for _, record in pairs:
             if fits(record):

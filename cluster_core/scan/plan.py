@@ -286,9 +286,9 @@ def _problems(query: Query, limits: LimitConfig) -> Iterator[Problem]:
 
 def _check_count(query: Count, limits: LimitConfig) -> Iterator[Problem]:
     if query.of == "edges" and query.labels:
-        yield "labels", "an edge has one label; say label"
+        yield "labels", "an edge has one label; use label"
     if query.of == "nodes" and query.label is not None:
-        yield "label", "a node has a set of labels; say labels"
+        yield "label", "a node has a set of labels; use labels"
     yield from _check_labels(query, limits)
     yield from _check_where("where", query.where)
     yield from _check_group_by(query)
@@ -299,10 +299,10 @@ def _check_group_by(query: Count) -> Iterator[Problem]:
     if query.group_by is None or not query.group_by.startswith("@"):
         return
     if query.group_by in ends and query.of == "nodes":
-        yield "group_by", f"only edges have a {query.group_by[1:]}; say of: edges"
+        yield "group_by", f"only edges have a {query.group_by[1:]}; use of: edges"
     elif query.group_by not in (GROUP_BY_LABEL, *ends):
-        known = "the name of a property, @label, or of edges @source or @target"
-        yield "group_by", f"{query.group_by[:80]!r} is not known; it is {known}"
+        known = "the name of a property, @label, or for edges @source or @target"
+        yield "group_by", f"{query.group_by[:80]!r} is unknown; use {known}"
 
 
 def _check_blocks(query: Blocks, limits: LimitConfig) -> Iterator[Problem]:
@@ -310,7 +310,7 @@ def _check_blocks(query: Blocks, limits: LimitConfig) -> Iterator[Problem]:
         yield "cids", "must name at least one block"
     yield from _check_digests("cids", query.cids, limits.query_rows_max)
     if query.sources and len(query.sources) != len(query.cids):
-        yield "sources", "must be as many as there are CIDs"
+        yield "sources", "must have the same length as cids"
     known = tuple(source for source in query.sources if source is not None)
     yield from _check_digests("sources", known, limits.query_rows_max)
 

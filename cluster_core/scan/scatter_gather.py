@@ -168,7 +168,7 @@ class ScatterGather:
             nodes.setdefault(self.node_of(partition), []).append(partition)
         return nodes
 
-    def share_out(self, vertices: list[EntityId]) -> dict[NodeId, list[EntityId]]:
+    def vertices_by_server(self, vertices: list[EntityId]) -> dict[NodeId, list[EntityId]]:
         """Group ``vertices`` by the server that serves them."""
         nodes: dict[NodeId, list[EntityId]] = {}
         for vertex, partition in zip(vertices, self.homes(vertices), strict=True):
@@ -206,7 +206,7 @@ class ScatterGather:
         if isinstance(result, Again):
             raise ReadAgain(result.timestamp)
         if not isinstance(result, kind):
-            raise InternalError(f"{node} answers {type(task).__name__} with another's result")
+            raise InternalError(f"{node} returned the wrong result type for {type(task).__name__}")
         looked_at: int = cast("Any", result).scanned
         self.scanned += looked_at
         await self.spend(TASK_STEPS + looked_at)
@@ -369,14 +369,14 @@ class ScatterGather:
         while await expansion.read():
             pass
 
-    async def expand_ahead(
+    async def prefetch_edges(
         self, vertices: list[EntityId], hop: Hop, limit: int
     ) -> list[tuple[list[EntityId], ExpandResult]]:
         """Prefetch one batch from each server, examining and returning at most ``limit`` edges.
 
         Truncation does not mark the query as truncated, because these reads are speculative.
         """
-        nodes = self.share_out(vertices)
+        nodes = self.vertices_by_server(vertices)
         results = await together(
             [self.expand_some(node, ones, hop, limit, b"", limit) for node, ones in nodes.items()]
         )
@@ -444,7 +444,7 @@ class Expansion:
         """For each server, its unread vertices of the current chunk and the resume position."""
 
     def _next_chunk(self) -> dict[NodeId, tuple[list[EntityId], bytes]]:
-        served = self._gather.share_out(next(self._chunks, []))
+        served = self._gather.vertices_by_server(next(self._chunks, []))
         return {node: (vertices, b"") for node, vertices in served.items()}
 
     async def read(self) -> bool:
@@ -526,11 +526,11 @@ async def together(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
             await asyncio.wait(unfinished)
         errors = [error for task in tasks if not task.cancelled() and (error := task.exception())]
     if errors:
-        raise _weightiest(errors)
+        raise _most_relevant(errors)
     return [task.result() for task in tasks]
 
 
-def _weightiest(errors: Sequence[BaseException]) -> BaseException:
+def _most_relevant(errors: Sequence[BaseException]) -> BaseException:
     """Prefer the ReadAgain with the latest timestamp, which covers the others; else the first."""
     again = [error for error in errors if isinstance(error, ReadAgain)]
     return max(again, key=lambda error: error.timestamp) if again else errors[0]

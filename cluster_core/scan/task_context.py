@@ -22,7 +22,7 @@ from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
 from cluster_core.storage.mvcc import last_value, visible_batches
 
-__all__ = ["PAUSE_AFTER", "TaskContext", "fitting", "weight_of"]
+__all__ = ["PAUSE_AFTER", "TaskContext", "record_filter", "weight_of"]
 
 PAUSE_AFTER: Final = 500
 """Stored pairs between yields: about 2 ms, at 3 to 5 µs per decoded record."""
@@ -158,7 +158,7 @@ def weight_of(visible: list[tuple[bytes, bytes]]) -> int:
     return sum(len(value) for _, value in visible)
 
 
-def fitting(kind: int | None, labels: list[str], where: bytes) -> Callable[[bytes], bool]:
+def record_filter(kind: int | None, labels: list[str], where: bytes) -> Callable[[bytes], bool]:
     """Return a filter for records that have this kind and these labels and satisfy ``where``."""
     holds = predicate(where)
     if not labels and holds is None:

@@ -32,14 +32,14 @@ BEYOND_SCHEMAS: Final = (
     "names no earlier operation",
     "is the ref of an earlier operation",
     "differs from its value in key",
-    "must be as many as there are cids",
+    "must have the same length as cids",
     "must be 0 to ",  # min_depth
     "cannot be combined with other fields",  # a state, beside a zone or a role
-    "say property, or properties for several",
+    "specify either property or properties",
     "an index is on one property, unless it is unique",
-    "; say label",  # a count of edges with labels, or of nodes with a label
-    "; say of: edges",  # a count of nodes by source or target
-    "is not known; it is the name of a property",  # a count by another name with an @
+    "; use label",  # a count of edges with labels, or of nodes with a label
+    "; use of: edges",  # a count of nodes by source or target
+    "is unknown; use the name of a property",  # a count by another name with an @
     "needs either label=<label> or all=true",
     "applies only to read-only statements",
     "requires every_s",
@@ -52,7 +52,7 @@ BEYOND_SCHEMAS: Final = (
     "has no vote in this partition",
     " would be left: start ",  # a node leaves, and there are too few others
     "there is no unique index on ",
-    "can be asked as of ",  # such an index, by a key of the past
+    "can only be read as of ",  # such an index, by a key of the past
     "is healthy: remove it without force",
     "there is no server in the zone ",
     "--backup-targets",

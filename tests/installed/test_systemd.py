@@ -105,7 +105,7 @@ def test_a_node_that_is_killed_is_started_again(shell: Shell) -> None:
 def test_a_node_that_cannot_start_says_why_and_comes_when_it_can(shell: Shell) -> None:
     shell.do(f"systemctl stop kotoba && ip address delete {HOSTS[0]}/32 dev lo")
     shell.do("! systemctl start kotoba")
-    shell.do_until("journalctl --unit kotoba", "is no address of this machine")
+    shell.do_until("journalctl --unit kotoba", "is not an address of this machine")
     shell.do(f"ip address add {HOSTS[0]} dev lo")
     shell.do_until(WEIGHT, "4711")
 

@@ -26,7 +26,7 @@ from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import State
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
-from kotoba_server.http.protocol import Holding
+from kotoba_server.http.protocol import CoalescingTransport
 
 __all__ = ["BoltConnection"]
 
@@ -36,7 +36,7 @@ AHEAD_MAX: Final = 32
 AHEAD_BYTES_MAX: Final = 64 << 10
 """Limits on queued messages. Reading pauses when either is reached."""
 HELD_S_MAX: Final = 600.0
-"""How long a client may leave a transaction or result open, or output unread, without progress."""
+"""Time limit for an open transaction, an open result or unread output without progress."""
 KEEP_ALIVE_S: Final = 1.0
 """Interval of NOOP chunks. Far below ``RECEIVE_TIMEOUT_S``, since a busy event loop runs late."""
 LINGER_S: Final = 1.0
@@ -44,7 +44,7 @@ LINGER_S: Final = 1.0
 
 _NO_HTTP: Final = (
     b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n"
-    b"This port is for Bolt, the protocol of Neo4j's drivers. HTTP is at the node's --address.\n"
+    b"This port is for Bolt, the protocol of Neo4j's drivers. HTTP is at the server's --address.\n"
 )
 
 
@@ -55,18 +55,18 @@ class BoltConnection(asyncio.Protocol):
 
     def __init__(self, gateway: Gateway, connections: Connections, server: ServerRegistry) -> None:
         self._gateway = gateway
-        self._all = connections
+        self._connections = connections
         self._server = server
         self._loop = asyncio.get_running_loop()
         self._handshake = b""
-        self._conversation: BoltHandler | None = None
+        self._handler: BoltHandler | None = None
         self._chunks = Chunks()
         self._waiting: deque[bytes] = deque()
         self._refused: KotobaError | None = None
         """An error in the input, reported after the messages queued before it."""
         self._working: asyncio.Task[None] | None = None
         self._is_answering = False
-        self._news = asyncio.Event()
+        self._input_event = asyncio.Event()
         self._writable = asyncio.Event()
         self._writable.set()
         self._since = self._loop.time()
@@ -81,8 +81,8 @@ class BoltConnection(asyncio.Protocol):
     # Called by the HTTP server.
 
     def is_late(self, now: float) -> bool:
-        session = self._conversation and self._conversation.session
-        if not session or not session.is_known:
+        session = self._handler and self._handler.session
+        if not session or not session.is_authenticated:
             return now - self._since > HEAD_S_MAX
         taken, unread = self.transport.progress()
         if unread and taken != self._taken:
@@ -104,24 +104,24 @@ class BoltConnection(asyncio.Protocol):
     # asyncio.Protocol
 
     def connection_made(self, transport: Any) -> None:
-        self.transport = Holding(transport)
-        if not self._all.has_place():
+        self.transport = CoalescingTransport(transport)
+        if not self._connections.has_slot():
             transport.abort()
             return
         self._server.connections.add(self)
-        self._all.came(self)
-        if beneath := transport.get_extra_info("socket"):
+        self._connections.mark_connected(self)
+        if raw_socket := transport.get_extra_info("socket"):
             with suppress(OSError, ValueError):  # it is closed already; the latter is uvloop's
-                beneath.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                raw_socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.connections.discard(self)
-        self._all.left(self)
+        self._connections.remove(self)
         if self._keep_alive is not None:
             self._keep_alive.cancel()
-        if self._conversation is not None:
-            self._conversation.interrupt()
-        self._news.set()
+        if self._handler is not None:
+            self._handler.interrupt()
+        self._input_event.set()
         self._writable.set()
 
     def pause_writing(self) -> None:
@@ -132,62 +132,62 @@ class BoltConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._received += len(data)
-        if self._conversation is None:
-            data = self._shake_hands(data)
-        if self._conversation is None or self._refused is not None:
+        if self._handler is None:
+            data = self._read_handshake(data)
+        if self._handler is None or self._refused is not None:
             return
         self._chunks.feed(data)
-        self._take_in(self._conversation, len(data))
+        self._queue_messages(self._handler, len(data))
         if len(data) > GREETING_BYTES_MAX:  # uvloop would read 32 times in a row
             self.transport.pause_reading()
-            self._loop.call_soon(self._read_on)
+            self._loop.call_soon(self._resume_reading)
         if self._working is None and (self._waiting or self._refused):
-            self._working = spawn(self._work(self._conversation), self._server.tasks)
+            self._working = spawn(self._work(self._handler), self._server.tasks)
         if self._keep_alive is None:
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
-        self._news.set()
+        self._input_event.set()
 
     # Input.
 
-    def _shake_hands(self, data: bytes) -> bytes:
+    def _read_handshake(self, data: bytes) -> bytes:
         """Process the handshake, and return the bytes that follow it."""
         said = self._handshake = self._handshake + data
         if not MAGIC.startswith(said[: len(MAGIC)]):
-            self._hang_up(_NO_HTTP if said[:3].isalpha() else b"")
+            self._disconnect(_NO_HTTP if said[:3].isalpha() else b"")
         elif len(said) >= HANDSHAKE_BYTES:
             self._handshake = b""
             version = agree(said[len(MAGIC) : HANDSHAKE_BYTES])
             if version is None:
-                self._hang_up(NO_VERSION)
+                self._disconnect(NO_VERSION)
             else:
                 self.transport.write(bytes(version))
                 client = self.transport.get_extra_info("peername")
-                self._conversation = BoltHandler(self._gateway, version, client, self._flush)
+                self._handler = BoltHandler(self._gateway, version, client, self._flush)
         return said[HANDSHAKE_BYTES:]
 
-    def _take_in(self, conversation: BoltHandler, size: int = 0) -> None:
+    def _queue_messages(self, handler: BoltHandler, size: int = 0) -> None:
         """Queue complete messages while there is room. ``size`` bytes have just arrived."""
-        is_known = conversation.session.is_known
+        is_authenticated = handler.session.is_authenticated
         limits = self._gateway.database.config.limits
-        bytes_max = limits.body_bytes_max if is_known else GREETING_BYTES_MAX
+        bytes_max = limits.body_bytes_max if is_authenticated else GREETING_BYTES_MAX
         try:
-            conversation.receives(size, may_refuse=len(self._chunks) > AHEAD_BYTES_MAX)
+            handler.receives(size, may_refuse=len(self._chunks) > AHEAD_BYTES_MAX)
             while self._has_room() and (message := self._chunks.next(bytes_max)):
                 self._waiting.append(message)
                 if message == RESET:
-                    conversation.interrupt()
+                    handler.interrupt()
         except KotobaError as error:
             self._refused = error
-        self._read_on()
+        self._resume_reading()
 
     def _has_room(self) -> bool:
         if self._refused is not None:
             return False
-        if self._conversation is None or not self._conversation.session.is_known:
+        if self._handler is None or not self._handler.session.is_authenticated:
             return not self._waiting and not self._is_answering
         return len(self._waiting) < AHEAD_MAX and sum(map(len, self._waiting)) < AHEAD_BYTES_MAX
 
-    def _read_on(self) -> None:
+    def _resume_reading(self) -> None:
         if self.transport.is_closing():
             return
         if self._has_room() or self._refused is not None:  # after an error, input is discarded
@@ -197,60 +197,60 @@ class BoltConnection(asyncio.Protocol):
 
     # Output.
 
-    async def _work(self, conversation: BoltHandler) -> None:
+    async def _work(self, handler: BoltHandler) -> None:
         """Handle messages while any are queued, or a transaction or result is open."""
         try:
-            while await self._next(conversation):
-                await self._answer(conversation)
+            while await self._next(handler):
+                await self._answer(handler)
         except BaseException:
             self.transport.abort()
             raise
         finally:
             self._working = None
-            self._rest(conversation)
+            self._rest(handler)
 
-    async def _next(self, conversation: BoltHandler) -> bool:
+    async def _next(self, handler: BoltHandler) -> bool:
         """Wait for the next message. Return False if there is nothing left to do."""
-        session = conversation.session
+        session = handler.session
         while session.state is not State.DEFUNCT and not self.transport.is_closing():
             if self._waiting:
                 return True
             if self._refused is not None:
-                conversation.refuse(self._refused)
+                handler.refuse(self._refused)
                 break
-            self._send(conversation)
+            self._send(handler)
             if not session.holds:
                 break
-            self._news.clear()
-            await self._news.wait()
+            self._input_event.clear()
+            await self._input_event.wait()
         return False
 
-    async def _answer(self, conversation: BoltHandler) -> None:
-        if conversation.session.is_known:
-            self._all.asks(self)
+    async def _answer(self, handler: BoltHandler) -> None:
+        if handler.session.is_authenticated:
+            self._connections.mark_busy(self)
         self._is_answering = True
-        if len(conversation.out) >= OUT_BYTES:
-            self._send(conversation)
+        if len(handler.out) >= OUT_BYTES:
+            self._send(handler)
         await self._writable.wait()
         message = self._waiting.popleft()
-        self._take_in(conversation)  # a RESET or a disconnect behind a large message must be seen
-        await conversation.answer(message)
+        self._queue_messages(handler)  # a RESET or a disconnect behind a large message must be seen
+        await handler.answer(message)
         self._is_answering = False
-        if conversation.session.is_known:
+        if handler.session.is_authenticated:
             self._since = self._loop.time()
         if self._chunks or not self.transport.is_reading():
             await asyncio.sleep(0)  # a client that keeps sending must not hold the loop
-        self._take_in(conversation)
+        self._queue_messages(handler)
 
-    def _send(self, conversation: BoltHandler) -> None:
-        if conversation.out:
-            self.transport.write(bytes(conversation.out))
-            conversation.out.clear()
+    def _send(self, handler: BoltHandler) -> None:
+        if handler.out:
+            self.transport.write(bytes(handler.out))
+            handler.out.clear()
 
     async def _flush(self) -> None:
         """Send the buffered messages, and wait until the transport accepts more."""
-        assert self._conversation is not None
-        self._send(self._conversation)
+        assert self._handler is not None
+        self._send(self._handler)
         await asyncio.sleep(0)  # the transport defers a write to the end of the loop iteration
         await self._writable.wait()
 
@@ -259,22 +259,22 @@ class BoltConnection(asyncio.Protocol):
         a NOOP never lands inside one."""
         self._keep_alive = None
         is_pending = self._is_answering or self._waiting or self._chunks
-        if is_pending and self._conversation and self._conversation.session.is_known:
+        if is_pending and self._handler and self._handler.session.is_authenticated:
             if self._writable.is_set():
                 self.transport.write(NOOP)
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
 
-    def _rest(self, conversation: BoltHandler) -> None:
-        session = conversation.session
+    def _rest(self, handler: BoltHandler) -> None:
+        session = handler.session
         if session.state is State.DEFUNCT or self._is_stopping or self.transport.is_closing():
-            conversation.end()
-            self._hang_up(bytes(conversation.out))
-        elif session.is_known:
-            self._all.pools(self)
+            handler.end()
+            self._disconnect(bytes(handler.out))
+        elif session.is_authenticated:
+            self._connections.mark_pooled(self)
         else:
-            self._all.rests(self)
+            self._connections.mark_idle(self)
 
-    def _hang_up(self, last: bytes) -> None:
+    def _disconnect(self, last: bytes) -> None:
         self.transport.write(last)
         if self._refused is None or self.transport.is_closing():
             self.transport.close()

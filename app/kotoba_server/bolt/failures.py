@@ -34,10 +34,10 @@ from cluster_core.errors import (
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized, problem_document
 
-__all__ = ["BadBookmark", "Interrupted", "NoDatabase", "OnlyReads", "failure_of"]
+__all__ = ["BadBookmark", "Interrupted", "NoDatabase", "WriteInReadMode", "failure_of"]
 
 _WITH_GQL: Final = Version(5, 7)
-_TOLD: Final = ("code", "cypher", "limit", "name", "setting", "existing", "id")
+_PROBLEM_FIELDS: Final = ("code", "cypher", "limit", "name", "setting", "existing", "id")
 """Fields of the problem document that are passed to the client."""
 
 
@@ -45,7 +45,7 @@ class BadBookmark(InvalidRequest):
     pass
 
 
-class OnlyReads(InvalidRequest):
+class WriteInReadMode(InvalidRequest):
     """A write statement was sent in read access mode."""
 
 
@@ -80,7 +80,7 @@ class _Code(NamedTuple):
 _CONSTRAINT: Final = _Code("ClientError.Schema.ConstraintValidationFailed", _DATA)
 _BOOKMARK: Final = _Code("ClientError.Transaction.InvalidBookmark", _DATA)
 _BUSY: Final = _Code("TransientError.Request.NoThreadsAvailable", _ROLLBACK)
-_ELSEWHERE: Final = _Code("TransientError.General.DatabaseUnavailable", _CONNECTION)
+_UNAVAILABLE: Final = _Code("TransientError.General.DatabaseUnavailable", _CONNECTION)
 """Makes a driver avoid this server until it refreshes its routing table."""
 _MAYBE_COMMITTED: Final = _Code("DatabaseError.Transaction.TransactionCommitFailed", _UNKNOWN)
 
@@ -101,7 +101,7 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     Violation: _Code("ClientError.Request.Invalid", _CONNECTION),
     Unauthorized: _Code("ClientError.Security.Unauthorized", _RULE),
     Forbidden: _Code("ClientError.Security.Forbidden", _RULE),
-    OnlyReads: _Code("ClientError.Statement.AccessMode", _RULE),
+    WriteInReadMode: _Code("ClientError.Statement.AccessMode", _RULE),
     NoDatabase: _Code("ClientError.Database.DatabaseNotFound", _RULE),
     Interrupted: _Code("ClientError.Transaction.Terminated", _ROLLBACK),
     NeedsImplicitTransaction: _Code("DatabaseError.Transaction.TransactionStartFailed", _RULE),
@@ -115,8 +115,8 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     ReadOnly: _Code("ClientError.General.ForbiddenOnReadOnlyDatabase", _RULE),
     Overloaded: _BUSY,
     RateLimited: _BUSY,
-    RetryError: _ELSEWHERE,
-    Unreachable: _ELSEWHERE,
+    RetryError: _UNAVAILABLE,
+    Unreachable: _UNAVAILABLE,
     OutcomeUnknown: _Code("ClientError.Transaction.TransactionTimedOut", _ROLLBACK),
     KotobaError: _Code("DatabaseError.General.UnknownError", _UNEXPECTED),
 }
@@ -135,7 +135,7 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
         message = f"It is not known whether this was committed: {message}"
     if "line" in (place := problem.get("cypher", {})):
         message += f" (line {place['line']}, column {place['column']})"
-    said = {"message": message, "kotoba": {k: problem[k] for k in _TOLD if k in problem}}
+    said = {"message": message, "kotoba": {k: problem[k] for k in _PROBLEM_FIELDS if k in problem}}
     if version < _WITH_GQL:
         return {"code": f"Neo.{code.name}", **said}
     classification = code.name.partition("Error")[0].upper() + "_ERROR"

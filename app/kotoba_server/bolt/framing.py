@@ -76,15 +76,15 @@ class Chunks:
     """Reassembles messages from chunked input."""
 
     def __init__(self) -> None:
-        self._come = bytearray()
+        self._buffer = bytearray()
         self._message = bytearray()
 
     def feed(self, data: bytes) -> None:
-        self._come += data
+        self._buffer += data
 
     def __len__(self) -> int:
         """Return the number of buffered bytes."""
-        return len(self._come) + len(self._message)
+        return len(self._buffer) + len(self._message)
 
     def next(self, bytes_max: int) -> bytes | None:
         """Return the next message, or None if it is incomplete.
@@ -92,13 +92,13 @@ class Chunks:
         Raises TooLarge as soon as a chunk header exceeds ``bytes_max``, and Violation for a flood
         of tiny chunks.
         """
-        come, message = self._come, self._message
+        come, message = self._buffer, self._message
         for _ in range(min(CHUNKS_AT_ONCE_MAX, 16 + bytes_max // 1_000)):
             if len(come) < 2:
                 return None
             size = come[0] << 8 | come[1]
             if len(message) + size > bytes_max:
-                raise TooLarge(f"A message may have {bytes_max} bytes here", limit=bytes_max)
+                raise TooLarge(f"The message exceeds {bytes_max} bytes", limit=bytes_max)
             if len(come) < 2 + size:
                 return None
             message += come[2 : 2 + size]
@@ -106,4 +106,4 @@ class Chunks:
             if not size and message:  # an empty chunk on its own is a keep-alive
                 self._message = bytearray()
                 return bytes(message)
-        raise Violation("The chunks of a message must be larger")
+        raise Violation("The message has too many small chunks")

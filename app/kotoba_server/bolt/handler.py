@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from cluster_core.errors import KotobaError, TooLarge
 from kotoba_server.bolt import messages
-from kotoba_server.bolt.failures import Interrupted, NoDatabase, OnlyReads, failure_of
+from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
 from kotoba_server.bolt.messages import Options, Request, Token
 from kotoba_server.bolt.packstream import Structure, unpack, writer
@@ -93,7 +93,7 @@ class BoltHandler:
         """True if the current message may already have committed something."""
         self._has_committed = False
         """True if the streaming statement has committed. No later error may suggest otherwise."""
-        self._patience: asyncio.Timeout | None = None
+        self._cancel_scope: asyncio.Timeout | None = None
 
     async def answer(self, data: bytes) -> None:
         """Execute the message in ``data`` and buffer its response."""
@@ -107,24 +107,24 @@ class BoltHandler:
             elif self.session.admits(request):
                 metadata = await self._do(request)
                 self.session.succeed(request)
-                self._say(messages.success(metadata))
+                self._respond(messages.success(metadata))
                 if name in _COUNTED:
                     self._metrics.observe("bolt", name, 200, perf_counter() - started)
             else:
-                self._say(messages.IGNORED)
+                self._respond(messages.IGNORED)
         except Exception as exception:
             del self.out[self._response_start :]
             error = presentable(exception, doing=f"answering {name} of Bolt")
             self._fail(error, is_ignored=was_ignoring)
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
-        if self.session.is_known:
+        if self.session.is_authenticated:
             self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
         if not self.session.holds:
-            self._let_go()
+            self._release()
 
     def receives(self, size: int, *, may_refuse: bool) -> None:
         """Charge ``size`` received bytes to the key. Raises RateLimited only if ``may_refuse``."""
-        if not self.session.is_known:
+        if not self.session.is_authenticated:
             return
         if may_refuse:
             self._access.require_bytes(self._scope)
@@ -133,21 +133,23 @@ class BoltHandler:
     def interrupt(self) -> None:
         """Cancel the running statement, unless it commits, because the client stopped waiting."""
         self.session.interrupt()
-        if self._patience is not None and not self._patience.expired():
-            self._patience.reschedule(0)
+        if self._cancel_scope is not None and not self._cancel_scope.expired():
+            self._cancel_scope.reschedule(0)
 
     def refuse(self, error: KotobaError) -> None:
         """Report ``error`` and end the session."""
         self._access.audit.note_refusal(self._scope, error)
-        self._say(messages.failure(failure_of(error, self.session.version, commits=False)))
+        self._respond(messages.failure(failure_of(error, self.session.version, commits=False)))
         self.end()
 
     def end(self) -> None:
-        self.session.fail(for_good=True)
-        self._let_go()
+        self.session.fail(fatal=True)
+        self._release()
 
     async def _read(self, data: bytes) -> Request:
-        reading = unpack(data, revive, VALUES_MAX if self.session.is_known else GREETING_VALUES_MAX)
+        reading = unpack(
+            data, revive, VALUES_MAX if self.session.is_authenticated else GREETING_VALUES_MAX
+        )
         try:
             while True:
                 next(reading)
@@ -199,7 +201,7 @@ class BoltHandler:
         with self._access.audit.noting_refusals(self._scope):
             self._access.check(self._scope)
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         if self._transaction is not None:
             self._transaction.rollback()
             self._transaction = None
@@ -211,7 +213,7 @@ class BoltHandler:
 
     def _begin(self, options: Options) -> None:
         self._admit()
-        self._take_up(options)
+        self._apply_options(options)
         self._transaction = self._database.begin_cypher(
             read_only=self._only_reads,
             session=session_in(options.bookmarks or ()),
@@ -223,11 +225,11 @@ class BoltHandler:
     async def _run(self, run: messages.Run) -> dict[str, Any]:
         self._admit()
         if self._transaction is None:
-            self._take_up(run.options)
+            self._apply_options(run.options)
         result = await self._execute(run)
         if result.bound is not None:
             raise TooLarge(
-                f"The answer is larger than a node gives at once ({result.bound}): ask for less, "
+                f"The result exceeds the server's limit ({result.bound}). Request fewer rows "
                 "with WHERE and LIMIT"
             )
         summary = summary_of(result, self.session.version)
@@ -242,14 +244,16 @@ class BoltHandler:
         kind = await self._database.cypher_access(run.statement)
         with self._access.authorizing_statement(self._scope, kind):
             if kind != "read" and self._only_reads:
-                raise OnlyReads("Writing in read access mode not allowed: use a write transaction")
+                raise WriteInReadMode(
+                    "Writing in read access mode not allowed: use a write transaction"
+                )
             if self._transaction is not None:
                 self._commits = kind == "schema"
-                async with self._while_wanted():
+                async with self._interruptible():
                     return await self._transaction.run(run.statement, run.parameters)
             session = session_in(run.options.bookmarks or ())
             self._commits = kind != "read"
-            async with self._while_wanted():
+            async with self._interruptible():
                 return await self._database.execute_cypher(
                     run.statement,
                     run.parameters,
@@ -264,7 +268,7 @@ class BoltHandler:
         self._commits = not self._only_reads
         return {"bookmark": bookmark_of(await self._transaction.commit())}
 
-    async def _take(self, wanted: messages.Wanted, *, sends: bool) -> dict[str, Any]:
+    async def _take(self, wanted: messages.RowRange, *, sends: bool) -> dict[str, Any]:
         if not self._has_committed:
             self._check()
         rows, summary = self.session.take(wanted)
@@ -298,18 +302,18 @@ class BoltHandler:
         self._admit()
         options = route.options or Options()
         is_system = (options.db or "").lower() == SYSTEM_DATABASE
-        self._take_up(replace(options, db=None) if is_system else options)
+        self._apply_options(replace(options, db=None) if is_system else options)
         return routing_table(
             SYSTEM_DATABASE if is_system else DATABASE,
             self._database.bolt_addresses(),
             route.context.get("address"),
         )
 
-    def _take_up(self, options: Options) -> None:
+    def _apply_options(self, options: Options) -> None:
         if options.db and options.db.lower() != DATABASE:
             raise NoDatabase(f"Database does not exist. A cluster has one database, {DATABASE}")
         if options.imp_user:
-            raise Forbidden("Nobody can act as another user here: log on with that one's API key")
+            raise Forbidden("Impersonation is not supported. Log on with that user's API key")
         self._only_reads = options.mode == "r"
 
     def _timeout_of(self, options: Options) -> int | None:
@@ -317,34 +321,34 @@ class BoltHandler:
         return None if options.tx_timeout is None else min(options.tx_timeout or longest, longest)
 
     @asynccontextmanager
-    async def _while_wanted(self) -> AsyncIterator[None]:
+    async def _interruptible(self) -> AsyncIterator[None]:
         """Raise Interrupted after :meth:`interrupt`. A statement that commits runs to its end."""
         if self.session.ignores:
-            raise Interrupted("The statement was not begun, as the client asked")
+            raise Interrupted("The client cancelled the statement before it started")
         patience = asyncio.timeout(None)
         try:
             async with patience:
-                self._patience = None if self._commits else patience
+                self._cancel_scope = None if self._commits else patience
                 yield
         except TimeoutError:
             if patience.expired():
-                raise Interrupted("The statement was given up, as the client asked") from None
+                raise Interrupted("The client cancelled the statement") from None
             raise
         finally:
-            self._patience = None
+            self._cancel_scope = None
 
     # Responses.
 
     def _fail(self, error: KotobaError, *, is_ignored: bool) -> None:
         is_final = isinstance(error, Violation | Unauthorized)
         if is_ignored and not is_final:
-            self._say(messages.IGNORED)
+            self._respond(messages.IGNORED)
         else:
             said = failure_of(error, self.session.version, commits=self._commits)
-            self._say(messages.failure(said))
-        self.session.fail(for_good=is_final)
+            self._respond(messages.failure(said))
+        self.session.fail(fatal=is_final)
 
-    def _say(self, message: Structure) -> None:
+    def _respond(self, message: Structure) -> None:
         for _ in write_nested(self._framed((message,)), self.out, _write):
             pass  # too short to need yielding
 

@@ -28,10 +28,10 @@ __all__ = [
     "Reset",
     "Rollback",
     "Route",
+    "RowRange",
     "Run",
     "Telemetry",
     "Token",
-    "Wanted",
     "failure",
     "record",
     "request_of",
@@ -62,7 +62,7 @@ class Options(msgspec.Struct, frozen=True):
     imp_user: str | None = None
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class RowRange(msgspec.Struct, frozen=True):
     """Selects ``n`` rows (-1: all) of the result ``qid`` (-1: the latest)."""
 
     n: Annotated[int, msgspec.Meta(ge=-1)]
@@ -105,11 +105,11 @@ class Run(Request, frozen=True):
 
 
 class Pull(Request, frozen=True):
-    wanted: Wanted
+    wanted: RowRange
 
 
 class Discard(Request, frozen=True):
-    wanted: Wanted
+    wanted: RowRange
 
 
 class Begin(Request, frozen=True):
@@ -158,11 +158,11 @@ def request_of(message: Structure) -> Request:
     """Convert a decoded message to a typed request. Raises Violation."""
     kind = _REQUESTS.get(message.tag)
     if kind is None:
-        raise Violation(f"There is no message {message.tag:02X}")
+        raise Violation(f"Unknown message type {message.tag:02X}")
     try:
         return msgspec.convert(message.fields, kind)
     except msgspec.ValidationError as error:
-        raise Violation(f"This is no {kind.__name__.upper()}: {error}") from None
+        raise Violation(f"Invalid {kind.__name__.upper()} message: {error}") from None
 
 
 IGNORED: Final = Structure(0x7E, ())

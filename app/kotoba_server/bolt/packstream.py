@@ -154,14 +154,14 @@ def _unpack(
             elif at == len(data):
                 return Structure(whole.tag, whole.items)
             else:
-                raise Violation("A message goes on after its end")
+                raise Violation("The message has trailing bytes")
 
 
 def _check_bounds(values: int, values_max: int, depth: int) -> None:
     if values > values_max:
-        raise TooLarge(f"A message may have {values_max} values", limit=values_max)
+        raise TooLarge(f"The message has more than {values_max} values", limit=values_max)
     if depth >= DEPTH_MAX:
-        raise TooLarge(f"A message may be nested {DEPTH_MAX} deep", limit=DEPTH_MAX)
+        raise TooLarge(f"The message is nested more than {DEPTH_MAX} deep", limit=DEPTH_MAX)
 
 
 def _read(data: bytes, at: int) -> tuple[Any, int]:
@@ -180,7 +180,7 @@ def _read(data: bytes, at: int) -> tuple[Any, int]:
         kind, number = _SIZES[marker]
         size, at = number.unpack_from(data, at)[0], at + number.size
     else:
-        raise Violation(f"No value begins with the byte {marker:02X}")
+        raise Violation(f"Unknown PackStream marker {marker:02X}")
     if kind == _STRUCTURE:
         return _Open(kind, data[at], size, []), at + 1
     if kind in (_LIST, _MAP):

@@ -36,12 +36,12 @@ from kotoba_server.bolt.messages import (
     Reset,
     Rollback,
     Route,
+    RowRange,
     Run,
     Telemetry,
-    Wanted,
 )
 
-__all__ = ["OPEN_RESULTS_MAX", "Portion", "Session", "State"]
+__all__ = ["OPEN_RESULTS_MAX", "RowBatch", "Session", "State"]
 
 OPEN_RESULTS_MAX: Final = 8
 """Unfinished results allowed in one transaction. Each is held in memory."""
@@ -81,7 +81,7 @@ _AFTER: Final[dict[tuple[State, type[Request]], State]] = {
 }
 
 
-class Portion(NamedTuple):
+class RowBatch(NamedTuple):
     """A batch of result rows. The last batch carries the ``summary``."""
 
     rows: Sequence[Any]
@@ -115,7 +115,7 @@ class Session:
         return self.version >= _WITH_LOGON
 
     @property
-    def is_known(self) -> bool:
+    def is_authenticated(self) -> bool:
         """True if the client is authenticated."""
         return self.state not in (State.NEGOTIATION, State.AUTHENTICATION, State.DEFUNCT)
 
@@ -127,7 +127,7 @@ class Session:
     @property
     def ignores(self) -> bool:
         """True if requests are ignored until RESET."""
-        return self.state is State.FAILED or (self._resets > 0 and self.is_known)
+        return self.state is State.FAILED or (self._resets > 0 and self.is_authenticated)
 
     def interrupt(self) -> None:
         """Record that a RESET has arrived, possibly behind other messages."""
@@ -141,10 +141,10 @@ class Session:
         elif self.ignores:
             return False
         if (self.state, kind) not in _AFTER or (kind is Logoff and not self.has_logon):
-            raise Violation(f"{request.name} cannot come in the state {self.state.name}")
+            raise Violation(f"{request.name} is not allowed in the state {self.state.name}")
         if kind is Run and len(self._results) >= OPEN_RESULTS_MAX:
             raise TooLarge(
-                f"A transaction may have {OPEN_RESULTS_MAX} results that are not read to their end",
+                f"A transaction may have at most {OPEN_RESULTS_MAX} unconsumed results",
                 limit=OPEN_RESULTS_MAX,
             )
         return True
@@ -155,8 +155,8 @@ class Session:
         is_greeted = type(request) is Hello and not self.has_logon
         self._enter(State.READY if is_read or is_greeted else state)
 
-    def fail(self, *, for_good: bool = False) -> None:
-        self._enter(State.FAILED if self.is_known and not for_good else State.DEFUNCT)
+    def fail(self, *, fatal: bool = False) -> None:
+        self._enter(State.FAILED if self.is_authenticated and not fatal else State.DEFUNCT)
 
     def _enter(self, state: State) -> None:
         self.state = state
@@ -170,7 +170,7 @@ class Session:
         self._results[self._last] = _Result(rows, summary)
         return self._last
 
-    def take(self, wanted: Wanted) -> Portion:
+    def take(self, wanted: RowRange) -> RowBatch:
         """Return the next rows. Raises Violation if the result is not open."""
         number = self._last if wanted.qid == -1 else wanted.qid
         result = self._results.get(number)
@@ -179,5 +179,5 @@ class Session:
         end = len(result.rows) if wanted.n == -1 else result.taken + wanted.n
         rows, result.taken = result.rows[result.taken : end], end
         if end < len(result.rows):
-            return Portion(rows, None)
-        return Portion(rows, self._results.pop(number).summary)
+            return RowBatch(rows, None)
+        return RowBatch(rows, self._results.pop(number).summary)

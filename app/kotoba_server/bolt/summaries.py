@@ -74,7 +74,7 @@ def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
             default=None,
         )
     except InvalidRequest:
-        raise BadBookmark("This is no bookmark of this database") from None
+        raise BadBookmark("The bookmark is not from this database") from None
 
 
 def summary_of(result: CypherResult, version: Version) -> dict[str, Any]:

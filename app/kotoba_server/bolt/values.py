@@ -124,12 +124,12 @@ def revive(structure: Structure) -> Datum:
     """Convert a structure from a client to a Cypher value. Raises CypherError or Violation."""
     tag = chr(structure.tag)
     if tag in "XY":
-        raise type_error("this database has no points: give a list or a map of the coordinates")
+        raise type_error("points are not supported; pass a list or a map of the coordinates")
     if tag in "NRrP":
-        raise type_error("nodes, relationships and paths are no parameters: give an element id")
+        raise type_error("nodes, relationships and paths cannot be parameters; pass an element id")
     make, kinds = _VALUES.get(tag, (None, ()))
     if make is None or tuple(map(type, structure.fields)) != kinds:
-        raise Violation(f"The structure {structure.tag:02X} with these fields is no value")
+        raise Violation(f"The structure {structure.tag:02X} is unknown or has invalid fields")
     try:
         return make(*structure.fields)
     except ValueError as error:

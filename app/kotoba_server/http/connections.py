@@ -26,8 +26,8 @@ GRACE_S: Final = 10.0
 BYTES_PER_S_MIN: Final = 16 << 10
 """Minimum average transfer rate of a request body or a response."""
 
-FULL_LOOK_S: Final = 0.01
-LOOKS_PER_TURN: Final = 500
+FULL_POLL_S: Final = 0.01
+CHECKS_PER_TURN: Final = 500
 """Connections checked per event-loop iteration, at about 1 µs each."""
 
 
@@ -94,42 +94,42 @@ class Connections:
         self._connected = connected
         self._now = asyncio.get_running_loop().time
 
-    def arrives(self, guest: TrackedConnection, accepted: socket.socket) -> None:
-        self.arriving[guest] = self._now(), accepted
+    def mark_arriving(self, connection: TrackedConnection, accepted: socket.socket) -> None:
+        self.arriving[connection] = self._now(), accepted
 
-    def came(self, guest: TrackedConnection) -> None:
+    def mark_connected(self, connection: TrackedConnection) -> None:
         """Register a new connection. It is evictable at once, unless a request came with it."""
-        self.arriving.pop(guest, None)
-        self.idle[guest] = self._now() - IDLE_S_MIN
+        self.arriving.pop(connection, None)
+        self.idle[connection] = self._now() - IDLE_S_MIN
 
-    def rests(self, guest: TrackedConnection) -> None:
+    def mark_idle(self, connection: TrackedConnection) -> None:
         """Mark a connection as idle: its response is complete (for a peer stream, the stream has
         ended), or it is reading a response that needs no authentication.
         """
-        self.streams.discard(guest)
-        self._rests_from(self._now(), guest)
+        self.streams.discard(connection)
+        self._idle_from(self._now(), connection)
 
-    def _rests_from(self, moment: float, guest: TrackedConnection) -> None:
-        self.idle.pop(guest, None)  # move it to the end
-        self.idle[guest] = moment
+    def _idle_from(self, moment: float, connection: TrackedConnection) -> None:
+        self.idle.pop(connection, None)  # move it to the end
+        self.idle[connection] = moment
 
-    def pools(self, guest: TrackedConnection) -> None:
+    def mark_pooled(self, connection: TrackedConnection) -> None:
         """Mark a connection as idle in a driver's pool, which expects it to stay open for long."""
-        self.asks(guest)
-        self.pooled[guest] = self._now()
+        self.mark_busy(connection)
+        self.pooled[connection] = self._now()
 
-    def asks(self, guest: TrackedConnection) -> None:
-        self.idle.pop(guest, None)
-        self.pooled.pop(guest, None)
+    def mark_busy(self, connection: TrackedConnection) -> None:
+        self.idle.pop(connection, None)
+        self.pooled.pop(connection, None)
 
-    def lasts(self, guest: TrackedConnection) -> None:
+    def mark_peer_stream(self, connection: TrackedConnection) -> None:
         """Exempt a peer stream from all limits. Call this only after authentication."""
-        if guest in self._connected:
-            self.streams.add(guest)
+        if connection in self._connected:
+            self.streams.add(connection)
 
-    def left(self, guest: TrackedConnection) -> None:
-        self.asks(guest)
-        self.streams.discard(guest)
+    def remove(self, connection: TrackedConnection) -> None:
+        self.mark_busy(connection)
+        self.streams.discard(connection)
 
     def count(self) -> int:
         """Count connections, excluding peer streams."""
@@ -143,9 +143,9 @@ class Connections:
             elif self.count() < self.arrivals_max:
                 return
             else:
-                await asyncio.sleep(FULL_LOOK_S)
+                await asyncio.sleep(FULL_POLL_S)
 
-    def has_place(self) -> bool:
+    def has_slot(self) -> bool:
         """Return True if an accepted client may stay, evicting another one if necessary."""
         return self.count() <= self.clients_max or self._make_room()
 
@@ -156,15 +156,15 @@ class Connections:
         longest = next(iter(self.arriving), None)
         if longest is None or self._now() - self.arriving[longest][0] < IDLE_S_MIN:
             return False
-        self._turn_away(longest)
+        self._abort_arriving(longest)
         return True
 
-    def end_arriving(self) -> None:
-        for guest in list(self.arriving):
-            self._turn_away(guest)
+    def abort_arriving(self) -> None:
+        for connection in list(self.arriving):
+            self._abort_arriving(connection)
 
-    def _turn_away(self, guest: TrackedConnection) -> None:
-        _, accepted = self.arriving.pop(guest)
+    def _abort_arriving(self, connection: TrackedConnection) -> None:
+        _, accepted = self.arriving.pop(connection)
         with contextlib.suppress(OSError):  # it may be gone already
             accepted.shutdown(socket.SHUT_RDWR)  # fails the handshake, which closes the socket
 
@@ -175,25 +175,25 @@ class Connections:
         self._end(longest)
         return True
 
-    async def end_late_ones(self, now: float) -> None:
+    async def close_overdue(self, now: float) -> None:
         """Close connections that send or read too slowly, or have been idle for too long."""
-        for number, guest in enumerate(list(self._connected), start=1):
-            if number % LOOKS_PER_TURN == 0:
+        for number, connection in enumerate(list(self._connected), start=1):
+            if number % CHECKS_PER_TURN == 0:
                 await asyncio.sleep(0)
-            if guest.is_late(now):
-                self._end(guest)
-            elif guest in self.idle and not guest.transport.is_taken():
-                self._rests_from(now, guest)  # still reading its response
-        for guest in list(self._idle_before(now - IDLE_S_MAX)):
-            self._end(guest)
+            if connection.is_late(now):
+                self._end(connection)
+            elif connection in self.idle and not connection.transport.is_drained():
+                self._idle_from(now, connection)  # still reading its response
+        for connection in list(self._idle_before(now - IDLE_S_MAX)):
+            self._end(connection)
 
     def _idle_before(self, moment: float) -> Iterator[TrackedConnection]:
-        for guest, since in self.idle.items():
+        for connection, since in self.idle.items():
             if since > moment:
                 return
-            yield guest
+            yield connection
 
-    def _end(self, guest: TrackedConnection) -> None:
+    def _end(self, connection: TrackedConnection) -> None:
         """Abort the connection; closing it would wait until the client has read all output."""
-        self.asks(guest)
-        guest.transport.abort()
+        self.mark_busy(connection)
+        connection.transport.abort()

@@ -19,14 +19,14 @@ from uvicorn.protocols.http.httptools_impl import (
     RequestResponseCycle,
 )
 
-__all__ = ["PEERS", "Exchange", "Prompt", "WholeRequest", "read_whole", "with_headers"]
+__all__ = ["PEERS", "Exchange", "FastPath", "WholeRequest", "read_whole", "with_headers"]
 
 PEERS: Final = b"/internal/"
 """Path prefix of peer requests, whose connections have separate limits."""
 
 HEAD_BYTES_MAX: Final = 4 << 10
-REMEMBERED_MAX: Final = 256
-REMEMBERED_BYTES_MAX: Final = 1 << 10
+HEADER_CACHE_SIZE: Final = 256
+CACHED_HEADER_BYTES_MAX: Final = 1 << 10
 """Largest header block that is cached. Clients repeat their headers, but the parsed form takes up
 to 25 times the space.
 """
@@ -40,7 +40,7 @@ _QUERY: Final = bytes(set(range(0x21, 0x7F)) - set(b"#"))
 _NAME: Final = b"!#$&'*+-.^_`|~0123456789abcdefghijklmnopqrstuvwxyz"
 _TEXT: Final = bytes((0x09, *range(0x20, 0x7F), *range(0x80, 0x100)))
 
-_TELLING: Final = frozenset(
+_SPECIAL_HEADERS: Final = frozenset(
     (b"transfer-encoding", b"expect", b"upgrade", b"trailer", b"te", b"proxy-connection")
 )
 """Request headers that may change how a request is read or answered."""
@@ -75,7 +75,7 @@ def read_whole(data: bytes) -> WholeRequest | None:
         return None
     if not path.startswith(b"/") or path.startswith((b"//", PEERS)) or (mark and not query_string):
         return None
-    known = (_read_again if len(lines) <= REMEMBERED_BYTES_MAX else _read_headers)(lines)
+    known = (_read_again if len(lines) <= CACHED_HEADER_BYTES_MAX else _read_headers)(lines)
     if known is None or known[1] != len(body):
         return None
     return WholeRequest(method, path, query_string, known[0], body)
@@ -98,13 +98,13 @@ def _read_headers(lines: bytes) -> tuple[Headers, int] | None:
     return tuple(headers), length or 0
 
 
-_read_again: Final = lru_cache(maxsize=REMEMBERED_MAX)(_read_headers)
+_read_again: Final = lru_cache(maxsize=HEADER_CACHE_SIZE)(_read_headers)
 
 
 def _is_plain(name: bytes, value: bytes) -> bool:
     if not name or not value or name.translate(None, _NAME) or value.translate(None, _TEXT):
         return False
-    if name in _TELLING or value != value.strip():
+    if name in _SPECIAL_HEADERS or value != value.strip():
         return False
     return name != b"connection" or value.lower() == b"keep-alive"
 
@@ -157,7 +157,7 @@ class Exchange(RequestResponseCycle):
         start_task(self, app)
 
     @property
-    def is_prompt(self) -> bool:
+    def has_taskless_response(self) -> bool:
         """True if the response is pending and no task represents it."""
         return self._start_task is not None
 
@@ -211,5 +211,5 @@ def _nothing() -> None:
     pass
 
 
-Prompt = Callable[[Exchange], bool]
+FastPath = Callable[[Exchange], bool]
 """Fast-path handler. Returns True if it will send the response, possibly without a task."""

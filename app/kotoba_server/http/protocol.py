@@ -35,14 +35,14 @@ from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate
 from kotoba_server.http.exchange import (
     PEERS,
     Exchange,
-    Prompt,
+    FastPath,
     WholeRequest,
     read_whole,
     with_headers,
 )
 from kotoba_server.tls import name_in
 
-__all__ = ["HEAD_BYTES_MAX", "BoundedHttp", "BoundedWebSocket", "Holding"]
+__all__ = ["HEAD_BYTES_MAX", "BoundedHttp", "BoundedWebSocket", "CoalescingTransport"]
 
 HEAD_BYTES_MAX: Final = 64 << 10
 """Limit on the request line and all headers together."""
@@ -52,7 +52,7 @@ CHUNKS_MAX: Final = 8 << 10
 """Body chunks allowed in one read, which has at most 256 KiB. Each costs a microsecond or more, and
 only an attacker averages less than 32 bytes per chunk.
 """
-SAID_BYTES_MAX: Final = 16 << 10
+WEBSOCKET_BYTES_PER_S_MAX: Final = 16 << 10
 """Bytes that a WebSocket client may send per second. It needs only an API key and occasional pongs,
 while each 10-byte ping costs 10 µs and a reply.
 """
@@ -83,10 +83,10 @@ class BoundedHttp(HttpToolsProtocol):
     _sink: Callable[[bytes], None] | None = None
 
     def __init__(
-        self, connections: Connections, prompt: Prompt | None = None, **of_uvicorn: Any
+        self, connections: Connections, prompt: FastPath | None = None, **uvicorn_options: Any
     ) -> None:
-        super().__init__(**of_uvicorn)
-        self._all = connections
+        super().__init__(**uvicorn_options)
+        self._connections = connections
         self._prompt = prompt
         self._sending = MinimumRate()
         self._received = 0
@@ -115,20 +115,20 @@ class BoundedHttp(HttpToolsProtocol):
             and cycle.more_body
             and not cycle.response_complete
             and not self.flow.read_paused
-            and self not in self._all.streams
+            and self not in self._connections.streams
         )
 
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(Holding(transport))  # type: ignore[arg-type]
+        super().connection_made(CoalescingTransport(transport))  # type: ignore[arg-type]
         if name := name_in(transport.get_extra_info("peercert")):
             self._certified = name.node_id
-        self._all.came(self)
+        self._connections.mark_connected(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._all.left(self)
+        self._connections.remove(self)
 
     def data_received(self, data: bytes | memoryview) -> None:
         if self._refused is not None:
@@ -153,7 +153,7 @@ class BoundedHttp(HttpToolsProtocol):
             if self._in_head:
                 self._wait_for_head()
             if self._chunk_bytes > READ_BYTES_MAX:
-                self._let_others_on()
+                self._yield_to_loop()
 
     def _is_free(self) -> bool:
         """Return True if the data starts a new request that needs no admission, because the
@@ -169,7 +169,7 @@ class BoundedHttp(HttpToolsProtocol):
         )
 
     def _begin(self, request: WholeRequest) -> None:
-        self._all.asks(self)
+        self._connections.mark_busy(self)
         scope = {
             "type": "http",
             "asgi": {"version": self.asgi_version, "spec_version": "2.3"},
@@ -193,17 +193,19 @@ class BoundedHttp(HttpToolsProtocol):
             exchange.pass_to(self.app)
 
     @property
-    def is_prompt(self) -> bool:
+    def has_taskless_response(self) -> bool:
         """True if a response is pending that no task represents."""
-        return bool(self.pipeline) or (isinstance(self.cycle, Exchange) and self.cycle.is_prompt)
+        return bool(self.pipeline) or (
+            isinstance(self.cycle, Exchange) and self.cycle.has_taskless_response
+        )
 
-    def _let_others_on(self) -> None:
+    def _yield_to_loop(self) -> None:
         """Yield to the loop. uvloop would read 32 times in a row: seconds, with tiny chunks."""
         if not self.flow.read_paused and not self.transport.is_closing():
             self.transport.pause_reading()
-            self.loop.call_soon(self._read_on)
+            self.loop.call_soon(self._resume_reading)
 
-    def _read_on(self) -> None:
+    def _resume_reading(self) -> None:
         is_ours = self.transport.get_protocol() is self
         if is_ours and not self.flow.read_paused and not self.transport.is_closing():
             self.transport.resume_reading()
@@ -243,7 +245,7 @@ class BoundedHttp(HttpToolsProtocol):
         if self.transport.can_write_eof():
             self.transport.write_eof()
             self._head_since = self.loop.time()
-            self._all.rests(self)
+            self._connections.mark_idle(self)
         else:
             self.transport.close()
 
@@ -252,13 +254,13 @@ class BoundedHttp(HttpToolsProtocol):
         if self._owes_answer():  # that response would corrupt the WebSocket stream
             self.transport.close()
             return
-        self._all.left(self)  # the WebSocket protocol takes over the connection
+        self._connections.remove(self)  # the WebSocket protocol takes over the connection
         super().handle_websocket_upgrade()
         websocket: Any = self.transport.get_protocol()
         if websocket.conn.handshake_exc is not None and not self.transport.is_closing():
             self.send_400_response("Invalid WebSocket request received.")
         elif websocket.handshake_initiated and not websocket.close_sent:
-            websocket.waits(self._all)
+            websocket.waits(self._connections)
 
     # httptools
 
@@ -272,8 +274,8 @@ class BoundedHttp(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         if self.parser.should_upgrade() and self._offers_another_protocol():
             return  # the head is parsed again without the Upgrade header
-        self._all.asks(self)
-        self._refused = self._why_not()
+        self._connections.mark_busy(self)
+        self._refused = self._refusal()
         if self._refused is not None or len(self.pipeline) >= PIPELINED_MAX:
             raise _Refused
         self._end_head()
@@ -325,19 +327,19 @@ class BoundedHttp(HttpToolsProtocol):
         self._head_since = None
         self._later_bytes = 0
 
-    def _why_not(self) -> KotobaError | None:
+    def _refusal(self) -> KotobaError | None:
         if self._is_head_too_large():
             return _too_large()
         if self.url.startswith(PEERS):
             if self.url == STREAM:
                 self.scope["lasts"] = self._last  # type: ignore[typeddict-unknown-key]
                 self.scope["pours"] = partial(self._pour, self.scope)  # type: ignore[typeddict-unknown-key]
-        elif self.cycle is None and not self._all.has_place():
-            return Overloaded("All connections of this node are in use")
+        elif self.cycle is None and not self._connections.has_slot():
+            return Overloaded("All connections of this server are in use")
         return None
 
     def _last(self) -> None:
-        self._all.lasts(self)
+        self._connections.mark_peer_stream(self)
 
     def _pour(self, scope: object, sink: Callable[[bytes], None]) -> None:
         """Bypass ASGI, where each piece waits for a loop iteration and passes six coroutines."""
@@ -346,7 +348,7 @@ class BoundedHttp(HttpToolsProtocol):
 
     def _yield(self) -> None:
         if not self.transport.is_closing():
-            self._all.rests(self)
+            self._connections.mark_idle(self)
 
     def on_response_complete(self) -> None:
         """Do what uvicorn does, but without a keep-alive timer for each connection."""
@@ -355,11 +357,11 @@ class BoundedHttp(HttpToolsProtocol):
             return
         self.flow.resume_reading()
         if self.pipeline:
-            self._all.asks(self)
+            self._connections.mark_busy(self)
             cycle, app = self.pipeline.pop()
             self._start_asgi_task(cycle, app)
         else:
-            self._all.rests(self)
+            self._connections.mark_idle(self)
 
 
 class BoundedWebSocket(WebSocketsSansIOProtocol):
@@ -369,23 +371,23 @@ class BoundedWebSocket(WebSocketsSansIOProtocol):
     ``lasts`` from the scope.
     """
 
-    _all: Connections | None = None
-    _said = 0
+    _connections: Connections | None = None
+    _received_bytes = 0
     """Bytes received since the last deadline check."""
 
     def waits(self, connections: Connections) -> None:
-        self._all = connections
-        self._all.rests(self)
+        self._connections = connections
+        self._connections.mark_idle(self)
         self.scope["lasts"] = self._last  # type: ignore[typeddict-unknown-key]
 
     def _last(self) -> None:
-        assert self._all is not None
-        self._all.asks(self)
+        assert self._connections is not None
+        self._connections.mark_busy(self)
 
     def data_received(self, data: bytes) -> None:
-        if self._all is not None:  # otherwise this is the upgrade request
-            self._said += len(data)
-            if self._said > SAID_BYTES_MAX:
+        if self._connections is not None:  # otherwise this is the upgrade request
+            self._received_bytes += len(data)
+            if self._received_bytes > WEBSOCKET_BYTES_PER_S_MAX:
                 self.transport.abort()
                 return
         super().data_received(data)
@@ -400,11 +402,11 @@ class BoundedWebSocket(WebSocketsSansIOProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        if self._all is not None:
-            self._all.left(self)
+        if self._connections is not None:
+            self._connections.remove(self)
 
     def is_late(self, now: float) -> bool:
-        self._said = 0
+        self._received_bytes = 0
         return self.transport.is_late(now)  # type: ignore[attr-defined, no-any-return]
 
 
@@ -412,20 +414,20 @@ class _Refused(Exception):
     """Raised in a callback to stop the parser."""
 
 
-class Holding:
+class CoalescingTransport:
     """Write-coalescing transport: defers a write until the next one or the next loop iteration.
 
     This also helps complete responses. A write wakes the client, which may take over our core and
     its caches, so all responses of an iteration are computed first and then sent.
     """
 
-    __slots__ = ("_beneath", "_held", "_taking", "_transport", "_written", "is_closing")
+    __slots__ = ("_held", "_socket", "_taking", "_transport", "_written", "is_closing")
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
         self.is_closing = transport.is_closing
         has_tls = transport.get_extra_info("sslcontext") is not None
-        self._beneath = transport.get_extra_info("socket") if has_tls and _TCP_INFO else None
+        self._socket = transport.get_extra_info("socket") if has_tls and _TCP_INFO else None
         self._held = b""
         self._written = 0
         self._taking = MinimumRate()
@@ -435,7 +437,7 @@ class Holding:
         taken, left = self.progress()
         return not self._taking.is_kept(now, taken, owing=left > 0)
 
-    def is_taken(self) -> bool:
+    def is_drained(self) -> bool:
         """Return True if no output is waiting for the client."""
         return self.progress()[1] == 0
 
@@ -445,9 +447,9 @@ class Holding:
         A TLS transport does not count what it passed to the underlying one, so the kernel is asked:
         whenever that transport has a backlog, the kernel has one too.
         """
-        if self._beneath is not None:
+        if self._socket is not None:
             with contextlib.suppress(OSError, ValueError):  # closed; uvloop raises the latter
-                known = self._beneath.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _PROGRESS.size)
+                known = self._socket.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _PROGRESS.size)
                 if len(known) == _PROGRESS.size:  # old kernels return fewer fields
                     taken, left = _PROGRESS.unpack(known)
                     return taken, left
@@ -460,20 +462,20 @@ class Holding:
             self._put(data)
         else:
             self._held = data
-            asyncio.get_running_loop().call_soon(self._let_go)
+            asyncio.get_running_loop().call_soon(self._flush)
 
     def writelines(self, parts: list[bytes]) -> None:
         self.write(b"".join(parts))
 
     def write_eof(self) -> None:
-        self._let_go()
+        self._flush()
         self._transport.write_eof()
 
     def close(self) -> None:
-        self._let_go()
+        self._flush()
         self._transport.close()
 
-    def _let_go(self) -> None:
+    def _flush(self) -> None:
         if self._held:
             data, self._held = self._held, b""
             self._put(data)
@@ -504,7 +506,7 @@ def _close_unless_continued(cycle: RequestResponseCycle) -> None:
 
 
 def _too_large() -> KotobaError:
-    detail = f"The headers of a request may have {HEAD_BYTES_MAX} bytes together"
+    detail = f"The request headers exceed {HEAD_BYTES_MAX} bytes"
     return HeadersTooLarge(detail, limit=HEAD_BYTES_MAX)
 
 

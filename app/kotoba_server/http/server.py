@@ -22,7 +22,7 @@ from cluster_core.common import descriptors
 from cluster_core.common.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, ServerRegistry
-from kotoba_server.http.exchange import Prompt
+from kotoba_server.http.exchange import FastPath
 from kotoba_server.http.protocol import BoundedHttp, BoundedWebSocket
 from kotoba_server.settings import parse_address
 
@@ -39,14 +39,14 @@ like uvicorn's protocols, adds itself and its tasks to the registry.
 
 MESSAGE_BYTES_MAX: Final = 4 << 10
 """Limit on a WebSocket message from a client, which needs only short ones."""
-DRAIN_LOOK_S: Final = 0.01
+DRAIN_POLL_S: Final = 0.01
 
 GRACE_S: Final = 1
-"""How long requests in flight may take when the server stops."""
+"""Time that requests in flight get to finish when the server stops."""
 
 ACCEPTED_PER_TURN: Final = 64
 ACCEPT_AGAIN_S: Final = 0.1
-LOOK_TICKS: Final = 10
+CHECK_TICKS: Final = 10
 """uvicorn ticks ten times a second."""
 
 
@@ -88,7 +88,7 @@ class EmbeddedServer:
         """Ports that are bound but not yet listening, by address."""
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
 
-    def answer_promptly(self, prompt: Prompt | None) -> None:
+    def set_fast_path(self, prompt: FastPath | None) -> None:
         """Set the fast-path handler, which sees simple requests on new connections first."""
         self._server.prompt = prompt
 
@@ -134,12 +134,12 @@ class EmbeddedServer:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(GRACE_S):
                 while self._is_answering(streams()):  # noqa: ASYNC110 (uvicorn has no event for it)
-                    await asyncio.sleep(DRAIN_LOOK_S)
+                    await asyncio.sleep(DRAIN_POLL_S)
 
     def _is_answering(self, streams: int) -> bool:
         state = self._server.server_state
         return len(state.tasks) > streams or any(
-            isinstance(one, BoundedHttp) and one.is_prompt for one in state.connections
+            isinstance(one, BoundedHttp) and one.has_taskless_response for one in state.connections
         )
 
     async def close(self) -> None:
@@ -166,7 +166,7 @@ class EmbeddedServer:
         await asyncio.gather(*listeners.values(), return_exceptions=True)
         for listener in listeners:
             listener.close()
-        await self._server.turn_away()
+        await self._server.abort_connecting()
 
 
 class _Server(uvicorn.Server):
@@ -177,7 +177,7 @@ class _Server(uvicorn.Server):
         config.load()
         self.connections = Connections(self.server_state.connections, places)
         self._connecting: set[asyncio.Task[None]] = set()
-        self.prompt: Prompt | None = None
+        self.prompt: FastPath | None = None
 
     def receive_http(self, connections: Connections, state: ServerRegistry) -> BoundedHttp:
         return BoundedHttp(
@@ -188,7 +188,7 @@ class _Server(uvicorn.Server):
         """Accept connections on ``listener`` until cancelled."""
         for number in itertools.count(1):
             try:
-                accepted = await _next_at(listener)
+                accepted = await _accept(listener)
             except OSError:  # the client is gone, or no descriptor is left
                 await asyncio.sleep(ACCEPT_AGAIN_S)
                 continue
@@ -197,17 +197,17 @@ class _Server(uvicorn.Server):
             except asyncio.CancelledError:
                 accepted.close()
                 raise
-            guest = reception(self.connections, self.server_state)
-            self.connections.arrives(guest, accepted)
-            spawn(self._connect(accepted, guest), self._connecting)
+            connection = reception(self.connections, self.server_state)
+            self.connections.mark_arriving(connection, accepted)
+            spawn(self._connect(accepted, connection), self._connecting)
             if number % ACCEPTED_PER_TURN == 0:
                 await asyncio.sleep(0)
 
-    async def _connect(self, accepted: socket.socket, guest: Any) -> None:
+    async def _connect(self, accepted: socket.socket, connection: Any) -> None:
         tls = self.config.ssl
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: guest,
+                lambda: connection,
                 accepted,
                 ssl=tls,
                 ssl_handshake_timeout=HEAD_S_MAX if tls is not None else None,
@@ -215,16 +215,16 @@ class _Server(uvicorn.Server):
         except OSError:  # the client is gone, or its TLS handshake failed
             accepted.close()
         finally:
-            self.connections.arriving.pop(guest, None)
+            self.connections.arriving.pop(connection, None)
 
-    async def turn_away(self) -> None:
+    async def abort_connecting(self) -> None:
         """Close the connections that are still being established."""
-        self.connections.end_arriving()
+        self.connections.abort_arriving()
         await asyncio.gather(*self._connecting, return_exceptions=True)
 
     async def on_tick(self, counter: int) -> bool:
-        if counter % LOOK_TICKS == 0:
-            await self.connections.end_late_ones(asyncio.get_running_loop().time())
+        if counter % CHECK_TICKS == 0:
+            await self.connections.close_overdue(asyncio.get_running_loop().time())
         return await super().on_tick(counter)
 
     @contextlib.contextmanager
@@ -233,7 +233,7 @@ class _Server(uvicorn.Server):
         yield
 
 
-async def _next_at(listener: socket.socket) -> socket.socket:
+async def _accept(listener: socket.socket) -> socket.socket:
     """Accept a connection, without yielding if one is pending.
 
     uvloop accepts one per loop iteration, so on a busy server the last of a hundred simultaneous
@@ -243,13 +243,13 @@ async def _next_at(listener: socket.socket) -> socket.socket:
         try:
             accepted, _ = listener.accept()
         except BlockingIOError:
-            await _somebody_waits(listener)
+            await _wait_readable(listener)
         else:
             accepted.setblocking(False)
             return accepted
 
 
-async def _somebody_waits(listener: socket.socket) -> None:
+async def _wait_readable(listener: socket.socket) -> None:
     """Wait for a connection. ``sock_accept`` loses one that arrives as it is cancelled."""
     loop, waits = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(listener, waits.set)
@@ -322,5 +322,5 @@ def _reason(error: OSError) -> str:
     if error.errno == errno.EADDRINUSE:
         return "is in use"
     if error.errno == errno.EADDRNOTAVAIL:
-        return "is no address of this machine"
+        return "is not an address of this machine"
     return f"cannot be used: {os.strerror(error.errno) if error.errno else error}"

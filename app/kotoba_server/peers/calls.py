@@ -56,14 +56,14 @@ class Calls:
             if newest.isascii() and newest.isalnum():
                 self._challenges[address] = newest.encode()
             if response.status_code != httpx.codes.UNAUTHORIZED or not newest:
-                return self._believed(address, response, proof)
-        raise Refused(f"{address} has another cluster secret than this node")
+                return self._verified(address, response, proof)
+        raise Refused(f"{address} has a different cluster secret from this server")
 
-    def _believed(self, address: str, response: httpx.Response, proof: bytes) -> bytes:
+    def _verified(self, address: str, response: httpx.Response, proof: bytes) -> bytes:
         given = response.headers.get(PROOF_HEADER)
         if given is None:
             raise NoNode(
-                f"{address} answers {response.status_code}, but not as a node of a cluster does"
+                f"{address} returned status {response.status_code} and is not a cluster server"
             )
         expected = self._secret.answer(proof, response.status_code, response.content)
         if not hmac.compare_digest(given.encode(), expected):

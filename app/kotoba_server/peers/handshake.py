@@ -49,9 +49,7 @@ def error_of(response: httpx.Response) -> KotobaError:
         fields = None
     if not isinstance(fields, dict) or "code" not in fields:
         where = f"{response.request.url.host}:{port_of(response.request.url)}"
-        return NoNode(
-            f"{where} answers {response.status_code}, but not as a node of a cluster does"
-        )
+        return NoNode(f"{where} returned status {response.status_code} and is not a cluster server")
     for name in ("type", "title", "status"):
         fields.pop(name, None)
     return error_from_fields(fields)

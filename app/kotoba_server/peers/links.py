@@ -220,7 +220,7 @@ class PeerLink:
             self._lose_inbound()
             self._break_stream()
 
-    def greeted(self, proof: bytes) -> None:
+    def expect_stream(self, proof: bytes) -> None:
         """Record an accepted hello: a stream with ``proof`` may now arrive."""
         self._announced.append(proof)
         self._kick.set()
@@ -235,7 +235,7 @@ class PeerLink:
             self._lose_inbound()
         self.inbound = Inbound(task)
         self.heard()
-        self._judge()
+        self._update_state()
         return self.inbound
 
     def take(self, inbound: Inbound, chunk: bytes) -> None:
@@ -293,9 +293,9 @@ class PeerLink:
         inbound, self.inbound = self.inbound, None
         if inbound is not None:
             inbound.end()
-        self._judge()
+        self._update_state()
 
-    def _judge(self) -> None:
+    def _update_state(self) -> None:
         up = self.outbox is not None and self.inbound is not None
         if up == self._up:
             return
@@ -306,7 +306,7 @@ class PeerLink:
         try:
             (receiver.on_peer_up if up else receiver.on_peer_down)(self.peer)
         except Exception:
-            log.exception("the node failed to take note of %s", self.peer)
+            log.exception("failed to handle the state change of %s", self.peer)
 
     # The outgoing stream
 
@@ -322,7 +322,7 @@ class PeerLink:
 
     async def _attempt(self) -> None:
         """Run one connection from its hello until it ends for any reason."""
-        outbox = Outbox(lambda: self._stand(outbox))
+        outbox = Outbox(lambda: self._on_stream_open(outbox))
         try:
             session = await self._greet()
             async with asyncio.timeout(None) as self._scope:
@@ -331,13 +331,13 @@ class PeerLink:
             pass  # The stream was broken on purpose, and the reason is already logged.
         except (httpx.HTTPError, ConnectionError) as error:
             reason = str(error) or type(error).__name__
-            self._note(f"is out of reach: {reason}", logging.INFO, _LOST)
+            self._note(f"is unreachable: {reason}", logging.INFO, _LOST)
         except Unavailable as error:  # the peer is starting or stopping
-            log.debug("%s at %s is not ready for us: %s", self.peer, self.address, error.detail)
+            log.debug("%s at %s is not ready: %s", self.peer, self.address, error.detail)
         except Unreachable as error:
-            self._note(f"is out of reach: {error.detail}", logging.INFO)
+            self._note(f"is unreachable: {error.detail}", logging.INFO)
         except KotobaError as error:
-            self._note(f"refuses us: {error.detail}", logging.WARNING)
+            self._note(f"refuses this server: {error.detail}", logging.WARNING)
         except Exception:
             # Keep the loop alive: only another attempt can reconnect this peer.
             report_failure(log, "the stream to %s at %s failed", self.peer, self.address)
@@ -345,19 +345,19 @@ class PeerLink:
             self._scope = None
             self.dropped += outbox.dropped
             self.outbox = None
-            self._judge()
+            self._update_state()
 
     async def _greet(self) -> bytes:
         """Send a hello, verify the responder, and return the session for the outgoing stream."""
         ours = self._context.hello()
         if self.address == (ours.peer_address or ours.address):
-            raise Unreachable("this node has its address now")
+            raise Unreachable("this server has its address now")
         hello = encode(msgspec.structs.replace(ours, seeks=self.peer))
         answer = await self._context.calls.post(self.address, HELLO, hello)
         try:
             welcome = decode_welcome(answer)
         except UNREADABLE:
-            raise Unreachable("what answers there is no node of a cluster") from None
+            raise Unreachable("the response is not from a cluster server") from None
         if welcome.hello.node_id != self.peer:
             raise Unreachable(f"{welcome.hello.node_id} has its address now")
         self.protocol = self._context.receiver.on_hello(welcome.hello)
@@ -376,12 +376,12 @@ class PeerLink:
             return ConnectionError("it has closed the stream")
         return error_of(response)
 
-    def _stand(self, outbox: Outbox) -> None:
+    def _on_stream_open(self, outbox: Outbox) -> None:
         self.outbox = outbox
         self._noted = None
         log.info("connected to %s at %s, protocol %d", self.peer, self.address, self.protocol)
         self._heard = self._loop.time()
-        self._judge()
+        self._update_state()
 
     async def _pause(self, seconds: float) -> None:
         """Back off. After the minimum delay, a hello from the peer ends the wait early."""

@@ -74,16 +74,16 @@ async def _body_of(response: httpx.Response) -> bytes:
     async for chunk in response.aiter_raw():
         body += chunk
         if len(body) > ANSWER_BYTES_MAX:
-            raise Unreachable(f"its answer has more than {ANSWER_BYTES_MAX} bytes")
+            raise Unreachable(f"its response exceeds {ANSWER_BYTES_MAX} bytes")
     return bytes(body)
 
 
 def _refusal(status: int, body: bytes) -> KotobaError:
     if status in (401, 403):
-        hint = "--primary-key-file must have the key of an admin there"
-        return Unavailable(f"{_detail(body) or 'it lets nobody in'} ({hint})")
+        hint = "--primary-key-file must contain an admin key of the primary"
+        return Unavailable(f"{_detail(body) or 'access was denied'} ({hint})")
     if (detail := _detail(body)) is None:
-        return Unreachable(f"it answers {status}, and is no cluster that can be followed")
+        return Unreachable(f"it returned status {status} and cannot serve as a primary")
     return NotFound(detail) if status == 404 else Unavailable(detail)
 
 

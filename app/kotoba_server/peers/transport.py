@@ -42,7 +42,7 @@ from cluster_core.errors import (
     Unreachable,
 )
 from cluster_core.topology.membership.handshake import SESSION_BYTES, Welcome
-from kotoba_server.http.exchange import Prompt
+from kotoba_server.http.exchange import FastPath
 from kotoba_server.http.server import ASGIApp, EmbeddedServer, ProtocolFactory, Receive, Scope, Send
 from kotoba_server.peers.authentication import (
     PROOF_HEADER,
@@ -100,7 +100,7 @@ class HttpTransport:
         self.app = app
         self.supervisor = Supervisor()
         """The cluster that uses this transport adopts it."""
-        self.prompt: Prompt | None = None
+        self.prompt: FastPath | None = None
         """Fast-path handler that sees simple requests before ``app``. Set it before listening."""
         self._secret = ClusterSecret(secret)
         also = [ClusterSecret(accepted_secret)] if accepted_secret else []
@@ -165,7 +165,7 @@ class HttpTransport:
         assert self._public is not None
         assert self._internal is not None
         self._receiver = receiver
-        self._public.answer_promptly(self.prompt)
+        self._public.set_fast_path(self.prompt)
         await self._public.listen(address)
         if self._peer_address is not None:
             await self._internal.listen(self._peer_address)
@@ -174,11 +174,11 @@ class HttpTransport:
         assert self._receiver is not None, "listen first"
         is_new, self._hello = self._hello is None, hello
         if is_new:
-            self._follow_peers()
+            self._sync_links()
 
     def set_peers(self, peers: dict[NodeId, Peer]) -> None:
         self._wanted = dict(peers)
-        self._follow_peers()
+        self._sync_links()
 
     def send(self, peer: NodeId, frame: bytes) -> None:
         link = self._links.get(peer)
@@ -188,10 +188,10 @@ class HttpTransport:
     async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
         try:
             async with asyncio.timeout(timeout):
-                return await self._asking().post(address, CALL + method, body, timeout=timeout)
+                return await self._rpc_client().post(address, CALL + method, body, timeout=timeout)
         except (httpx.HTTPError, httpx.InvalidURL, TimeoutError) as error:
             reason = str(error) or type(error).__name__
-            raise Unreachable(f"no answer from {address}: {reason}", address=address) from None
+            raise Unreachable(f"no response from {address}: {reason}", address=address) from None
 
     async def drain(self) -> None:
         if self._public is not None and self._public is not self._internal:
@@ -228,7 +228,7 @@ class HttpTransport:
 
     # Outgoing
 
-    def _follow_peers(self) -> None:
+    def _sync_links(self) -> None:
         """Open and close links to match the wanted peers, once this server has an identity."""
         if self._hello is None or self._closed:
             return
@@ -258,7 +258,7 @@ class HttpTransport:
         assert self._receiver is not None
         return LinkContext(
             receiver=self._receiver,
-            calls=self._asking(),
+            calls=self._rpc_client(),
             streams=self._open_clients()[1],
             secret=self._secret,
             hello=self._own_hello,
@@ -272,7 +272,7 @@ class HttpTransport:
     def _scheme(self) -> str:
         return "http" if self._tls is None else "https"
 
-    def _asking(self) -> Calls:
+    def _rpc_client(self) -> Calls:
         requests = self._open_clients()[0]
         if self._calls is None:
             self._calls = Calls(self._secret, requests, self._scheme)
@@ -280,7 +280,7 @@ class HttpTransport:
 
     def _open_clients(self) -> tuple[httpx.AsyncClient, httpx.AsyncClient]:
         if self._closed:
-            raise Unreachable("this node is stopping")
+            raise Unreachable("this server is stopping")
         if self._clients is None:
             tls = None if self._tls is None else self._tls.to_peers
             # trust_env: traffic between servers must not use a proxy from the environment.
@@ -367,7 +367,7 @@ class HttpTransport:
         if link is None or self._hello is None:
             raise Unavailable("this node is not (yet) a member of a cluster")
         session = secrets.token_bytes(SESSION_BYTES)
-        link.greeted(secret.stream(session))
+        link.expect_stream(secret.stream(session))
         return encode(Welcome(self._hello, session))
 
     async def _receive_stream(self, scope: Scope, receive: Receive) -> None:

@@ -1,4 +1,4 @@
-"""Bolt at a socket, before a database that does as it is told."""
+"""Tests Bolt connections on a socket, against a fake database."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ async def until_asked(database: FakeDatabase, what: str) -> None:
 
 
 async def pass_time(port: Port, seconds: float) -> None:
-    await port.server.connections.end_late_ones(asyncio.get_running_loop().time() + seconds)
+    await port.server.connections.close_overdue(asyncio.get_running_loop().time() + seconds)
 
 
 async def test_who_speaks_something_else_is_told_so(port: Port) -> None:

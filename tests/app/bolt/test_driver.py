@@ -1,4 +1,4 @@
-"""Neo4j's own driver for Python, unchanged, before a whole node."""
+"""Tests Neo4j's official Python driver against a complete server."""
 
 from __future__ import annotations
 

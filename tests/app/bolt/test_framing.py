@@ -1,3 +1,5 @@
+"""Tests Bolt version negotiation and chunking."""
+
 from __future__ import annotations
 
 import pytest

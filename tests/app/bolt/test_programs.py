@@ -1,4 +1,4 @@
-"""Programs that were written for Neo4j, against real nodes with API keys and TLS."""
+"""Tests programs written for Neo4j against real servers with API keys and TLS."""
 
 from __future__ import annotations
 

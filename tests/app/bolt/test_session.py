@@ -1,3 +1,5 @@
+"""Tests the Bolt session state machine."""
+
 from __future__ import annotations
 
 import pytest
@@ -14,13 +16,13 @@ from kotoba_server.bolt.messages import (
     Pull,
     Request,
     Reset,
+    RowRange,
     Run,
     Token,
-    Wanted,
 )
 from kotoba_server.bolt.session import OPEN_RESULTS_MAX, Session, State
 
-RUN, BEGIN, PULL = Run("", {}, Options()), Begin(Options()), Pull(Wanted(-1))
+RUN, BEGIN, PULL = Run("", {}, Options()), Begin(Options()), Pull(RowRange(-1))
 GREETING = (Hello(Token()), Logon(Token()))
 
 
@@ -51,8 +53,8 @@ def test_in_the_first_version_hello_says_who_it_is() -> None:
 
 
 def test_a_statement_by_itself_is_over_with_its_last_row() -> None:
-    assert after(*GREETING, RUN, Pull(Wanted(2))).state is State.STREAMING
-    assert after(*GREETING, RUN, Pull(Wanted(2)), Pull(Wanted(1))).state is State.READY
+    assert after(*GREETING, RUN, Pull(RowRange(2))).state is State.STREAMING
+    assert after(*GREETING, RUN, Pull(RowRange(2)), Pull(RowRange(1))).state is State.READY
 
 
 def test_a_commit_behind_what_failed_is_ignored() -> None:
@@ -77,8 +79,8 @@ def test_a_transaction_has_several_results_open_but_not_many() -> None:
     session = after(*GREETING, BEGIN, *[RUN] * OPEN_RESULTS_MAX)
     with pytest.raises(TooLarge):
         session.admits(RUN)
-    assert session.take(Wanted(1, qid=0)) == ([[1]], None)
-    assert session.take(Wanted(5, qid=0)) == ([[2], [3]], {"type": "r"})
+    assert session.take(RowRange(1, qid=0)) == ([[1]], None)
+    assert session.take(RowRange(5, qid=0)) == ([[2], [3]], {"type": "r"})
     with pytest.raises(Violation):
-        session.take(Wanted(1, qid=0))
+        session.take(RowRange(1, qid=0))
     assert session.admits(RUN)

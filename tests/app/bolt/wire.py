@@ -1,4 +1,4 @@
-"""Bolt by hand, where a driver would hide what a test is about."""
+"""A minimal Bolt client, for protocol details that a driver would hide."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ async def test_the_answer_comes_in_lines_on_request(client: httpx.AsyncClient) -
         (str(1 << 63), "outside of 64 bits"),
         ("[NaN]", "not finite"),
         ('{"/": {"float": "1"}}', "parameters.a"),
-        ('{"/": {"node": {}}}', "is no parameter"),
+        ('{"/": {"node": {}}}', "cannot be a parameter"),
         ('{"b": 1, "b": 2}', "appears twice"),
         ("[" * (DEPTH_MAX + 1) + "]" * (DEPTH_MAX + 1), "nested"),
     ],

@@ -1,4 +1,4 @@
-"""What a client may cost before anything is known of him, and that peers are not clients."""
+"""Tests connection limits and timeouts for unauthenticated clients, and the exemption of peers."""
 
 from __future__ import annotations
 
@@ -112,8 +112,8 @@ class Server(EmbeddedServer):
     async def after(self, seconds: float) -> None:
         """What it does when that much time has passed since it looked last."""
         now = asyncio.get_running_loop().time()
-        await self.connections.end_late_ones(now)
-        await self.connections.end_late_ones(now + seconds)
+        await self.connections.close_overdue(now)
+        await self.connections.close_overdue(now + seconds)
 
     async def until(self, is_so: Callable[[Connections], bool]) -> None:
         async with asyncio.timeout(10):
@@ -281,10 +281,10 @@ async def test_who_takes_a_large_answer_slowly_gets_all_of_it(either: Server) ->
     client.send(GET % b"large")
     await turns()
     now = asyncio.get_running_loop().time()
-    await either.connections.end_late_ones(now)
+    await either.connections.close_overdue(now)
     await client.take(LARGE // 4)
     await turns()
-    await either.connections.end_late_ones(now + IDLE_S_MAX + 1)
+    await either.connections.close_overdue(now + IDLE_S_MAX + 1)
     await client.take(LARGE - LARGE // 4)
 
 

@@ -1,4 +1,4 @@
-"""The short way of whole requests: it reads what uvicorn's parser reads, and answers the same."""
+"""Tests that the HTTP fast path parses and responds exactly as uvicorn does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What uvicorn leaves to us: requests that never reach an application, or only in pieces."""
+"""Tests the HTTP and WebSocket protocols with refused, malformed and fragmented requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The server in the loop that nodes run in."""
+"""Tests the embedded server's accept loop and shutdown."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two or three transports on loopback, with real sockets."""
+"""Test harness: two or three peer transports on loopback sockets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who may ask a node something, or open a stream to it: members alone, each as itself."""
+"""Tests peer admission: only members may call or open a stream, each under its own name."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ async def test_another_secret_is_refused_and_said_once(caplog: pytest.LogCapture
         with caplog.at_level(logging.INFO, "kotoba.transport"):
             await a.start(b)
             await b.start(a)
-            await until(lambda: caplog.text.count("has another cluster secret") == 2)
+            await until(lambda: caplog.text.count("has a different cluster secret") == 2)
             await asyncio.sleep(0.3)  # they try again meanwhile
         assert not a.events
         assert not b.events
-        assert caplog.text.count("has another cluster secret") == 2, caplog.messages
-        with pytest.raises(Refused, match="another cluster secret"):
+        assert caplog.text.count("has a different cluster secret") == 2, caplog.messages
+        with pytest.raises(Refused, match="a different cluster secret"):
             await a.transport.call(b.address, "forming", b"", timeout=1)
 
 
@@ -62,7 +62,7 @@ async def test_no_other_secret_is_accepted(stranger: str, accepted: str) -> None
     a, b = Node("a", secret=stranger), Node("b", secret="new", accepted=accepted)
     async with closing(a, b):
         await b.start()
-        with pytest.raises(Refused, match="another cluster secret"):
+        with pytest.raises(Refused, match="a different cluster secret"):
             await a.transport.call(b.address, "forming", b"", timeout=5)
 
 
@@ -114,7 +114,7 @@ async def test_another_cluster_is_refused(caplog: pytest.LogCaptureFixture) -> N
     async with closing(a, b):
         await a.start(b, cluster="c1")
         await b.start(a, cluster="c2")
-        await until(lambda: caplog.text.count("refuses us: this is another cluster") == 2)
+        await until(lambda: caplog.text.count("refuses this server: this is another cluster") == 2)
         assert not a.events
         assert not b.events
         assert "c1" not in caplog.text
@@ -134,7 +134,7 @@ async def test_a_peer_that_is_gone_is_told_of_once(caplog: pytest.LogCaptureFixt
         await asyncio.sleep(0.3)  # it tries again meanwhile
         said = [line for line in caplog.messages if line.startswith("b at ")]
         assert len(said) == 1
-        assert "is out of reach" in said[0] or "is silent" in said[0]
+        assert "is unreachable" in said[0] or "is silent" in said[0]
 
 
 async def test_whose_address_another_one_has_is_out_of_reach(
@@ -147,11 +147,9 @@ async def test_whose_address_another_one_has_is_out_of_reach(
     async with closing(a, b):
         await a.start(b, lost)
         await b.start(a, lost)
-        await until(
-            lambda: f"lost at {b.address} is out of reach: b has its address" in caplog.text
-        )
+        await until(lambda: f"lost at {b.address} is unreachable: b has its address" in caplog.text)
         await until(lambda: a.is_up(b))
-        assert "refuses us" not in caplog.text
+        assert "refuses this server" not in caplog.text
 
 
 async def test_another_store_under_a_known_name_is_refused(
@@ -175,7 +173,7 @@ async def test_a_stranger_is_refused_until_it_is_a_peer(caplog: pytest.LogCaptur
     async with closing(a, b):
         await a.start()
         await b.start(a)
-        await until(lambda: "refuses us" in caplog.text)
+        await until(lambda: "refuses this server" in caplog.text)
         assert not b.events
         a.transport.set_peers(known(b))
         await until(lambda: a.is_up(b) and b.is_up(a))
@@ -261,7 +259,7 @@ async def test_hellos_of_somebody_else_part_nobody() -> None:
             await member.greet()
         with pytest.raises(Refused, match="another store"):
             await wiped.greet()
-        with pytest.raises(Refused, match="another cluster secret"):
+        with pytest.raises(Refused, match="a different cluster secret"):
             await stranger.greet()
         await exchange(a, b)
         assert a.events == ["b up"]
@@ -356,7 +354,9 @@ async def test_a_later_version_comes_in_node_by_node(caplog: pytest.LogCaptureFi
         await until(lambda: all((a.is_up(b), b.is_up(a), b.is_up(c), c.is_up(b))))
         await exchange(a, b)
         await exchange(b, c)
-        await until(lambda: caplog.text.count("refuses us: the program of a is too old") == 2)
+        await until(
+            lambda: caplog.text.count("refuses this server: the program of a is too old") == 2
+        )
         assert not a.is_up(c)
         agreed = re.findall(r"connected to (\w) at \S+ protocol (\d)", caplog.text)
         old, new = str(ours), str(ours + 1)

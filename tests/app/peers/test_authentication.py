@@ -1,4 +1,4 @@
-"""A proof is good for one request, at one node, and nothing else can be made of it."""
+"""Tests that a proof of the cluster secret is valid for one request at one server only."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A name server that does not answer for one name."""
+"""Tests DNS resolution when the name server does not respond for one name."""
 
 from __future__ import annotations
 

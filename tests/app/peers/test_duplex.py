@@ -1,4 +1,4 @@
-"""Where streams go to."""
+"""Tests the destination port of peer streams."""
 
 from __future__ import annotations
 

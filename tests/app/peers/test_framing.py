@@ -1,4 +1,4 @@
-"""Frames survive any way of cutting the stream that carries them."""
+"""Tests that peer frames survive any fragmentation of the stream."""
 
 from __future__ import annotations
 

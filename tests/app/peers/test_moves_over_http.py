@@ -1,4 +1,4 @@
-"""Replicas that move between nodes as they are shipped: over HTTP, from RocksDB to RocksDB."""
+"""Tests replica moves with the real HTTP transport and RocksDB."""
 
 from __future__ import annotations
 

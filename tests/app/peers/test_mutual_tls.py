@@ -1,4 +1,4 @@
-"""Nodes that show each other certificates, on loopback, with real sockets."""
+"""Tests mutual TLS between servers on loopback sockets."""
 
 from __future__ import annotations
 

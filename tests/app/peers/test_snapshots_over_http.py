@@ -1,4 +1,4 @@
-"""A snapshot between nodes as they are shipped: over HTTP, from RocksDB to RocksDB."""
+"""Tests snapshot transfer with the real HTTP transport and RocksDB."""
 
 from __future__ import annotations
 

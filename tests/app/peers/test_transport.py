@@ -1,4 +1,4 @@
-"""Streams and calls between nodes that may have them, and where a node listens."""
+"""Tests the peer transport: streams, calls, liveness and listening addresses."""
 
 from __future__ import annotations
 
@@ -298,7 +298,7 @@ async def test_a_call_to_nobody_and_to_somebody_slow_is_unreachable() -> None:
     b.answer = answer
     async with closing(a, b):
         await b.transport.listen(b.address, b)
-        with pytest.raises(Unreachable, match="no answer from"):
+        with pytest.raises(Unreachable, match="no response from"):
             await a.transport.call(free_address(), "x", b"", timeout=1)
         began = time.monotonic()
         with pytest.raises(Unreachable):
@@ -311,7 +311,7 @@ async def test_something_else_at_an_address_is_unreachable() -> None:
     b.transport.asgi = _website  # type: ignore[method-assign]
     async with closing(a, b):
         await b.transport.listen(b.address, b)
-        with pytest.raises(Unreachable, match="not as a node"):
+        with pytest.raises(Unreachable, match="is not a cluster server"):
             await a.transport.call(b.address, "x", b"", timeout=1)
 
 
@@ -363,7 +363,7 @@ async def test_an_address_in_use_is_a_clear_error() -> None:
         await a.start()
         with pytest.raises(CannotListen, match=f"^address {a.address} is in use$"):
             await b.start()
-    with pytest.raises(CannotListen, match="is no address of this machine"):
+    with pytest.raises(CannotListen, match="is not an address of this machine"):
         await Node("c", "203.0.113.7:8080").start()
     with pytest.raises(CannotListen, match="must be host:port"):
         await Node("c", "8080").start()

@@ -1,4 +1,4 @@
-"""Bounds, pages, read points and failures of queries."""
+"""Tests the limits, pagination, read points and failures of JSON queries."""
 
 from __future__ import annotations
 
@@ -428,8 +428,8 @@ async def test_a_count_that_ends_early_is_a_lower_bound(cluster: TwoNodes) -> No
 @pytest.mark.parametrize(
     ("query", "why"),
     [
-        (Count(group_by="@colour"), "'@colour' is not known; it is the name of a property, @label"),
-        (Count(of="nodes", group_by="@target"), "only edges have a target; say of: edges"),
+        (Count(group_by="@colour"), "'@colour' is unknown; use the name of a property, @label"),
+        (Count(of="nodes", group_by="@target"), "only edges have a target; use of: edges"),
     ],
 )
 async def test_a_group_that_cannot_be_is_refused(cluster: TwoNodes, query: Count, why: str) -> None:
@@ -744,7 +744,7 @@ async def test_a_weight_that_is_no_number_does_not_travel(
 
     monkeypatch.setattr(cluster.alpha, "run_remote", recorded)
     ends = {"source": b, "target": a, "direction": "in"} if inward else {"source": a, "target": b}
-    with pytest.raises(InvalidRequest, match="no number"):
+    with pytest.raises(InvalidRequest, match="negative or not a number"):
         await cluster.ask(ShortestPath(weight="w", **ends))
     assert answers
     # The last one is read to say in the error which edge it is.

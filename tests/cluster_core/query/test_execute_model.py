@@ -1,4 +1,4 @@
-"""Every kind of query over random small graphs, against plain Python over the whole graph.
+"""Tests every kind of query on random small graphs against a reference model.
 
 The graph lies on two cluster nodes, so most queries cross the wire. Answers must not depend on
 which node is asked or how the partitions are spread.

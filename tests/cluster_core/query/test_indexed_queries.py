@@ -1,4 +1,4 @@
-"""Queries through indexes give the answers of queries without them, and read less."""
+"""Tests that indexed queries return the same results as scans, and read less."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Edges of two partitions may have the same id: queries tell both, each once."""
+"""Tests that queries return both of two edges that share an id in different partitions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two cluster nodes that share the partitions of a graph, and a model of the same graph.
+"""Test harness: two servers that share a graph's partitions, and a reference model.
 
 Every query that touches partitions of both nodes travels through encoded bytes. The model is plain
 Python over whole snapshots, so it knows nothing of keys, records, partitions or versions.

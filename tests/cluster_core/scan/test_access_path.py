@@ -1,4 +1,4 @@
-"""Which index a query takes."""
+"""Tests index selection for JSON queries."""
 
 from __future__ import annotations
 

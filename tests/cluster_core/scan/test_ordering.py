@@ -1,4 +1,4 @@
-"""The total order over values, as bytes."""
+"""Tests the sort keys that give values a total order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which queries are refused, and how the refusal says why."""
+"""Tests query validation and its error messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What conditions mean."""
+"""Tests the semantics of ``where`` conditions."""
 
 from __future__ import annotations
 

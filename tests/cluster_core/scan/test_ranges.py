@@ -1,4 +1,4 @@
-"""Ranges never leave out a value that satisfies the condition, and exact ones hold nothing else."""
+"""Tests that index ranges cover every matching value, and that exact ones cover no others."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Calls that run together."""
+"""Tests error handling and cancellation of concurrent calls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tasks that another node sends: what makes no sense is not read."""
+"""Tests that malformed tasks from a peer fail to decode."""
 
 from __future__ import annotations
 

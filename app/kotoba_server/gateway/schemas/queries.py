@@ -32,7 +32,7 @@ from kotoba_server.gateway.schemas.values import (
     ResponseModel,
     TimestampText,
     between,
-    in_pauses,
+    convert_in_slices,
 )
 
 __all__ = [
@@ -45,8 +45,8 @@ __all__ = [
     "Limit",
     "PlanAnswer",
     "QueryAnswer",
+    "QueryLabel",
     "QueryRequest",
-    "SoughtLabel",
     "StalenessMs",
 ]
 
@@ -218,7 +218,7 @@ Order = Annotated[
 ]
 
 
-SoughtLabel = Annotated[str, WithJsonSchema({"type": "string", "pattern": "^[^\\x00]*$"})]
+QueryLabel = Annotated[str, WithJsonSchema({"type": "string", "pattern": "^[^\\x00]*$"})]
 """A label in a query. Labels cannot contain NUL."""
 
 
@@ -236,7 +236,7 @@ class FindNodes(RequestModel):
     """Find the nodes that have all of the labels and satisfy the condition."""
 
     kind: Literal["find_nodes"]
-    labels: Annotated[Items[SoughtLabel], Field(examples=[["Person"]])] = ()
+    labels: Annotated[Items[QueryLabel], Field(examples=[["Person"]])] = ()
     where: Where | None = None
     order_by: Order = None
     limit: Limit = LIMIT_DEFAULT
@@ -256,7 +256,7 @@ class FindEdges(RequestModel):
     """Find the edges that have the label and satisfy the condition."""
 
     kind: Literal["find_edges"]
-    label: Annotated[SoughtLabel | None, Field(examples=["KNOWS"])] = None
+    label: Annotated[QueryLabel | None, Field(examples=["KNOWS"])] = None
     where: Where | None = None
     order_by: Order = None
     limit: Limit = LIMIT_DEFAULT
@@ -277,8 +277,8 @@ class CountQuery(RequestModel):
 
     kind: Literal["count"]
     of: Literal["nodes", "edges"] = "nodes"
-    labels: Annotated[Items[SoughtLabel], Field(description="For counting nodes.")] = ()
-    label: Annotated[SoughtLabel | None, Field(description="For counting edges.")] = None
+    labels: Annotated[Items[QueryLabel], Field(description="For counting nodes.")] = ()
+    label: Annotated[QueryLabel | None, Field(description="For counting edges.")] = None
     where: Where | None = None
     group_by: Annotated[
         str | None,
@@ -308,7 +308,7 @@ class Traverse(RequestModel):
         Items[CidOrKey], Field(examples=[[CID_EXAMPLE]], json_schema_extra={"minItems": 1})
     ]
     direction: Direction = "out"
-    edge_labels: Items[SoughtLabel] | None = None
+    edge_labels: Items[QueryLabel] | None = None
     min_depth: Depth = 1
     max_depth: Depth = 1
     where_node: Annotated[
@@ -352,7 +352,7 @@ class ShortestPath(RequestModel):
     source: CidOrKey
     target: CidOrKey
     direction: Direction = "out"
-    edge_labels: Items[SoughtLabel] | None = None
+    edge_labels: Items[QueryLabel] | None = None
     max_depth: Depth = 15
     weight: Annotated[
         str | None, Field(description="The edge property whose sum is minimized.")
@@ -372,7 +372,7 @@ class ShortestPath(RequestModel):
 async def _digests(
     written: tuple[str | NodeKey, ...], where: str, named: Named
 ) -> tuple[Digest, ...]:
-    return await in_pauses(
+    return await convert_in_slices(
         written, lambda place, one: _digest(one, f"query.{where}.{place}", named)
     )
 

@@ -15,7 +15,7 @@ from kotoba_server.gateway.schemas.queries import (
     Consistency,
     Direction,
     Limit,
-    SoughtLabel,
+    QueryLabel,
     StalenessMs,
 )
 from kotoba_server.gateway.schemas.values import (
@@ -25,7 +25,7 @@ from kotoba_server.gateway.schemas.values import (
     Omissible,
     PastTimeText,
     RequestModel,
-    in_pauses,
+    convert_in_slices,
 )
 
 __all__ = [
@@ -111,8 +111,10 @@ class BlocksRequest(RequestModel):
         if self.source_cids is not None and len(sources) != len(self.cids):
             raise invalid("source_cids", "must have the same length as cids")
         return Blocks(
-            cids=await in_pauses(self.cids, lambda place, cid: parse_cid(cid, f"cids.{place}")),
-            sources=await in_pauses(sources, _source),
+            cids=await convert_in_slices(
+                self.cids, lambda place, cid: parse_cid(cid, f"cids.{place}")
+            ),
+            sources=await convert_in_slices(sources, _source),
         )
 
 
@@ -126,9 +128,7 @@ class HistoryParameters(ReadParameters):
 
 class NeighbourParameters(ReadParameters):
     direction: Direction = "out"
-    label: Annotated[Omissible[SoughtLabel], Field(description="Only edges with this label.")] = (
-        None
-    )
+    label: Annotated[Omissible[QueryLabel], Field(description="Only edges with this label.")] = None
     limit: Annotated[Limit, Field(description="The maximum number of edges per page.")] = (
         LIMIT_DEFAULT
     )

@@ -48,7 +48,7 @@ __all__ = [
     "TimestampText",
     "add_number_formats",
     "between",
-    "in_pauses",
+    "convert_in_slices",
     "properties_of",
     "written_properties",
 ]
@@ -280,7 +280,7 @@ def add_number_formats(document: Any) -> None:
             add_number_formats(inner)
 
 
-async def in_pauses(
+async def convert_in_slices(
     items: Sequence[Item], convert: Callable[[int, Item], Made]
 ) -> tuple[Made, ...]:
     """Call ``convert`` with each index and item, yielding to the event loop regularly."""
