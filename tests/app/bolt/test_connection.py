@@ -260,7 +260,7 @@ async def test_who_is_gone_has_his_transaction_rolled_back(
 async def test_a_stranger_gets_short_messages_and_a_client_those_of_the_setting(port: Port) -> None:
     stranger, client = await port.stranger(), await port.client("reader")
     stranger.writer.write((GREETING_BYTES_MAX + 1).to_bytes(2))
-    assert "may have 4096 bytes" in (await stranger.next())[1]["message"]
+    assert "exceeds 4096 bytes" in (await stranger.next())[1]["message"]
     assert await (await port.stranger()).ask((HELLO, {"a": [0] * 200}), ALL) == [INVALID, "END"]
     assert await client.ask(run("RETURN"), ALL, run("x" * (5 << 20)), ALL) == [
         OK,

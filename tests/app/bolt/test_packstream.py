@@ -60,7 +60,7 @@ def test_each_width_of_a_size_and_of_an_integer(size: int) -> None:
         (b"\xb1\x01\xd2\xff\xff\xff\xffabc", "ends in the middle"),
         (b"\xb1\x01\xcb\x00", "ends in the middle"),
         (b"\xb0\x01\x00", "trailing bytes"),
-        (b"\xb1\x01\xc7", "byte C7"),
+        (b"\xb1\x01\xc7", "marker C7"),
         (b"\xb1\x01\x81\xff", "UTF-8"),
         (b"\xb1\x01\xa1\x90\x01", "must be strings"),
     ],
