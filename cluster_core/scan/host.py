@@ -120,8 +120,8 @@ class QueryHost(Protocol):
 
         An intent is *on* an entity if it locks it: it may write its record or one of its adjacency
         entries (``source`` of OUT, ``target`` of IN). None means every intent in the partition.
-        ``skip_detach_locks`` then skips the intents of :meth:`detaching` that write nothing themselves; it
-        is for callers that read no edges, or settle the ends of each edge.
+        ``skip_detach_locks`` then skips the intents of :meth:`detaching` that write nothing
+        themselves; it is for callers that read no edges, or settle the ends of each edge.
 
         Raises :class:`ReadAgain` if the read is strong and an intent committed above ``timestamp``.
         """
