@@ -1,6 +1,6 @@
-"""``python -m tests.simulation.mutants``: hunts every mutant, several at a time.
+"""Mutation test runner: ``python -m tests.simulation.mutants [NAME ...]``.
 
-Prints the table of ``docs/correctness.md``. With names: only those.
+Tests the named mutants, or all of them, in parallel. Prints the table for ``docs/correctness.md``.
 """
 
 from __future__ import annotations

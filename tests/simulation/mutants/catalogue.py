@@ -1,4 +1,4 @@
-"""All mutants of the whole simulation."""
+"""Catalogue of the simulator's mutants."""
 
 from __future__ import annotations
 
@@ -58,11 +58,11 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
 )
 
 Outcome = tuple[int, float, str, str]
-"""Of a hunt: runs, seconds, who noticed, and what went wrong."""
+"""The result for one mutant: runs, seconds, the checker that detected it, and any problem."""
 
 
 def hunt_by_name(name: str) -> Outcome:
-    """In a worker process."""
+    """Test the named mutant. Runs in a worker process."""
     mutant = next(one for one in CATALOGUE if one.name == name)
     try:
         found = hunt(mutant)

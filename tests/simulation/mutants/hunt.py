@@ -1,9 +1,8 @@
-"""Mutants: the shipped code with one rule broken on purpose, and the hunt for them.
+"""Mutation testing framework for the simulator.
 
-A test that cannot fail proves nothing, and neither does a simulator. So each rule of safety that
-can be broken is broken here, by a patch of the code as it is shipped, and simulated runs have to
-notice within a stated number of seeds. A mutant counts as found only where the same run without it
-holds.
+A mutant patches the production code to break one safety rule. Simulated runs must detect it within
+a stated number of seeds, which shows that the simulator can fail. A mutant counts as detected only
+if the same run passes without it.
 """
 
 from __future__ import annotations
@@ -38,20 +37,20 @@ __all__ = [
 ROOT: Final = Path(__file__).parents[3]
 
 LIVENESS: Final = ("world", "runs", "workload", "steps")
-"""Modules whose assertions are about what has to happen in time."""
+"""Modules whose assertions check liveness."""
 
 Break = Callable[[pytest.MonkeyPatch], None]
 
 
 class Scenario(Protocol):
-    """Raises an AssertionError when the run from this seed breaks a promise."""
+    """A simulated run that raises AssertionError if the given seed violates a guarantee."""
 
     def __call__(self, seed: int) -> object: ...
 
 
 @dataclass(frozen=True, slots=True)
 class Whole:
-    """A run of the whole simulation (``runs.py``)."""
+    """Scenario that runs the full randomized simulation (``runs.py``)."""
 
     plan: Plan
 
@@ -61,7 +60,7 @@ class Whole:
 
 @dataclass(frozen=True, slots=True)
 class Everywhere:
-    """A scenario of its own, in a world from the seed; the nodes' own complaints count as well."""
+    """Scenario that runs one schedule on a seeded cluster. Errors logged by servers fail it too."""
 
     live: Callable[[World], Coroutine[Any, Any, None]]
     config: ClusterConfig = SIM_CONFIG
@@ -73,9 +72,12 @@ class Everywhere:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mutant:
-    """``broken`` patches the code; ``rule`` says what it is that is broken, ``area`` which table of
-    docs/correctness.md has it. Runs begin at seed ``first``, and ``within`` so many must notice.
-    ``quick``: found in seconds, so that ``make test-slow`` looks for it."""
+    """A patch that breaks one safety rule, and the scenario that must detect it.
+
+    ``broken`` applies the patch. ``rule`` states the rule, and ``area`` names its table in
+    docs/correctness.md. One of the ``within`` seeds starting at ``first`` must detect the mutant. A
+    ``quick`` mutant is detected in seconds, so ``make test-slow`` includes it.
+    """
 
     broken: Break
     area: str
@@ -92,7 +94,7 @@ class Mutant:
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """A run that noticed: ``by`` names the checker."""
+    """A run that detected a mutant. ``by`` names the checker that failed."""
 
     seed: int
     by: str
@@ -101,7 +103,7 @@ class Sighting:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What came of a hunt; ``sighting`` is None when nothing noticed."""
+    """The result of testing a mutant. ``sighting`` is None if no run detected it."""
 
     mutant: Mutant
     runs: int
@@ -110,9 +112,9 @@ class Found:
 
 
 def play_broken(mutant: Mutant, seed: int) -> Sighting | None:
-    """One run with the mutant. Raises what is no verdict: then the mutant is wrong, not the run."""
+    """Run one seed with the mutant. Errors other than AssertionError mean a faulty mutant."""
     with pytest.MonkeyPatch.context() as patch, warnings.catch_warnings():
-        # A run that ends in the middle leaves coroutines behind, and they complain.
+        # An aborted run leaves unawaited coroutines, which emit warnings.
         warnings.simplefilter("ignore")
         mutant.broken(patch)
         try:
@@ -125,7 +127,7 @@ def play_broken(mutant: Mutant, seed: int) -> Sighting | None:
 
 
 def hunt(mutant: Mutant, say: Callable[[str], None] = lambda _: None) -> Found:
-    """Run seed after seed until one notices, and nothing is wrong with it without the mutant."""
+    """Run seeds until one detects the mutant, then check that this seed passes without it."""
     started = time.perf_counter()
     for seed in range(mutant.first, mutant.first + mutant.within):
         sighting = play_broken(mutant, seed)
@@ -138,7 +140,7 @@ def hunt(mutant: Mutant, say: Callable[[str], None] = lambda _: None) -> Found:
 
 
 def _checker(failure: AssertionError) -> str:
-    """The module whose assertion it was."""
+    """Name the checker whose assertion failed."""
     cause = failure.__cause__ or failure
     said = str(cause)
     if " logs: " in said:

@@ -1,4 +1,4 @@
-"""Mutants of backups, and of the pins that keep history for them."""
+"""Mutants of backups and of the pins that protect their history from garbage collection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of what nodes keep in memory (``storage/cache.py``), each broken on purpose."""
+"""Mutants of the record cache (``storage/cache.py``)."""
 
 from __future__ import annotations
 

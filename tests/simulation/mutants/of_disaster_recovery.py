@@ -1,5 +1,4 @@
-"""Rules of recovery from the loss of a majority, each broken on purpose, in scenarios of their
-own."""
+"""Mutants of disaster recovery after quorum loss."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of bundles, each broken on purpose: the edges of a batch share a transaction."""
+"""Mutants of edge batching, in which the edges of a batch share one transaction (a bundle)."""
 
 from __future__ import annotations
 

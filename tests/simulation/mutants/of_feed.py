@@ -1,4 +1,4 @@
-"""Rules of the change feed, each broken on purpose."""
+"""Mutants of the change feed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of indexes, each broken on purpose."""
+"""Mutants of index maintenance and backfill."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of members that come and go, each broken on purpose, in scenarios of their own."""
+"""Mutants of membership changes: joining, draining and removing servers."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Rules of forming, of stores, of fast failover and of whom to take for dead, each broken on
-purpose, in scenarios of their own."""
+"""Mutants of cluster bootstrap, store identity, fast failover and failure detection."""
 
 from __future__ import annotations
 
@@ -76,7 +75,7 @@ def draws_the_same_store_again(patch: pytest.MonkeyPatch) -> None:
 
 
 class _Unsynced:
-    """An engine whose syncs are not waited for."""
+    """Engine wrapper whose ``sync`` returns without syncing."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine

@@ -1,4 +1,4 @@
-"""Rules of moving replicas, each broken on purpose; ``test_move_mutants.py`` has more of them."""
+"""Mutants of replica moves. ``test_move_mutants.py`` has more."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of short ids, each broken on purpose: keys name entities by a part of their digests."""
+"""Mutants of id collision handling. Keys identify an entity by a prefix of its digest."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""Rules of Raft, broken where it is wired into a node. The chaos of the core has more of them
-(``tests/cluster_core/raft/test_raft_chaos.py``)."""
+"""Mutants of Raft as integrated into a server.
+
+``tests/cluster_core/raft/test_raft_chaos.py`` has more mutants of the Raft core.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Rules of what requests say, each broken on purpose: keys and nonces of creations, names of
-edges."""
+"""Mutants of request handling: idempotency keys, creation nonces and edge lookup by CID."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of restores, each broken on purpose, in schedules of their own."""
+"""Mutants of restore and bulk load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of following and switching, each broken on purpose, in schedules of their own."""
+"""Mutants of standby replication, promotion and switchover."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of statements that write, each broken on purpose."""
+"""Mutants of Cypher write statements: read-set validation, replay and idempotency."""
 
 from __future__ import annotations
 

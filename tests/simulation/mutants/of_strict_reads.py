@@ -1,5 +1,7 @@
-"""Rules of strict reads, each broken on purpose and played step by step, or told by a history.
-What histories find in seconds is in ``test_strict.py``."""
+"""Mutants of strictly serializable reads, detected by a schedule or by a history check.
+
+``test_strict.py`` has the mutants that history checks detect in seconds.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of clocks, closed timestamps and history, each broken on purpose."""
+"""Mutants of hybrid logical clocks, closed timestamps and MVCC garbage collection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of transactions, each broken on purpose."""
+"""Mutants of distributed transactions: locking, two-phase commit and recovery."""
 
 from __future__ import annotations
 

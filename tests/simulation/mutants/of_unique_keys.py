@@ -1,4 +1,4 @@
-"""Rules of unique keys, each broken on purpose."""
+"""Mutants of unique constraints and merges."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of writing, each broken on purpose."""
+"""Mutants of the write path: evaluation, proposals and idempotency records."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The surveyors are worth what they find: rules of deletions in chunks, broken on purpose."""
+"""Mutation tests of chunked detach-delete. The detach workload must detect each mutant."""
 
 from __future__ import annotations
 

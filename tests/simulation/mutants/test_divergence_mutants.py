@@ -1,4 +1,4 @@
-"""Rules of a comparison, broken on purpose: a schedule of ``divergence.py`` must say so."""
+"""Mutation tests of the replica consistency check, using ``schedules/divergence.py``."""
 
 from __future__ import annotations
 

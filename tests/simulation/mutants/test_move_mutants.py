@@ -1,4 +1,4 @@
-"""Each rule of a move, broken on purpose: a run of five nodes must say so."""
+"""Mutation tests of replica moves, using simulated runs of five servers."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""The simulation is worth what it finds: each rule of safety is broken on purpose, and a run must
-say so within a bounded number of seeds. What takes long is left to ``make sim-mutants``."""
+"""Mutation tests of the simulator: each mutant is detected within a bounded number of seeds.
+
+Slow mutants run only in ``make sim-mutants``.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each rule of a transfer, broken on purpose: a schedule of ``transfers.py`` must say so."""
+"""Mutation tests of Raft snapshot transfer, using ``schedules/transfers.py``."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""API keys while nodes come, go and are cut off: who is revoked is refused, and somebody can always
-make new ones."""
+"""Tests of API keys under faults: revoked keys are refused, and one admin key always remains."""
 
 from __future__ import annotations
 

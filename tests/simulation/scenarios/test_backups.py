@@ -1,4 +1,4 @@
-"""Backups of whole nodes: the schedules, whole runs, and what administrators ask for."""
+"""Tests of backups in a simulated cluster: fault schedules, random runs and admin requests."""
 
 from __future__ import annotations
 

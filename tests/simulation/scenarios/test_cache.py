@@ -1,4 +1,4 @@
-"""What nodes keep in memory changes no answer."""
+"""Tests that the record cache never changes the result of a read."""
 
 from __future__ import annotations
 

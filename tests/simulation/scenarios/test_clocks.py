@@ -1,4 +1,4 @@
-"""Clocks that are far ahead, and clients who ask for times that are, in a whole cluster."""
+"""Tests of clock skew and of reads at future timestamps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whole nodes under virtual time: what they promise holds through whatever goes wrong."""
+"""Tests of the full simulation: guarantees under random faults, startup time and determinism."""
 
 from __future__ import annotations
 

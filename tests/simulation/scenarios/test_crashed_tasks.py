@@ -1,4 +1,4 @@
-"""A crashed background task is reported, and restarted where that is safe."""
+"""Tests that a crashed background task is reported, and restarted where that is safe."""
 
 from __future__ import annotations
 

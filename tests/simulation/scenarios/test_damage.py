@@ -1,4 +1,4 @@
-"""A server with a damaged store is replaced from its peers, and says so."""
+"""Tests that a damaged store is reported and rebuilt from its peers."""
 
 from __future__ import annotations
 

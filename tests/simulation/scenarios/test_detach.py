@@ -1,4 +1,4 @@
-"""Vertices with many edges are deleted in chunks while everything goes wrong, at one moment."""
+"""Tests that chunked detach-delete of a high-degree vertex is atomic under faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Majorities that are lost for good, and what becomes of the rest."""
+"""Tests of disaster recovery after the permanent loss of a majority."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Disks that are full, slow or broken: what the node does, and that it comes back."""
+"""Tests of how a server handles and recovers from a full, slow or failed disk."""
 
 from __future__ import annotations
 

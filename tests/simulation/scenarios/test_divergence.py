@@ -1,7 +1,7 @@
-"""A replica that differs is found, quarantined and made anew; and nobody is accused in vain.
+"""Tests of the consistency check: a diverged replica, and no other, is quarantined and rebuilt.
 
-The ordinary runs of the simulation compare their replicas all the while, and an accusation is
-logged as an error, which fails a run. Here a store is changed on purpose.
+Ordinary simulated runs check their replicas continuously. A reported divergence is logged as an
+error, which fails the run. These tests corrupt a store on purpose.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A write that fails half-way, by a bug of ours, leaves nothing behind."""
+"""Tests that a write interrupted by an internal error leaves no partial state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Edges in bundles among all faults, and in the orders of events that matter."""
+"""Tests of edge batches under random faults and targeted schedules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node dies: its groups elect one other leader each, at once, and nobody else does anything."""
+"""Tests of failover: only a failed server's groups elect a leader, promptly and in one election."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The change feed under everything that goes wrong: all changes, once, in order."""
+"""Tests that the change feed delivers every change exactly once and in order under faults."""
 
 from __future__ import annotations
 

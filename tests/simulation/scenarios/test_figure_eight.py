@@ -1,4 +1,4 @@
-"""Figure 8 of the Raft paper (§5.4.2) with whole nodes."""
+"""Tests of Figure 8 of the Raft paper (§5.4.2) with complete servers."""
 
 from __future__ import annotations
 

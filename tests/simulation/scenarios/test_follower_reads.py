@@ -1,4 +1,4 @@
-"""Reads that any replica serves: at a closed timestamp, with and without its leader in reach."""
+"""Tests of follower reads at closed timestamps, with and without a reachable leader."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who is dead, the nodes find out together: one that does not hear another may be the deaf one."""
+"""Tests of gossip failure detection: one broken link does not make a server count as dead."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replicas and machines that move while the network is against them."""
+"""Tests of replica moves and server address changes under network faults and crashes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Beats: whole nodes at rest, which say little, and notice all the same what happens."""
+"""Tests of coalesced heartbeats and quiescence: idle servers send little but detect failures."""
 
 from __future__ import annotations
 

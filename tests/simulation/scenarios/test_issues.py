@@ -1,4 +1,4 @@
-"""A cluster says what is wrong with it, as its own nodes have found out."""
+"""Tests of cluster diagnostics: the issues that servers detect and report."""
 
 from __future__ import annotations
 

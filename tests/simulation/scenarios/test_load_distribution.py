@@ -1,4 +1,4 @@
-"""Who has how much of a cluster, and what becomes of it when an operator says something else."""
+"""Tests of replica distribution and of the operator requests that change it."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""What operators ask about members and replicas, of any node: what becomes of it, and what they are
-told meanwhile."""
+"""Tests of operator requests about members and replicas: their effects and progress reports."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""Members that come and go, step by step: what people see, and what is refused. What must not
-happen by it is in ``schedules/members.py``, which ``mutants/of_members.py`` plays."""
+"""Tests of membership changes: what operators see, and which requests are refused.
+
+The safety schedules are in ``schedules/members.py``, which ``mutants/of_members.py`` runs.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the meta group decides, and what is said when it cannot."""
+"""Tests of meta group commands, and of their errors when the group has no quorum."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MOTTO = b"motto"
 
 
 class Motto:
-    """The smallest command of the meta group, to be copied: the cluster has a motto."""
+    """Minimal meta group command that stores a motto. Use it as a template for new commands."""
 
     def __init__(self, meta: MetaGroup) -> None:
         self._meta = meta

@@ -1,4 +1,4 @@
-"""Replicas that move between nodes, step by step: what clients see, and what is left behind."""
+"""Tests of replica moves between servers: what clients see and what state remains."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keys name entities by a part of their digests: entities meet that are called alike."""
+"""Tests of id collisions between entities whose digests share a prefix."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads without a task keep all that the others do."""
+"""Tests that the point-read fast path gives the same guarantees as ordinary reads."""
 
 from __future__ import annotations
 

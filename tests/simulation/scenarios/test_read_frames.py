@@ -1,4 +1,4 @@
-"""Whom a strong read asks: those who have voters of what is read, and others only if need be."""
+"""Tests of which servers a strong read contacts: the partition's voters, others only if needed."""
 
 from __future__ import annotations
 

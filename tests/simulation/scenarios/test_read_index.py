@@ -1,4 +1,4 @@
-"""Strong reads of one partition: whose word is taken for the present, and who waits for whom."""
+"""Tests of batched ReadIndex: leader confirmation and waiting in single-partition strong reads."""
 
 from __future__ import annotations
 

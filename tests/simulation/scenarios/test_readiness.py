@@ -1,4 +1,4 @@
-"""A node that is not ready gets no requests, so it must become ready without any."""
+"""Tests that a server regains readiness without client requests, since an unready one gets none."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whose transactions are recovered, and when: those of the dead soon, those of the busy never."""
+"""Tests of transaction recovery: prompt if the coordinator is dead, never if it is only busy."""
 
 from __future__ import annotations
 

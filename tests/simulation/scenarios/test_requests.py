@@ -1,4 +1,4 @@
-"""Requests between whole nodes: what becomes of an answer when the one who asked has restarted."""
+"""Tests of peer RPC: responses after a restart, deadlines and malformed responses."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ pytestmark = pytest.mark.simulation
 
 
 class Waiting:
-    """A handler that answers when it is told to."""
+    """RPC handler that responds once ``go_on`` is set."""
 
     def __init__(self, answer: bytes) -> None:
         self.answer = answer

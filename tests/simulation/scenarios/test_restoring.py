@@ -1,4 +1,4 @@
-"""Restores, and all that may be in their way."""
+"""Tests of restore and bulk load under faults and with invalid backups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Between the two halves of a snapshot's round: what waits, and what makes it start again."""
+"""Tests of the two-phase snapshot read round: what it delays and what invalidates it."""
 
 from __future__ import annotations
 

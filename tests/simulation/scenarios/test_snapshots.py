@@ -1,5 +1,4 @@
-"""Snapshots between whole nodes: writes that are faster than the transfer, crashes of both sides at
-every stage of it, damage on its way."""
+"""Tests of Raft snapshot transfer under heavy writes, crashes of either side and corruption."""
 
 from __future__ import annotations
 

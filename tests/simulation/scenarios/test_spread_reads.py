@@ -1,4 +1,4 @@
-"""Strong reads are served by the replica of the node that is asked: work spreads over the nodes."""
+"""Tests that a server serves strong reads from its own replica, which spreads the load."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ VERTICES: Final = 24
 
 
 class ReadEntities:
-    """Which store looked up or scanned entities of a set, and how often."""
+    """Counts each store's lookups of the watched entities."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.by_store: Counter[int] = Counter()

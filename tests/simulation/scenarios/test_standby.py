@@ -1,4 +1,4 @@
-"""A cluster that follows another, takes its place, and all that may be in the way."""
+"""Tests of standby clusters: replication, promotion, switchover and refused requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Statements that write, among all faults, and in the orders of events that matter."""
+"""Tests of Cypher write statements under random faults and targeted schedules."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Strict serializability: kept by what is shipped, and missed where its rules are broken.
+"""Tests that strict serializability holds, and that the checker detects violations.
 
-Hunts that take a minute are in ``mutants/of_strict_reads.py``.
+Mutants that take a minute to detect are in ``mutants/of_strict_reads.py``.
 """
 
 from __future__ import annotations

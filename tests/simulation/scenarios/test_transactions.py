@@ -1,4 +1,4 @@
-"""Transactions of a whole cluster: what one sees, what fails, and what never mixes."""
+"""Tests of distributed transactions: atomicity, isolation, errors and retries."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ pytestmark = pytest.mark.simulation
 
 
 class Graph:
-    """Three nodes without faults, asked in turn."""
+    """Client that sends requests round-robin to three healthy servers."""
 
     def __init__(self, world: World) -> None:
         self.world = world

@@ -1,4 +1,4 @@
-"""Status, health, issues and the rebalancer's report never say "safe" or "done" too early."""
+"""Tests that status, health, issues and rebalancing never report "safe" or "done" too early."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A write that changes nothing is remembered as long as any other."""
+"""Tests that a no-op write keeps its idempotency record as long as any other write."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Unique keys among all faults, and in the orders of events that matter."""
+"""Tests of unique constraints under random faults and targeted schedules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster takes a later version of the program node by node, and goes on meanwhile."""
+"""Tests of rolling upgrades: the cluster keeps serving while servers upgrade one at a time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Backups, with what may happen to nodes, to history and to the target while they are made."""
+"""Fault schedules for backups: failures of servers, MVCC history and the backup target."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ STEPS: Final = 34
 
 
 class Archive:
-    """A cluster with a small graph, and its administrator."""
+    """Backup fixture: a cluster with a small graph, and the administrator's backup operations."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -170,7 +170,7 @@ class Archive:
 
 
 class _Counting(MemoryTarget):
-    """Before and after its call with the number ``step`` something happens."""
+    """Backup target that counts calls and invokes ``happens`` at call number ``step``."""
 
     def __init__(self, like: MemoryTarget, step: int, happens: Callable[[str], None]) -> None:
         super().__init__(like.url, like.delay_s)

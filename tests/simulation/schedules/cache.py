@@ -1,4 +1,4 @@
-"""Every node has read a vertex and its edges, and then they change."""
+"""Schedules for record cache invalidation: a vertex and its edges change after being cached."""
 
 from __future__ import annotations
 

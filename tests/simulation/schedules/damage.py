@@ -1,4 +1,4 @@
-"""Schedules in which a disk loses or alters data that was synced."""
+"""Fault schedules for store damage: a disk loses or alters data that was synced."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Schedules of replicas that are compared: some with a store that was changed on purpose.
+"""Fault schedules for the replica consistency check. Some corrupt a store on purpose.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations

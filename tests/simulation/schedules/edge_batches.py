@@ -1,4 +1,4 @@
-"""Schedules of bundles: what befalls some edges of a batch leaves the others alone."""
+"""Fault schedules for edge batches: the failure of some edges does not affect the others."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Schedules of leaders that die, are cut off or come back, and of who is elected then.
+"""Fault schedules for leader election after a leader crashes, is isolated or restarts.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Figure 8 of the Raft paper, step by step, with whole nodes.
+"""Figure 8 of the Raft paper, reproduced step by step with complete servers.
 
-Random faults hardly ever hit upon it, for a new leader's own entry travels in one message with the
-old ones; here each travels alone.
+Random faults rarely produce it, because a new leader's own entry travels in the same message as the
+old entries. Here each message carries one entry.
 """
 
 from __future__ import annotations

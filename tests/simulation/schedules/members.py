@@ -1,7 +1,7 @@
-"""Schedules of members that come and go.
+"""Fault schedules for membership changes: servers that join, leave or lose their disks.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/of_members.py``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/of_members.py``) and pass without it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Schedules of replicas that move: there and back, and while somebody has an old partition table.
+"""Fault schedules for replica moves among five servers: moving back, and stale partition tables.
 
-Each plays one run from a seed with five nodes, and raises an AssertionError where a promise is
-broken. With the rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations
@@ -112,8 +112,11 @@ async def leave_and_come_back(world: World) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Cast:
-    """``group`` is at ``first``, which leads it, at ``second`` and at ``third``; neither at
-    ``outsider`` nor at ``meta``, which leads the meta group."""
+    """The servers' roles in a schedule.
+
+    ``first`` (the leader), ``second`` and ``third`` hold replicas of ``group``. ``outsider`` and
+    ``meta`` (the meta leader) do not.
+    """
 
     meta: SimNode
     group: GroupId

@@ -1,7 +1,7 @@
-"""Schedules of names: CIDs that begin like another one's, and never were.
+"""Schedules for id collisions: CIDs that share their prefix with another entity's CID.
 
-Where only few ids exist (``harness/id_collisions.py``) ordinary runs meet namesakes all the time. These
-are about what they seldom do: to name what is not there.
+With a reduced id space (``harness/id_collisions.py``), ordinary runs hit collisions constantly.
+These schedules cover what such runs rarely do, such as referring to a CID that never existed.
 """
 
 from __future__ import annotations

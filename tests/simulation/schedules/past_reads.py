@@ -1,4 +1,4 @@
-"""The past of another cluster, made up from a seed: its rows, backups, and graph at any time."""
+"""Synthetic history of another cluster: its rows, its backups and its graph at any time."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ PAGE_ROWS: Final = 7
 
 
 class Past:
-    """``changes`` steps, a millisecond apart, that end at ``end``. Unique keys pass from one vertex
-    to another, and labels come and go."""
+    """A random history of ``changes`` steps, one millisecond apart, that ends at ``end``.
+
+    Unique keys pass between vertices, and labels are added and removed.
+    """
 
     def __init__(self, random: Random, end: Timestamp, changes: int = 90) -> None:
         self.rows: list[Row] = []

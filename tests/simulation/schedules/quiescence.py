@@ -1,7 +1,7 @@
-"""Schedules of groups at rest, which have no heartbeats: what has to wake them.
+"""Fault schedules for Raft quiescence: events that must wake a group that sends no heartbeats.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""Schedules of nodes that do not hear each other, though others hear both.
+"""Fault schedules for failure detection when a link fails between two healthy servers.
 
-Each plays one run from a seed with five nodes, and raises an AssertionError where somebody is taken
-for dead who is not. With the rule broken (``mutants/``) they have to say so, and without they have
-to hold.
+Each schedule runs one seed with five servers and raises AssertionError if a live server is declared
+dead. It must fail with its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations

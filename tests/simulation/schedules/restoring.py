@@ -1,7 +1,7 @@
-"""Schedules of restores: nodes that crash at each step, clients that ask all the while, requests
-that come late, backups that are not as they should be.
+"""Fault schedules for restore and bulk load.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken.
+They cover crashes at each step, concurrent clients, delayed requests and faulty backups. Each
+schedule runs one seed and raises AssertionError if a guarantee is violated.
 """
 
 from __future__ import annotations
@@ -158,7 +158,7 @@ async def require_graph(node: SimNode, graph: dict[Digest, Row], **how: Any) -> 
 
 
 class _Clients:
-    """They write and read at any node: each is refused, or meets the whole graph."""
+    """Clients that use random servers. Each request is refused or sees the complete graph."""
 
     def __init__(self, world: World, graph: dict[Digest, Row]) -> None:
         self.written: list[Digest] = []

@@ -1,5 +1,8 @@
-"""Schedules of a source that restarts, while its follower lives, is dead, or was promoted; and of
-two clusters under all the faults of whole runs."""
+"""Fault schedules for the primary cluster of a standby.
+
+The primary restarts while its standby is alive, dead or promoted. One schedule runs both clusters
+under all random faults.
+"""
 
 from __future__ import annotations
 

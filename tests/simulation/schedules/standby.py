@@ -1,7 +1,8 @@
-"""Schedules of a cluster that follows: clients that write and read all the while, nodes of both
-clusters that crash, lines that lose questions and answers, promotions at the worst moment.
+"""Fault schedules for standby replication, promotion and switchover.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken.
+Clients read and write while servers of both clusters crash, the link loses requests and responses,
+and the standby is promoted at the worst moment. Each schedule runs one seed and raises
+AssertionError if a guarantee is violated.
 """
 
 from __future__ import annotations
@@ -132,9 +133,12 @@ def stored(world: World, at: Timestamp, *, since: Timestamp) -> dict[bytes, byte
 
 
 class Clients:
-    """They move money between accounts and swap their unique keys, in transactions under
-    Idempotency-Keys, and add, link and delete other vertices; in each cluster that lets them. Who
-    reads finds all the money, in whichever cluster."""
+    """Bank workload for both clusters.
+
+    Writers transfer money and swap the accounts' unique keys in transactions with idempotency keys.
+    They also create, link and delete other vertices, in any cluster that accepts writes. Readers
+    must see the same total balance in either cluster.
+    """
 
     def __init__(self, pair: Pair, accounts: list[Digest]) -> None:
         self.acknowledged: list[tuple[World, str, list[BatchOperation], TransactionResult]] = []
@@ -228,7 +232,9 @@ class Clients:
 
 
 class Run:
-    """Both clusters are watched; the first has a graph, and a unique index."""
+    """A primary and a standby under invariant checks. The primary has a graph and a unique
+    index.
+    """
 
     def __init__(self, pair: Pair, clients: Clients, watches: list[Watch]) -> None:
         self.pair = pair

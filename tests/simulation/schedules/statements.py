@@ -1,7 +1,7 @@
-"""Schedules of statements: what one has read is written to, at each moment until it is decided.
+"""Schedules for read-set validation: a conflicting write arrives at each stage of a commit.
 
-Each plays all kinds of reads against a write that they would have seen. A transaction that did not
-see the write may only be committed before it.
+Each schedule pairs kinds of reads with a write that they would have seen. A transaction that did
+not see the write may commit only before it.
 """
 
 from __future__ import annotations
@@ -62,8 +62,10 @@ HELD_S: Final = 0.3
 
 @dataclass(frozen=True)
 class _Stage:
-    """Three new vertices with three leaders. A transaction at ``node`` reads around ``x``, which
-    lives in ``group``, and writes to ``own``."""
+    """Fixture of three new vertices whose partitions have three different leaders.
+
+    A transaction on ``node`` reads around ``x``, which is in ``group``, and writes to ``own``.
+    """
 
     world: World
     node: SimNode

@@ -1,7 +1,6 @@
-"""The steps that schedules and scenarios are made of: nodes that start and come to rest, who leads
-what, links and disks that fail, and what clients ask.
+"""Shared steps of schedules and scenarios: startup, leader lookup, faults and client requests.
 
-The vertices of a scenario are told apart by their CIDs, and changed in their property ``n``.
+Scenarios identify vertices by CID and change their property ``n``.
 """
 
 from __future__ import annotations
@@ -193,8 +192,7 @@ def hang_syncs(*nodes: SimNode) -> None:
 
 
 class HeldUp:
-    """The first call of an object's ``method`` stands still until it is let go; others overtake
-    it."""
+    """Blocks the first call of ``owner.method`` until ``release``. Later calls overtake it."""
 
     def __init__(self, owner: object, method: str) -> None:
         self._begun, self._released = asyncio.Event(), asyncio.Event()
@@ -255,7 +253,7 @@ async def read(node: SimNode, *digests: Digest, **how: Any) -> list[Any]:
 
 
 class Events:
-    """What ``cluster`` publishes of some types; each with the node and partition it is about."""
+    """Collects the cluster events of the given types as (type, server, partition)."""
 
     def __init__(self, cluster: KotobaCluster, *types: str) -> None:
         self._subscription = cluster.subscribe_events(types)

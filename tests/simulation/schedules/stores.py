@@ -1,7 +1,7 @@
-"""Schedules of nodes that come back, or begin, with another store than before.
+"""Fault schedules for store identity: a server starts or restarts with a different store.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ async def pose_as_a_node(world: World) -> None:
 
 
 class _Nobody:
-    """What a stranger is told goes nowhere."""
+    """Transport handler that ignores everything it receives."""
 
     def on_hello(self, hello: Hello, *, certified: NodeName | None = None) -> int:
         return hello.protocols.newest

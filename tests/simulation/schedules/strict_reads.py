@@ -1,7 +1,7 @@
-"""Schedules of strong reads and snapshots: what they must see, and who is answered when.
+"""Fault schedules for strong and snapshot reads: visibility and the order of responses.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations

@@ -1,5 +1,8 @@
-"""Schedules of two clusters, one after the other: the first is backed up and lost with all of its
-disks, the second is restored; and a client of the first tries again."""
+"""Schedules for idempotency across a restore.
+
+A cluster is backed up and loses all its disks. A second cluster is restored from the backup, and a
+client of the first retries its requests there.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Schedules of transactions that others decide, or stand in the way of.
+"""Fault schedules for transaction recovery and lock contention.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations

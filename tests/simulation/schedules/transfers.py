@@ -1,7 +1,7 @@
-"""Schedules of snapshots on their way to a replica that was away for too long.
+"""Fault schedules for Raft snapshot transfer to a replica that has fallen behind the log.
 
-Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
-rule broken (``mutants/``) they have to say so, and without they have to hold.
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. It must fail with
+its mutant (``mutants/``) and pass without it.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ Scenario = Callable[["Trial"], Coroutine[Any, Any, None]]
 
 
 class Trial:
-    """Three nodes of which one was away for too long, and clients that never stop writing."""
+    """Fixture of three servers under constant writes, one of which needs a snapshot."""
 
     def __init__(self, world: World) -> None:
         self.world = world

@@ -1,4 +1,4 @@
-"""Rolling upgrades to a pretended next release, which supports one more cluster version."""
+"""Schedules for rolling upgrades to a simulated release that supports one more cluster version."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Three regions, far from each other: one of them is lost, and comes back."""
+"""Fault schedules for zone failure: one of three distant regions fails and recovers."""
 
 from __future__ import annotations
 
