@@ -33,12 +33,12 @@ async def _nothing(*_: object) -> None:
 
 
 def collects_what_is_pinned(patch: pytest.MonkeyPatch) -> None:
-    """A leader moves its horizon whatever its log says of pins."""
+    """A leader advances its GC threshold regardless of the pins in its log."""
     patch.setattr(mvcc_gc, "pinned", lambda _: mvcc_gc.Pinned())
 
 
 def pins_only_while_it_copies(patch: pytest.MonkeyPatch) -> None:
-    """The pin of a job is where its backup under way needs it, and forgets its chain."""
+    """A job's pin protects only the running backup, not the end of its chain."""
     needs: Callable[[BackupJob], int | None] = vars(BackupJob)["needs"].fget
 
     def hasty(job: BackupJob) -> int | None:
@@ -48,7 +48,7 @@ def pins_only_while_it_copies(patch: pytest.MonkeyPatch) -> None:
 
 
 def trusts_its_pin(patch: pytest.MonkeyPatch) -> None:
-    """Nobody looks at the horizon after a page."""
+    """The GC threshold is not rechecked after a segment is read."""
     patch.setattr(segment_reader, "_require_kept", lambda *_: None)
 
 
@@ -58,7 +58,7 @@ def keeps_pins_for_ever(patch: pytest.MonkeyPatch) -> None:
 
 
 def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
-    """A replica is read as it is."""
+    """A replica is read without waiting for the backup's timestamp to be closed."""
 
     async def at_once(
         self: segment_reader.SegmentReader, step: segment_reader.SegmentRequest
@@ -69,17 +69,17 @@ def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
 
 
 def archives_rot(patch: pytest.MonkeyPatch) -> None:
-    """Blocks are not hashed on their way into a page."""
+    """Block hashes are not verified when a segment is written."""
     patch.setattr(scanner, "_checked", row_of)
 
 
 def believes_one_replica(patch: pytest.MonkeyPatch) -> None:
-    """No other one makes the sum of a page."""
+    """No second replica computes a segment's checksum."""
     patch.setattr(BackupCopier, "_by", lambda self, reader, _, step: self._ask(reader, step))
 
 
 def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
-    """Who takes a backup over knows where it was, but not what was written until there."""
+    """A server that takes over a backup knows its position but not the segments written."""
     copied = JobTable.copied
 
     def forgetful(*arguments: Any) -> Any:
@@ -89,12 +89,12 @@ def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
 
 
 def takes_any_folder_of_that_name(patch: pytest.MonkeyPatch) -> None:
-    """No node looks for job.json."""
+    """No server checks for job.json."""
     patch.setattr(repository.BackupRepository, "require_shared", _nothing)
 
 
 def finishes_without_a_look(patch: pytest.MonkeyPatch) -> None:
-    """backup.json is written whether or not the pages are still there."""
+    """backup.json is written without checking that the segments still exist."""
 
     async def blindly(self: repository.BackupRepository, manifest: Manifest) -> None:
         await self._create(manifest.span, repository.MANIFEST, encode_manifest(manifest))
@@ -103,7 +103,7 @@ def finishes_without_a_look(patch: pytest.MonkeyPatch) -> None:
 
 
 def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
-    """An increment is made whether or not its base is still in the target."""
+    """An incremental backup is made without checking that its base still exists."""
 
     async def always(*_: object) -> bool:
         return True
@@ -112,7 +112,7 @@ def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
 
 
 def builds_over_a_restore(patch: pytest.MonkeyPatch) -> None:
-    """A chain goes on though a restore has written below its end."""
+    """A backup chain continues although a restore has written below its end."""
     planned = BackupJob.planned
     patch.setattr(BackupJob, "planned", lambda *given, **_: planned(*given, may_go_on=True))
     trusts_its_pin(patch)
@@ -125,17 +125,17 @@ def compares_no_sums(patch: pytest.MonkeyPatch) -> None:
 
 
 def archives_no_answers(patch: pytest.MonkeyPatch) -> None:
-    """What partitions remember of requests is in no backup."""
+    """Backups omit idempotency records."""
     patch.setattr(scanner.BackupScanner, "_requests", lambda *_: iter(()))
 
 
 def trusts_that_requests_are_timed(patch: pytest.MonkeyPatch) -> None:
-    """An increment asks for requests by their time, also of when there was no pin."""
+    """An incremental backup uses the time index of requests even for periods without a pin."""
     patch.setattr(scanner.BackupScanner, "_is_timed", lambda _: True)
 
 
 def detaches_only_with_room(patch: pytest.MonkeyPatch) -> None:
-    """The edges of a deleted vertex wait for room, as writes of clients do."""
+    """Deleting a vertex's edges waits for disk space, as client writes do."""
     patch.setattr(EdgeDeletion, "_require_room", lambda self, replica: replica.require_room())
 
 

@@ -19,12 +19,12 @@ CHANGES = Everywhere(change_what_was_read, IN_CHUNKS)
 
 
 def forgets_to_forget(patch: pytest.MonkeyPatch) -> None:
-    """What was read once stays as it was."""
+    """The cache is never invalidated."""
     patch.setattr(RecordCache, "forget", lambda *_: None)
 
 
 def keeps_what_a_commit_changes(patch: pytest.MonkeyPatch) -> None:
-    """Only the keys that a command names are forgotten."""
+    """Only the keys that a command names are invalidated, not those of a resolved intent."""
     carry_out = Replica._carry_out
 
     def quietly(self: Replica, batch: Batch, transaction: bytes, commit: Timestamp) -> None:
@@ -36,23 +36,23 @@ def keeps_what_a_commit_changes(patch: pytest.MonkeyPatch) -> None:
 
 
 def keeps_incoming_edges(patch: pytest.MonkeyPatch) -> None:
-    """An edge is a change of its source alone."""
+    """An edge write invalidates only its source's adjacency list."""
     patch.setattr(cache, "_TABLES", keys.ENTITY + keys.OUT)
 
 
 def tells_the_present_for_the_past(patch: pytest.MonkeyPatch) -> None:
-    """Whatever time is asked for."""
+    """A cached entry serves reads at any timestamp."""
     patch.setattr(cache, "_serves", lambda *_: True)
 
 
 def dates_lists_by_the_living(patch: pytest.MonkeyPatch) -> None:
-    """A list is taken to be as it is since its last edge came, though one has gone since."""
+    """The timestamp of an adjacency list ignores edge deletions."""
     last = cache._last_written
     patch.setattr(cache, "_last_written", lambda pairs: last([one for one in pairs if one[1]]))
 
 
 def keeps_what_a_snapshot_replaced(patch: pytest.MonkeyPatch) -> None:
-    """All replicas that a process ever has of a group count as one."""
+    """Cached entries survive the replacement of their replica."""
     begin = RecordCache.begin
 
     def once(self: RecordCache, group: GroupId) -> None:

@@ -46,7 +46,7 @@ def keeps_the_damaged_store_id(patch: pytest.MonkeyPatch) -> None:
 
 
 def trusts_the_meta_quorum(patch: pytest.MonkeyPatch) -> None:
-    """A quorum of the meta group is taken for a quorum of every partition."""
+    """A quorum of the meta group is assumed to imply a quorum of every partition."""
     patch.setattr(Replacements, "_require_quorums_without", _at_once)
 
 

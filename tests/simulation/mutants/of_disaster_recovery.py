@@ -23,17 +23,17 @@ __all__ = ["MUTANTS"]
 
 
 def keeps_the_cluster_id(patch: pytest.MonkeyPatch) -> None:
-    """The survivors go on as the old cluster, so they hear who was given up."""
+    """The survivors keep the old cluster id, so abandoned servers can connect to them."""
     patch.setattr(planning, "_cluster_id", lambda old, *_: old.cluster_id)
 
 
 def gives_ids_again(patch: pytest.MonkeyPatch) -> None:
-    """The new cluster counts its replicas from 1: logs know others by these ids."""
+    """The new cluster numbers replicas from 1, reusing ids that appear in the logs."""
     patch.setattr(SurvivingGroup, "next_id", 1)
 
 
 def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
-    """What the meta group had decided about replicas goes along with all else."""
+    """Recovery carries over the meta group's old placement tables."""
 
     def with_tables(
         before: Pairs, initial_cluster: InitialCluster, built: Sequence[IndexDefinition]
@@ -45,7 +45,7 @@ def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
 
 
 def leaves_edges_torn(patch: pytest.MonkeyPatch) -> None:
-    """Each partition is called whole as it is."""
+    """Edge repair reports each partition as complete without scanning it."""
 
     async def glance(
         self: EdgeRepair, replica: Replica, evaluation: Evaluation, table: bytes

@@ -30,24 +30,24 @@ WEAVING = Whole(Plan(seconds=2, clients=0, bank_clients=0, edge_batch_clients=4,
 
 
 def bundles_half_edges(patch: pytest.MonkeyPatch) -> None:
-    """A participant prepares what it can, and is silent about the rest."""
+    """A participant prepares the edges it can and does not report the rest."""
     patch.setattr(
         participant, "evaluate_independent", lambda *what: (evaluate_independent(*what)[0], [])
     )
 
 
 def bundles_past_locks(patch: pytest.MonkeyPatch) -> None:
-    """No lock is in the way of a bundle."""
+    """A bundle ignores locks."""
     patch.setattr(participant, "_locked", lambda evaluation, parts, transaction: [])
 
 
 def bundles_namesakes(patch: pytest.MonkeyPatch) -> None:
-    """Two edges with one id each find it free."""
+    """Two edges of a bundle with the same id both find it free."""
     patch.setattr(edge_batches, "id_of", lambda digest: digest)
 
 
 def bundles_twin_merges(patch: pytest.MonkeyPatch) -> None:
-    """Two merges of one edge each find none."""
+    """Two merges of the same edge in a bundle both create it."""
     admits = _EdgeDependencies.admits
     patch.setattr(
         _EdgeDependencies, "admits", lambda self, edge: admits(self, replace(edge, only=False))
@@ -55,7 +55,7 @@ def bundles_twin_merges(patch: pytest.MonkeyPatch) -> None:
 
 
 def names_bundled_edges_otherwise(patch: pytest.MonkeyPatch) -> None:
-    """An edge has one CID in a bundle, and another one alone."""
+    """An edge gets different CIDs in a bundle and on its own."""
     half = edge_batches._source_half
 
     def other(edge: CreateEdge, nonce: bytes) -> PutEdge:
@@ -65,17 +65,17 @@ def names_bundled_edges_otherwise(patch: pytest.MonkeyPatch) -> None:
 
 
 def stages_bundles_at_once(patch: pytest.MonkeyPatch) -> None:
-    """A prepare of a bundle counts when it is proposed."""
+    """A bundle's prepare counts as soon as it is proposed."""
     patch.setattr(TwoPhaseCommit, "_until_prepared", lambda self, bundle: asyncio.sleep(0))
 
 
 def waits_for_a_bundle_to_the_end(patch: pytest.MonkeyPatch) -> None:
-    """A partition that does not answer takes the time of all edges."""
+    """An unresponsive partition uses up the deadline of all edges."""
     patch.setattr(two_phase_commit, "BUNDLE_WAIT_FRACTION", 1.0)
 
 
 def forgets_staged_bundles(patch: pytest.MonkeyPatch) -> None:
-    """What its edges hear when they go alone is taken for all that became of them."""
+    """Edges retried individually ignore that their staged bundle may still commit."""
     note = edge_batches._note
 
     def sure(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:

@@ -31,7 +31,7 @@ FEED = Everywhere(partial(follow_through_trouble, seconds=10))
 
 
 def publishes_up_to_its_clock(patch: pytest.MonkeyPatch) -> None:
-    """The feed does not wait for what is closed everywhere."""
+    """The feed does not wait for the closed timestamp of every partition."""
 
     def now(self: Feed) -> Timestamp:
         return self._clock.latest
@@ -41,7 +41,7 @@ def publishes_up_to_its_clock(patch: pytest.MonkeyPatch) -> None:
 
 
 def begins_with_what_it_has_given(patch: pytest.MonkeyPatch) -> None:
-    """What was resolved last is read once more."""
+    """The last resolved timestamp is read again."""
     read = feed.read_portion
 
     def from_there(
@@ -53,7 +53,7 @@ def begins_with_what_it_has_given(patch: pytest.MonkeyPatch) -> None:
 
 
 def cuts_timestamps_in_two(patch: pytest.MonkeyPatch) -> None:
-    """A reading ends where it has enough, whether that is the end of a timestamp or not."""
+    """A read stops at its limit, even in the middle of a timestamp."""
     read = feed.read_portion
 
     def so_many(
@@ -68,7 +68,7 @@ def cuts_timestamps_in_two(patch: pytest.MonkeyPatch) -> None:
 
 
 def resolves_what_it_has_not_read(patch: pytest.MonkeyPatch) -> None:
-    """A reading counts as complete up to where it was to end, though a partition has more."""
+    """A read counts as complete up to its target although a partition has more changes."""
     gather = Feed.gather
 
     async def all_the_way(
@@ -81,7 +81,7 @@ def resolves_what_it_has_not_read(patch: pytest.MonkeyPatch) -> None:
 
 
 def joins_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
-    """Who is behind gets what is published from now on, and not what lies between."""
+    """A lagging subscriber joins the live feed without catching up."""
 
     async def at_once(self: Feed, subscription: Subscription) -> None:
         subscription.join()
@@ -90,7 +90,7 @@ def joins_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
 
 
 def passes_over_what_is_collected(patch: pytest.MonkeyPatch) -> None:
-    """Who comes back too late is given what is left."""
+    """A subscriber that resumes below the GC threshold gets the remaining changes."""
 
     def whatever(self: Sources, replica: Replica, after: Timestamp) -> None:
         pass

@@ -23,7 +23,7 @@ MIXED = Whole(Plan(seconds=15))
 
 
 def keeps_old_entries(patch: pytest.MonkeyPatch) -> None:
-    """A change adds the new entry of an index and leaves the old one."""
+    """A write adds the new index entry and keeps the old one."""
 
     def only_new(before: Iterable[bytes], after: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
         return [(key, indexes.PRESENT) for key in after if key not in before]
@@ -32,7 +32,7 @@ def keeps_old_entries(patch: pytest.MonkeyPatch) -> None:
 
 
 def maintains_only_ready_indexes(patch: pytest.MonkeyPatch) -> None:
-    """What changes while an index is built is not in it."""
+    """Writes do not maintain an index while it is being built."""
 
     def only_ready(definitions: Iterable[IndexDefinition]) -> Indexes:
         return indexes.maintained(one for one in definitions if one.state is IndexState.READY)
@@ -41,7 +41,7 @@ def maintains_only_ready_indexes(patch: pytest.MonkeyPatch) -> None:
 
 
 def learns_of_an_index_in_its_next_term(patch: pytest.MonkeyPatch) -> None:
-    """What is evaluated behind BUILDING, and in this term, does not obey it."""
+    """Writes evaluated after BUILDING in the same term do not maintain the index."""
 
     def later(self: Evaluation, definition: IndexDefinition) -> None:
         self.definitions[definition.id] = definition
@@ -50,7 +50,7 @@ def learns_of_an_index_in_its_next_term(patch: pytest.MonkeyPatch) -> None:
 
 
 def fills_nothing_in(patch: pytest.MonkeyPatch) -> None:
-    """An index is ready without what there was before it."""
+    """An index becomes ready without a backfill."""
 
     def nothing(
         self: IndexBackfill, group: GroupId, kind: int, label: str, after: Digest
@@ -61,7 +61,7 @@ def fills_nothing_in(patch: pytest.MonkeyPatch) -> None:
 
 
 def waits_for_no_earlier_transaction(patch: pytest.MonkeyPatch) -> None:
-    """The backfill begins while intents that know nothing of the index are undecided."""
+    """The backfill starts while intents that predate the index are undecided."""
 
     async def at_once(self: IndexBackfill, replica: Replica, since: Timestamp) -> None:
         return None
@@ -110,7 +110,7 @@ MUTANTS = [
         broken=waits_for_no_earlier_transaction,
         area=AREA,
         rule="the backfill waits for intents from before BUILDING",
-        # One seed in six, where faults are few and transactions many.
+        # One seed in six detects it, given few faults and many transactions.
         scenario=Whole(Plan(seconds=15, pace=3.0)),
         first=5016,
         within=30,

@@ -52,7 +52,7 @@ __all__ = ["MUTANTS"]
 
 
 def knows_members_by_name(patch: pytest.MonkeyPatch) -> None:
-    """A node that joins again is the member that it was, and its replicas have their old ids."""
+    """A server that rejoins keeps its old member identity and replica ids."""
     join = MemberList._with_new
 
     def again(self: MemberList, profile: Profile) -> MemberList:
@@ -67,7 +67,7 @@ def knows_members_by_name(patch: pytest.MonkeyPatch) -> None:
 
 
 def computes_the_founding(patch: pytest.MonkeyPatch) -> None:
-    """A newcomer's program would have placed the first replicas otherwise, and goes by that."""
+    """A joining server computes a different initial placement and uses it."""
     decode = bootstrap._decode_admission
 
     def anew(body: bytes) -> bootstrap._Admission:
@@ -80,17 +80,17 @@ def computes_the_founding(patch: pytest.MonkeyPatch) -> None:
 
 
 def joins_half_upgraded(patch: pytest.MonkeyPatch) -> None:
-    """Whoever is let in joins, whether it understands the members or not."""
+    """A server joins even if its protocol version is too old for the members."""
     patch.setattr(Bootstrap, "_too_old", lambda self: None)
 
 
 def admits_twice(patch: pytest.MonkeyPatch) -> None:
-    """Who asks again, for the answer was lost, is let in as somebody else."""
+    """A server that repeats its join request is admitted as a second member."""
     patch.setattr(MemberList, "of_store", lambda self, store_id: None)
 
 
 def joins_after_proposing(patch: pytest.MonkeyPatch) -> None:
-    """Who has agreed to found a cluster joins another one, since there is one."""
+    """A server that has agreed to bootstrap a cluster joins another existing cluster."""
     decide = Bootstrap.next
 
     def eager(self: Bootstrap) -> object:
@@ -101,12 +101,12 @@ def joins_after_proposing(patch: pytest.MonkeyPatch) -> None:
 
 
 def founds_beside_its_cluster(patch: pytest.MonkeyPatch) -> None:
-    """An empty node without peers does not heed who looks for it."""
+    """An empty server without peers ignores the members that search for it."""
     patch.setattr(Bootstrap, "on_search", lambda self, address: None)
 
 
 def serves_too_early(patch: pytest.MonkeyPatch) -> None:
-    """A newcomer is made a member whatever its clock says."""
+    """A joining server becomes a member regardless of its clock skew."""
 
     async def hasty(self: JoinProgress) -> str:
         self._members.refresh()
@@ -118,7 +118,7 @@ def serves_too_early(patch: pytest.MonkeyPatch) -> None:
 
 
 def judges_by_the_founders(patch: pytest.MonkeyPatch) -> None:
-    """A clock is right when most of those who founded the cluster say so."""
+    """Clock skew is judged against the first server instead of the current members."""
     begin = ClockSkewMonitor.__init__
 
     def narrow(self: ClockSkewMonitor, *parts: object, **more: object) -> None:
@@ -130,12 +130,12 @@ def judges_by_the_founders(patch: pytest.MonkeyPatch) -> None:
 
 
 def fills_one_zone(patch: pytest.MonkeyPatch) -> None:
-    """All voters of a partition may stand in one zone."""
+    """All voters of a partition may be placed in one zone."""
     patch.setattr(zones, "most_in_one", lambda voters, zones=0: voters)
 
 
 def promotes_one_by_one(patch: pytest.MonkeyPatch) -> None:
-    """Of one voter and a newcomer two voters are made."""
+    """A group grows from one voter to two."""
 
     def widen(self: _Rereplication) -> None:
         heir = self._heir(self._voters, len(self._voters) + 1)
@@ -146,7 +146,7 @@ def promotes_one_by_one(patch: pytest.MonkeyPatch) -> None:
 
 
 def drops_who_is_new(patch: pytest.MonkeyPatch) -> None:
-    """The meta group is heard only from those who have a replica by its own log."""
+    """A server accepts meta group messages only from replicas listed in its own log."""
     follow = Server._follow_members
 
     def by_the_log(self: Server) -> None:
@@ -159,12 +159,12 @@ def drops_who_is_new(patch: pytest.MonkeyPatch) -> None:
 
 
 def asks_the_log_for_addresses(patch: pytest.MonkeyPatch) -> None:
-    """Nodes do not tell each other where they are."""
+    """Servers do not exchange their addresses."""
     patch.setattr(MemberDirectory, "_learn_places", lambda self, places: None)
 
 
 def tells_what_may_not_be(patch: pytest.MonkeyPatch) -> None:
-    """A change of the member list is told when it is proposed."""
+    """A membership change is published when it is proposed, before it is applied."""
     put = Members._put
 
     async def hasty(self: Members, replica: Replica, before: MemberList, after: MemberList) -> None:
@@ -175,7 +175,7 @@ def tells_what_may_not_be(patch: pytest.MonkeyPatch) -> None:
 
 
 def judges_drains_alone(patch: pytest.MonkeyPatch) -> None:
-    """Whether a node may leave is asked as if nobody else left."""
+    """Each drain is checked as if no other server were leaving."""
     whole = balance.shortfall
 
     def alone(
@@ -198,7 +198,7 @@ def judges_drains_alone(patch: pytest.MonkeyPatch) -> None:
 
 
 def refuses_the_lost(patch: pytest.MonkeyPatch) -> None:
-    """Who was said to be lost is not heard any more, though it is back and has votes."""
+    """A server declared lost is refused although it is back and still a voter."""
     greet = MemberDirectory.on_hello
 
     def strict(self: MemberDirectory, theirs: Hello, certified: NodeName | None) -> int:
@@ -211,7 +211,7 @@ def refuses_the_lost(patch: pytest.MonkeyPatch) -> None:
 
 
 def erases_itself(patch: pytest.MonkeyPatch) -> None:
-    """Who was removed begins anew, as if its folder were empty."""
+    """A removed server starts over as if its data folder were empty."""
     load = Identity.load
 
     async def anew(engine: Engine, name: NodeName, random: Random) -> Identity:

@@ -31,7 +31,7 @@ __all__ = ["MUTANTS"]
 
 
 def founds_on_its_own_proposal(patch: pytest.MonkeyPatch) -> None:
-    """Without the durable proposals of the other members."""
+    """A cluster is bootstrapped without the other members' durable proposals."""
 
     def hasty(self: Bootstrap, initial_cluster: InitialCluster) -> bool:
         return True
@@ -40,7 +40,7 @@ def founds_on_its_own_proposal(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_its_proposal(patch: pytest.MonkeyPatch) -> None:
-    """A store that has proposed a cluster may propose another one in its next life."""
+    """A store that has proposed a cluster may propose another after a restart."""
     begin = Bootstrap.__init__
 
     def anew(
@@ -56,7 +56,7 @@ def forgets_its_proposal(patch: pytest.MonkeyPatch) -> None:
 
 
 def knows_a_disk_by_its_node(patch: pytest.MonkeyPatch) -> None:
-    """A cluster that names this node is this node's, whichever disk it names."""
+    """A server accepts any cluster that lists its name, regardless of the store id."""
 
     def by_name(self: Bootstrap, member: Profile) -> bool:
         return member.node_id == self._own.node_id
@@ -65,7 +65,7 @@ def knows_a_disk_by_its_node(patch: pytest.MonkeyPatch) -> None:
 
 
 def draws_the_same_store_again(patch: pytest.MonkeyPatch) -> None:
-    """A new disk gets the id that the one before had."""
+    """A new disk gets the previous disk's store id."""
     load = Identity.load
 
     async def named(engine: Engine, node_id: NodeId, _: Random) -> Identity:
@@ -88,7 +88,7 @@ class _Unsynced:
 
 
 def tells_its_store_before_the_disk_has_it(patch: pytest.MonkeyPatch) -> None:
-    """An empty node answers with a store id that a crash takes away."""
+    """An empty server reports its store id before the id is durable."""
     load = Identity.load
 
     async def hasty(engine: Engine, node_id: NodeId, source: Random) -> Identity:
@@ -100,12 +100,12 @@ def tells_its_store_before_the_disk_has_it(patch: pytest.MonkeyPatch) -> None:
 
 
 def keeps_the_lease_of_a_lost_leader(patch: pytest.MonkeyPatch) -> None:
-    """A broken stream does not end it, so campaigns after a crash are refused."""
+    """A broken stream does not end the leader's lease, so elections after a crash are refused."""
     patch.setattr(Raft, "leader_lost", lambda self: None)
 
 
 def form_at_random(seed: int) -> None:
-    """Any order of messages, losses, crashes and wiped disks."""
+    """Bootstrap under random message order, message loss, crashes and wiped disks."""
     world = World(seed, 3, wipes=True)
     for _ in range(150):
         world.step()
@@ -115,7 +115,7 @@ def form_at_random(seed: int) -> None:
 
 
 def greets_by_name_alone(patch: pytest.MonkeyPatch) -> None:
-    """Whoever says the name of a node is taken for it, whatever its store."""
+    """The handshake identifies a server by name and ignores its store id."""
     judge = handshake.judge
 
     def careless(
@@ -128,7 +128,7 @@ def greets_by_name_alone(patch: pytest.MonkeyPatch) -> None:
 
 
 def believes_its_own_ears(patch: pytest.MonkeyPatch) -> None:
-    """The leader of the meta group asks nobody whether they hear a node that it does not."""
+    """The meta leader declares a server dead without asking whether others can reach it."""
 
     def alone(self: Gossip, node: NodeId, present: Collection[NodeId], now: float) -> float:
         return self._ears.silent_s(node, now)

@@ -22,8 +22,11 @@ AREA = "Moving replicas"
 
 
 def takes_a_node_for_its_replica(patch: pytest.MonkeyPatch) -> None:
-    """A message counts as from and for whatever replicas the two nodes have in the configuration
-    that the receiver knows: the vote of one that came back is that of the one that left."""
+    """Messages are attributed by server instead of by replica id.
+
+    The receiver maps both servers to replicas of the configuration it knows, so the vote of a
+    server's new replica counts as that of its removed one.
+    """
     on_messages = ReplicationHost.on_messages
 
     def readdressed(self: ReplicationHost, peer: NodeId, message: Message) -> Message:
@@ -42,7 +45,7 @@ def takes_a_node_for_its_replica(patch: pytest.MonkeyPatch) -> None:
 
 
 def moves_by_an_old_table(patch: pytest.MonkeyPatch) -> None:
-    """A leader goes on by what it knows of the partition table, without asking for the newest."""
+    """A leader moves replicas by its local partition table without fetching the latest."""
 
     async def as_it_is(self: Placements, deadline: float) -> None:
         self.refresh()
@@ -51,7 +54,7 @@ def moves_by_an_old_table(patch: pytest.MonkeyPatch) -> None:
 
 
 def believes_a_report_of_an_old_table(patch: pytest.MonkeyPatch) -> None:
-    """Whatever version of the table a leader had when it saw what it reports."""
+    """A leader's report is accepted regardless of the table version it was based on."""
 
     async def take_it(self: Placements, peer: NodeId, body: bytes) -> bytes:
         sight = placements._decode_observation(body)

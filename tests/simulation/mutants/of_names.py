@@ -30,11 +30,11 @@ __all__ = ["MUTANTS"]
 
 AREA = "Writing"
 CROWDED = Whole(Plan(seconds=4, ids=600))
-"""Entities meet whose CIDs begin alike."""
+"""A run with a small id space, so that CID prefixes collide."""
 
 
 def takes_every_id_for_free(patch: pytest.MonkeyPatch) -> None:
-    """A creation looks for an earlier try of its own, and writes over anybody else."""
+    """A creation checks only for its own earlier attempt and overwrites any other entity."""
 
     def careless(view: Evaluation, key: bytes, digest: Digest) -> tuple[Timestamp, bytes] | None:
         return view.newest(key) if view.owner(key) == digest else None
@@ -43,8 +43,11 @@ def takes_every_id_for_free(patch: pytest.MonkeyPatch) -> None:
 
 
 def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
-    """Namesakes among new edges have different locks, and are prepared side by side. The end of
-    the digest stands for all of it, since no intent with a longer lock can be read."""
+    """New edges with colliding ids take different locks and are prepared concurrently.
+
+    The digest's suffix stands for the whole digest, since an intent with a longer lock cannot be
+    decoded.
+    """
 
     def whole(part: Part) -> list[Lock]:
         locks = locks_of(part)
@@ -57,7 +60,7 @@ def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
 
 
 def takes_locks_for_namesakes(patch: pytest.MonkeyPatch) -> None:
-    """Whoever finds the id of a new edge locked takes the next one."""
+    """A new edge whose id is locked takes the next id instead of waiting."""
     make = participant.make_intent
 
     def impatient(evaluation: Evaluation, parts: Sequence[Part], **how: Any) -> Any:
@@ -73,7 +76,7 @@ def takes_locks_for_namesakes(patch: pytest.MonkeyPatch) -> None:
 
 
 def draws_nonces_again(patch: pytest.MonkeyPatch) -> None:
-    """The name after a taken one does not follow from it."""
+    """The CID chosen after a collision is not derived from the colliding one."""
     tries = 0
 
     def another(operation: CreateNode | CreateEdge, nonce: bytes, partitions: int) -> Creation:
@@ -90,12 +93,12 @@ def draws_nonces_again(patch: pytest.MonkeyPatch) -> None:
 
 
 def believes_ids(patch: pytest.MonkeyPatch) -> None:
-    """An entity answers to each CID that begins like its own."""
+    """An entity matches every CID with the same prefix."""
     patch.setattr(evaluate, "is_named", lambda name, record: bool(record))
 
 
 def forgets_who_died(patch: pytest.MonkeyPatch) -> None:
-    """A tombstone is nobody's."""
+    """A tombstone has no owner."""
     owner = Evaluation.owner
 
     def forgetful(self: Evaluation, user_key: bytes) -> Digest | None:
@@ -106,7 +109,7 @@ def forgets_who_died(patch: pytest.MonkeyPatch) -> None:
 
 
 def asks_the_engine_for_intents(patch: pytest.MonkeyPatch) -> None:
-    """A commit is carried out as the store has the intent, which may be in the same batch."""
+    """A commit reads its intent from the store and misses one in the same write batch."""
     carry = Replica._carry_out
 
     def look(self: Replica, batch: Batch, transaction: bytes, commit: Timestamp) -> None:
@@ -117,7 +120,7 @@ def asks_the_engine_for_intents(patch: pytest.MonkeyPatch) -> None:
 
 
 def replaces_before_it_carries_out(patch: pytest.MonkeyPatch) -> None:
-    """A command's own intents come before those that it carries out."""
+    """A command's new intents are indexed before it resolves the old ones."""
     apply = Replica._apply_command
 
     def reversed_(self: Replica, batch: Batch, command: Command) -> None:

@@ -35,7 +35,7 @@ __all__ = ["MUTANTS"]
 
 
 def answers_before_the_sync(patch: pytest.MonkeyPatch) -> None:
-    """Votes and acknowledgements leave before the disk has what they promise."""
+    """Votes and acknowledgements are sent before their state is durable."""
     ready = Raft.ready
 
     def hasty(raft: Raft) -> Ready:
@@ -60,7 +60,7 @@ def forgets_its_vote(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_unconfirmed(patch: pytest.MonkeyPatch) -> None:
-    """A leader believes itself that it still leads."""
+    """A leader serves reads without confirming its leadership."""
 
     def unconfirmed(replica: Replica) -> asyncio.Future[int]:
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -71,7 +71,7 @@ def reads_unconfirmed(patch: pytest.MonkeyPatch) -> None:
 
 
 def takes_a_failed_sync_for_done(patch: pytest.MonkeyPatch) -> None:
-    """What a sync that failed should have saved is reported as persisted, and work goes on."""
+    """A failed sync is reported as successful, and the server continues."""
     sync, check = MemoryEngine.sync, MemoryEngine._check_fault
 
     async def careless(engine: MemoryEngine) -> None:
@@ -97,7 +97,7 @@ def loses_an_entry_of_the_log(patch: pytest.MonkeyPatch) -> None:
 
 
 def counts_what_is_not_durable(patch: pytest.MonkeyPatch) -> None:
-    """A leader takes what it has appended for durable."""
+    """A leader counts its own entries as durable as soon as it appends them."""
     committed = Leadership._try_commit
 
     def eager(leader: Leadership, acked: int) -> None:
@@ -120,7 +120,7 @@ def counts_old_terms(patch: pytest.MonkeyPatch) -> None:
 
 
 def rests_with_entries_in_flight(patch: pytest.MonkeyPatch) -> None:
-    """A group rests when its followers have the log, though no quorum has it on its disks."""
+    """A group quiesces once its followers have the log, before a quorum has synced it."""
     has_said_all = Leadership._may_quiesce
 
     def lax(self: Leadership, *heard: Any) -> bool:
@@ -133,7 +133,7 @@ def rests_with_entries_in_flight(patch: pytest.MonkeyPatch) -> None:
 
 
 def takes_beats_for_answers(patch: pytest.MonkeyPatch) -> None:
-    """A leader goes on as long as it hears its followers, whatever they do not answer."""
+    """A leader stays in office on coalesced heartbeats alone, without Raft responses."""
     tick = Leadership.tick
 
     def content(self: Leadership, following: Collection[ReplicaId], *absent: Any) -> None:
@@ -145,7 +145,7 @@ def takes_beats_for_answers(patch: pytest.MonkeyPatch) -> None:
 
 
 def sleeps_on(patch: pytest.MonkeyPatch) -> None:
-    """Who sleeps does not hear that its leader does not lead any more."""
+    """A quiescent follower is not woken when its leader steps down."""
     patch.setattr(ReplicationHost, "wake_all", lambda _: None)
 
 

@@ -60,7 +60,7 @@ AREA = "Writing"
 
 
 def forgets_the_nonce_of_a_redirect(patch: pytest.MonkeyPatch) -> None:
-    """The node that was redirected to draws another one."""
+    """The target of a redirect draws a new nonce."""
     item = Writes._item
 
     def anew(self: Writes, operation: Operation, _: object = None) -> Item | None:
@@ -70,14 +70,14 @@ def forgets_the_nonce_of_a_redirect(patch: pytest.MonkeyPatch) -> None:
 
 
 def creates_again_what_was_deleted(patch: pytest.MonkeyPatch) -> None:
-    """A creation does not look whether its CID was ever used."""
+    """A creation does not check whether its CID was ever used."""
 
     patch.setattr(evaluate, "_earlier", lambda view, key, digest: None)
     patch.setattr(decompose, "_was_created", lambda view, digest: False)
 
 
 def lets_each_end_decide(patch: pytest.MonkeyPatch) -> None:
-    """The target's half of a new edge looks for itself whether it was there before."""
+    """The target half of a new edge decides on its own whether the edge existed before."""
     put = evaluate._put_edge_in
 
     def look(part: PutEdgeIn, view: View) -> Outcome:
@@ -88,7 +88,9 @@ def lets_each_end_decide(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_for_one_half(patch: pytest.MonkeyPatch) -> None:
-    """The source's half of an edge that was there writes nothing, and the other half goes on."""
+    """For an edge that existed before, the source half is skipped but the target half is
+    written.
+    """
     put = evaluate._put_edge
 
     def answer(part: PutEdge, view: View) -> Outcome:
@@ -99,7 +101,7 @@ def answers_for_one_half(patch: pytest.MonkeyPatch) -> None:
 
 
 def names_each_try_anew(patch: pytest.MonkeyPatch) -> None:
-    """The key says where a creation lives, and no longer what it is called."""
+    """The idempotency key determines a creation's partition but not its CID."""
     tries = count()
 
     def place(
@@ -119,7 +121,7 @@ def names_each_try_anew(patch: pytest.MonkeyPatch) -> None:
 
 
 def places_creations_by_their_body(patch: pytest.MonkeyPatch) -> None:
-    """A vertex lives where its CID falls with the first nonce of its key."""
+    """A vertex's partition depends on its content as well as its idempotency key."""
 
     def place(
         operation: CreateNode | CreateEdge, principal: str, key: str, index: int, partitions: int
@@ -130,7 +132,7 @@ def places_creations_by_their_body(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_whatever_is_asked(patch: pytest.MonkeyPatch) -> None:
-    """A key that was used gives its first answer to other requests, too."""
+    """A reused idempotency key returns its first response for different requests too."""
 
     def first_answer(
         evaluation: Evaluation, dedupe: bytes, fingerprint: bytes
@@ -142,7 +144,7 @@ def answers_whatever_is_asked(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_keys_by_itself(patch: pytest.MonkeyPatch) -> None:
-    """What has expired goes from the leader's disk, not through the log."""
+    """The leader deletes expired idempotency records locally instead of through the log."""
     remove = Sweep._remove
 
     async def here(
@@ -160,7 +162,7 @@ def forgets_keys_by_itself(patch: pytest.MonkeyPatch) -> None:
 
 
 def looks_where_a_name_points(patch: pytest.MonkeyPatch) -> None:
-    """A CID that its own partition does not know is looked for in no other one."""
+    """A CID is looked up only in the partition that it hashes to."""
     locate = ScatterGather._locate_chunk
 
     async def nearby(self: ScatterGather, digests: Any, exact: bool) -> Any:
@@ -181,7 +183,7 @@ def places_edges_by_their_own_name(patch: pytest.MonkeyPatch) -> None:
 
 
 def finds_no_deleted_edge(patch: pytest.MonkeyPatch) -> None:
-    """A look-up for a write passes over tombstones, so a retry does not find its first answer."""
+    """A write's lookup skips tombstones, so a retry does not find its first response."""
 
     async def nowhere(self: Queries, edge: Digest, deadline: float) -> dict[Digest, Digest]:
         return {}
@@ -190,7 +192,7 @@ def finds_no_deleted_edge(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_a_batch_as_a_whole(patch: pytest.MonkeyPatch) -> None:
-    """Of the changes of a batch only the entry is remembered that they share."""
+    """A batch stores only its shared idempotency record, not a response per change."""
     remembered = writes._answered
 
     def shared(item: Item, *of_batch: Any) -> Item:
@@ -200,7 +202,7 @@ def answers_a_batch_as_a_whole(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_entries_before_answers(patch: pytest.MonkeyPatch) -> None:
-    """What a batch has in a partition goes, and the answers below it stay."""
+    """A batch's idempotency record expires while its responses remain."""
 
     async def none(replica: Replica, batch: bytes) -> list[tuple[bytes, bytes]]:
         return []
@@ -209,12 +211,12 @@ def forgets_entries_before_answers(patch: pytest.MonkeyPatch) -> None:
 
 
 def collects_what_came_again(patch: pytest.MonkeyPatch) -> None:
-    """A version takes its CID along when it is collected, whoever else has it."""
+    """Collecting a version deletes its CID lookup even if a recreated version uses it."""
     patch.setattr(GcPass, "_was_recreated", lambda self, key, version: False)
 
 
 def remembers_changes_only(patch: pytest.MonkeyPatch) -> None:
-    """Who is refused is told so, and nobody else hears of it."""
+    """A rejection is returned to the client but not recorded under its idempotency key."""
 
     async def tell(self: Writes, asked: object, error: RequestError, deadline: float) -> None:
         raise error
@@ -223,7 +225,7 @@ def remembers_changes_only(patch: pytest.MonkeyPatch) -> None:
 
 
 def resolves_before_it_remembers(patch: pytest.MonkeyPatch) -> None:
-    """A request is told from another one by the nodes to which its keys led."""
+    """A request's fingerprint uses the resolved vertices instead of the unique keys given."""
     assemble = Assembler.assemble
 
     async def resolved(

@@ -26,29 +26,29 @@ __all__ = ["MUTANTS"]
 
 
 def writes_in_any_mode(patch: pytest.MonkeyPatch) -> None:
-    """Leaders ask only whether there is room."""
+    """Leaders check disk space but not the partition's mode."""
     patch.setattr(Replica, "require_open", Replica.require_room)
 
 
 def reads_half_a_restore(patch: pytest.MonkeyPatch) -> None:
-    """What has arrived is served."""
+    """A partially restored partition serves reads."""
     patch.setattr(Replica, "require_readable", lambda self: None)
 
 
 def trusts_that_it_is_empty(patch: pytest.MonkeyPatch) -> None:
-    """A partition takes the mode whatever it has."""
+    """A partition enters restore mode even if it is not empty."""
     patch.setattr(partitions, "_require_empty", lambda *_: None)
 
 
 def takes_pages_of_any_turn(patch: pytest.MonkeyPatch) -> None:
-    """Keys are not asked of which restore they are."""
+    """A partition accepts keys from any restore."""
     patch.setattr(
         IngestPartitions, "restoring", lambda self, group, turn: self._router.leading(group)
     )
 
 
 def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
-    """Keys count as loaded when the leader has them in its memory."""
+    """Keys count as loaded once the leader has buffered them in memory."""
     add = KeyBuffer.add
 
     async def hastily(self: KeyBuffer, *piece: Any, lingers: bool) -> None:
@@ -58,7 +58,7 @@ def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
 
 
 def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
-    """Keys are asked for their turn only when they come."""
+    """The restore that keys belong to is checked on arrival but not on proposal."""
     load = IngestPartitions._load
 
     async def in_any(self: IngestPartitions, group: GroupId, turn: int, runs: list[bytes]) -> None:
@@ -68,49 +68,49 @@ def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
 
 
 def keeps_what_was_gathered(patch: pytest.MonkeyPatch) -> None:
-    """The keys of a load that was given up stay for the next."""
+    """The keys of an aborted load are kept for the next load."""
     patch.setattr(Replica, "_enter", lambda self, batch, mode: setattr(self, "mode", mode))
 
 
 def sends_only_what_is_sorted(patch: pytest.MonkeyPatch) -> None:
-    """A snapshot is of DATA alone."""
+    """A Raft snapshot contains only DATA, not the keys gathered for a load."""
     chunks = sender._chunks
     patch.setattr(sender, "_chunks", lambda frozen, bytes_max: chunks(frozen[:1], bytes_max))
 
 
 def merges_across_terms(patch: pytest.MonkeyPatch) -> None:
-    """A table is proposed by whoever leads when it is written."""
+    """An SST file is proposed even if leadership changed while it was built."""
     patch.setattr(sst_builder, "_require_same", lambda *_: None)
 
 
 def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
-    """A deletion below the horizon goes, though the version that it ends may yet come."""
+    """A tombstone below the GC threshold is collected before the version it deletes arrives."""
     patch.setattr(Mode, "collects", True)
 
 
 def trusts_the_sums(patch: pytest.MonkeyPatch) -> None:
-    """Nobody looks for the ends of edges."""
+    """Verification does not check that the endpoints of edges exist."""
     patch.setattr(IngestVerifier, "_has_vertex", lambda *_: True)
 
 
 def opens_on_any_sum(patch: pytest.MonkeyPatch) -> None:
-    """What the stores add up to is not held against the backup."""
+    """The stores' checksum is not compared with the backup's."""
     differences = Tally.differences
     patch.setattr(Tally, "differences", lambda self, total: differences(self, self.total))
 
 
 def opens_ahead_of_time(patch: pytest.MonkeyPatch) -> None:
-    """The cluster opens while its clocks are below what it was given."""
+    """The cluster opens while its clocks are below the restored timestamps."""
     patch.setattr(IngestJob, "opens_at", 0)
 
 
 def knows_no_gap(patch: pytest.MonkeyPatch) -> None:
-    """Whoever has seen more than was restored goes on."""
+    """A client that has seen a timestamp beyond the restore point gets no error."""
     patch.setattr(Mode, "kept", lambda self, seen, who: max(seen, self.begins))
 
 
 def expires_by_age_alone(patch: pytest.MonkeyPatch) -> None:
-    """A backup goes when it is old, whatever builds on it."""
+    """A backup expires by age even if incremental backups depend on it."""
     patch.setattr(
         repository,
         "expired",
@@ -119,7 +119,7 @@ def expires_by_age_alone(patch: pytest.MonkeyPatch) -> None:
 
 
 def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
-    """A copy for tests lets in whom production did."""
+    """A restore always adopts the backup's API keys."""
     restore = Restores.restore
 
     async def with_keys(self: Restores, target: str, **how: Any) -> object:
@@ -129,12 +129,12 @@ def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
 
 
 def leaves_keys_behind(patch: pytest.MonkeyPatch) -> None:
-    """What the old cluster remembered of requests is not loaded."""
+    """The old cluster's idempotency records are not loaded."""
     patch.setattr(segment_loader, "_remembered", lambda key, partition_count: [])
 
 
 def opens_to_lost_retries(patch: pytest.MonkeyPatch) -> None:
-    """Keys that cannot be found are not waited for."""
+    """The cluster opens before the idempotency keys that it cannot look up have expired."""
     patch.setattr(IngestJob, "opens_at", property(lambda self: self.as_of))
 
 

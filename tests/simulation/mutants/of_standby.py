@@ -26,28 +26,28 @@ __all__ = ["MUTANTS"]
 
 
 def keeps_half_a_window(patch: pytest.MonkeyPatch) -> None:
-    """A partition opens with what it has."""
+    """A partition opens without undoing the unconfirmed window."""
     patch.setattr(partitions, "_decode_undo", lambda undo: {})
 
 
 def closes_while_following(patch: pytest.MonkeyPatch) -> None:
-    """The leaders of a follower close by their own clocks."""
+    """A standby's leaders close timestamps by their own clocks."""
     patch.setattr(Mode, "closes", lambda self, timestamp: self.name != "restoring")
 
 
 def follows_without_requests(patch: pytest.MonkeyPatch) -> None:
-    """Windows bring only rows."""
+    """Windows carry rows but no idempotency records."""
     patch.setattr(Loads, "add_request", lambda *_: None)
 
 
 def promotes_without_a_gap(patch: pytest.MonkeyPatch) -> None:
-    """Who has seen more of the source than the follower has goes on."""
+    """A client that has seen more of the primary than the promoted standby has gets no error."""
     promoted = Mode.promoted
     patch.setattr(Mode, "promoted", lambda self, gap: promoted(self, (gap[1], gap[1])))
 
 
 def builds_at_its_own_time(patch: pytest.MonkeyPatch) -> None:
-    """A follower's index gets its first entries at the present, as in an open cluster."""
+    """A standby backfills an index at the current time, as an open cluster does."""
     entries = StandbyPartitions._entries
 
     def now(self: StandbyPartitions, asked: Any) -> tuple[list[Pair], bytes | None]:
@@ -59,29 +59,29 @@ def builds_at_its_own_time(patch: pytest.MonkeyPatch) -> None:
 
 
 def lets_the_giver_win(patch: pytest.MonkeyPatch) -> None:
-    """Of a unique key that is handed on, what comes last is stored."""
+    """When a transaction moves a unique key, the change that arrives last wins."""
     patch.setattr(partitions, "_is_owed", lambda *_: True)
 
 
 def answers_for_any_cluster(patch: pytest.MonkeyPatch) -> None:
-    """Whoever is at the address is taken for the source."""
+    """Any cluster at the primary's address is treated as the primary."""
     patch.setattr(Primary, "_require_meant", lambda *_: None)
 
 
 def switches_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
-    """The follower takes over as soon as the source is fenced."""
+    """The standby takes over as soon as the primary is fenced."""
     entered = driver._entered
     patch.setattr(driver, "_entered", lambda *seen: replace(entered(*seen), fenced_at=1))
 
 
 def opens_below_its_source(patch: pytest.MonkeyPatch) -> None:
-    """The follower writes at times from which the old source does not ask for anything."""
+    """The new primary writes at timestamps below those that the old primary replicates."""
     taken_over = driver._taken_over
     patch.setattr(driver, "_taken_over", lambda goes_on, *seen: taken_over(0, *seen))
 
 
 def hands_over_what_was_taken_back(patch: pytest.MonkeyPatch) -> None:
-    """The source does not look whether it is still fenced."""
+    """The primary hands over without checking that it is still fenced."""
     handed_over = Primary._handed_over
 
     def anyway(
@@ -98,7 +98,7 @@ def hands_over_what_was_taken_back(patch: pytest.MonkeyPatch) -> None:
 
 
 def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
-    """A source that has handed over goes on, though the other one opened without hearing of it."""
+    """A primary that has handed over follows a standby that was promoted without knowing it."""
     given_way = primary._given_way
     patch.setattr(
         primary, "_given_way", lambda asked, *seen: given_way(replace(asked, switch=0), *seen)
@@ -106,12 +106,12 @@ def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
 
 
 def restarts_without_hearing(patch: pytest.MonkeyPatch) -> None:
-    """A source takes writes as soon as it has leaders."""
+    """A restarted primary accepts writes as soon as it has leaders."""
     patch.setattr(restart_fence, "PATIENCE_S", 0.0)
 
 
 def hears_what_is_old(patch: pytest.MonkeyPatch) -> None:
-    """That a follower has asked counts, however long ago."""
+    """Any request from a standby lifts the restart fence, however old it is."""
     heard = RestartFence._heard
 
     def just_now(self: RestartFence) -> Any:
@@ -121,22 +121,22 @@ def hears_what_is_old(patch: pytest.MonkeyPatch) -> None:
 
 
 def survives_without_hearing(patch: pytest.MonkeyPatch) -> None:
-    """Only nodes that have started anew hold their writes."""
+    """Only servers that have restarted apply the restart fence."""
     patch.setattr(restart_fence, "LEADERLESS_S", 1e9)
 
 
 def waits_for_a_dead_follower(patch: pytest.MonkeyPatch) -> None:
-    """A source that restarts takes no write until its follower is heard."""
+    """A restarted primary accepts no writes until its standby makes contact."""
     patch.setattr(restart_fence, "PATIENCE_S", 1e9)
 
 
 def promotes_half_a_copy(patch: pytest.MonkeyPatch) -> None:
-    """A follower opens with whatever it has."""
+    """A standby can be promoted before its initial copy is complete."""
     patch.setattr("cluster_core.jobs.standby.standby._require_copy", lambda *_: None)
 
 
 def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:
-    """The horizon of a fenced cluster moves on."""
+    """The GC threshold of a fenced cluster keeps advancing."""
     patch.setattr(Mode, "collects", property(lambda self: self.name != "restoring"))
 
 

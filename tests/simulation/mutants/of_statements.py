@@ -44,48 +44,48 @@ def _nothing(*_: object) -> None:
 
 
 def has_no_premises(patch: pytest.MonkeyPatch) -> None:
-    """A statement commits whatever it made of its snapshot."""
+    """A statement commits without a read set."""
     patch.setattr(ReadTracker, "read_set", lambda *_: [])
 
 
 def trusts_its_entities(patch: pytest.MonkeyPatch) -> None:
-    """Nobody looks whether an entity that was read has a newer version."""
+    """Validation ignores newer versions of the entities that were read."""
     patch.setattr(read_validation, "_has_newer_entry", _nothing)
 
 
 def trusts_its_edges(patch: pytest.MonkeyPatch) -> None:
-    """Nobody looks whether a list of edges has a newer entry."""
+    """Validation ignores newer entries in adjacency lists."""
     patch.setattr(read_validation, "_has_newer_list", _nothing)
 
 
 def trusts_its_searches(patch: pytest.MonkeyPatch) -> None:
-    """Nobody looks at the changes since the snapshot."""
+    """Validation of predicate reads ignores changes since the snapshot."""
     patch.setattr(read_validation, "_has_newer_change", _nothing)
 
 
 def sifts_only_the_present(patch: pytest.MonkeyPatch) -> None:
-    """What a search found, and would not find now, is none of its business."""
+    """Validation ignores entities that matched a predicate read and no longer match."""
     patch.setattr(Evaluation, "stored_at", lambda *_: b"")
 
 
 def notes_no_keys(patch: pytest.MonkeyPatch) -> None:
-    """A unique key that nobody had is no premise."""
+    """A lookup of an absent unique key is not recorded in the read set."""
     patch.setattr(ReadTracker, "unique_keys", _nothing)
 
 
 def compares_what_is_applied(patch: pytest.MonkeyPatch) -> None:
-    """Premises are not compared with what is in flight."""
+    """The read set is not validated against in-flight writes."""
     patch.setattr(read_validation, "_has_newer_in_flight", _nothing)
 
 
 def compares_what_is_decided(patch: pytest.MonkeyPatch) -> None:
-    """Premises are not compared with intents."""
+    """The read set is not validated against intents."""
     for module in (participant, atomic):
         patch.setattr(module, "conflicting_writer", _nothing)
 
 
 def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
-    """A snapshot below the horizon is as good as any."""
+    """Validation accepts a snapshot below the GC threshold."""
     require = read_validation.validate_read_set
 
     def careless(view: Evaluation, given: ReadSet) -> None:
@@ -96,32 +96,32 @@ def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
 
 
 def writes_past_premises(patch: pytest.MonkeyPatch) -> None:
-    """A single operation does not ask what is held."""
+    """A single operation ignores the read sets of prepared transactions."""
     patch.setattr(executor, "conflicting_reader", _nothing)
 
 
 def transacts_past_premises(patch: pytest.MonkeyPatch) -> None:
-    """Nor do several in one partition."""
+    """A single-partition transaction ignores the read sets of prepared transactions."""
     patch.setattr(atomic, "conflicting_reader", _nothing)
 
 
 def prepares_past_premises(patch: pytest.MonkeyPatch) -> None:
-    """Nor does a participant."""
+    """A participant ignores the read sets of prepared transactions."""
     patch.setattr(participant, "conflicting_reader", _nothing)
 
 
 def bundles_past_premises(patch: pytest.MonkeyPatch) -> None:
-    """Nor do the edges of a bundle."""
+    """The edges of a bundle ignore the read sets of prepared transactions."""
     patch.setattr(participant, "_held_against", lambda *_: [])
 
 
 def detaches_past_premises(patch: pytest.MonkeyPatch) -> None:
-    """A deletion in chunks touches only what its intents list."""
+    """A chunked deletion conflicts only with what its intents list, not with its edges."""
     patch.setattr(read_validation, "_has_edge_of", _nothing)
 
 
 def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
-    """The intent in the log is without them."""
+    """The intent is logged without its read set."""
     patch.setattr(
         evaluation,
         "encode_intent",
@@ -130,12 +130,12 @@ def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
 
 
 def replays_whatever_comes(patch: pytest.MonkeyPatch) -> None:
-    """A transaction that is replayed is committed, whatever its statements answer now."""
+    """A replayed transaction commits even if its statements return different results."""
     patch.setattr(transactions, "encode_observed", lambda _: b"")
 
 
 def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
-    """The home of a statement under a key is that of its first operation."""
+    """A statement's idempotency record is stored in the partition of its first operation."""
     commit = RetryLoop.commit
 
     def elsewhere(self: RetryLoop, store: Any, operations: Any, keyed: Any = None) -> Any:
@@ -147,7 +147,7 @@ def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
 
 
 def remembers_no_idle_run(patch: pytest.MonkeyPatch) -> None:
-    """A statement that changed nothing leaves nothing under its key."""
+    """A statement that changes nothing stores no idempotency record."""
     committed = retry.committed
 
     def forgetful(tries: RetryLoop, keyed: Any, store: Any, result: Any, operations: Any) -> Any:

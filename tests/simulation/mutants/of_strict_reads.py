@@ -48,7 +48,7 @@ AREA = "Clocks and reads"
 
 
 def answers_writes_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
-    """Though the snapshot does not have them and is not told yet."""
+    """A write above a pending snapshot is acknowledged before the snapshot is returned."""
 
     def at_once(_: AckBarrier, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
         if not future.done():
@@ -58,7 +58,7 @@ def answers_writes_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
 
 
 def tells_readers_what_is_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
-    """A write that is held may be seen, and acted upon, before it is acknowledged."""
+    """A held write can be read, and acted on, before it is acknowledged."""
 
     async def at_once(_: AckBarrier, timestamp: Timestamp) -> None:
         return None
@@ -67,7 +67,7 @@ def tells_readers_what_is_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
 
 
 def tells_a_snapshot_whose_holds_have_ended(patch: pytest.MonkeyPatch) -> None:
-    """A hold that ended by itself is taken for one that was on."""
+    """An expired hold is treated as if it had lasted."""
     end = AckBarrier.end
 
     def pretend(holds: AckBarrier, reader: Reader) -> bool:
@@ -78,7 +78,7 @@ def tells_a_snapshot_whose_holds_have_ended(patch: pytest.MonkeyPatch) -> None:
 
 
 def tells_a_snapshot_whose_leaders_have_changed(patch: pytest.MonkeyPatch) -> None:
-    """Nobody looks at the end whether the leaders are those who held."""
+    """A snapshot round does not check at its end that the leaders are unchanged."""
 
     def whoever_leads(rounds: SnapshotRounds, reader: Reader, _: int) -> bool:
         return rounds._host.holds.end(reader)
@@ -87,7 +87,7 @@ def tells_a_snapshot_whose_leaders_have_changed(patch: pytest.MonkeyPatch) -> No
 
 
 def trusts_the_quiet(patch: pytest.MonkeyPatch) -> None:
-    """Where nobody has written for some rounds, nobody is taken to do so during the next."""
+    """After several rounds without writes, a round without holds is not verified."""
 
     async def unchecked(rounds: SnapshotRounds) -> ReadPoint:
         timestamp = rounds._clock.beyond(rounds._margin(), rounds._lead)
@@ -97,22 +97,22 @@ def trusts_the_quiet(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_what_was_promised(patch: pytest.MonkeyPatch) -> None:
-    """A leader answers from what it has applied, though a snapshot has seen more."""
+    """A leader serves reads from its applied state although a snapshot has seen more."""
     patch.setattr(Replica, "has_reached_read_floor", True)
 
 
 def forgets_it_under_load(patch: pytest.MonkeyPatch) -> None:
-    """The same, told by a history alone."""
+    """Like ``forgets_what_was_promised``, but detected by a history check alone."""
     forgets_what_was_promised(patch)
 
 
 def misses_what_is_resolved_meanwhile(patch: pytest.MonkeyPatch) -> None:
-    """Of an acknowledged transaction the moment may have the intent only, the reading neither."""
+    """A read misses an acknowledged transaction whose intent is resolved during the read."""
     reads_at_its_moment(patch)
 
 
 def reads_promptly_what_is_here(patch: pytest.MonkeyPatch) -> None:
-    """A read without a task does not wait until the moment's index is applied."""
+    """A fast-path point read does not wait until its read index is applied."""
     confirmed: Callable[..., None] = PointReads._confirmed
 
     def at_once(self: PointReads, *read: Any) -> None:
@@ -126,7 +126,7 @@ def reads_promptly_what_is_here(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_promptly_past_intents(patch: pytest.MonkeyPatch) -> None:
-    """Nor does it look whether a transaction is undecided."""
+    """A fast-path point read ignores undecided transactions."""
     for name in ("read", "_stored"):
         patch.setattr(PointReads, name, _blind_to_intents(getattr(PointReads, name)))
 
@@ -140,7 +140,7 @@ def _blind_to_intents(method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def counts_nodes(patch: pytest.MonkeyPatch) -> None:
-    """A node that answers vouches for a leader, though its replica has left that group."""
+    """A server's response confirms a leader although its replica has left the group."""
     learn = ConfirmedLeaders.learn
     first: dict[NodeId, dict[GroupId, Here]] = {}
 
@@ -160,7 +160,7 @@ def counts_nodes(patch: pytest.MonkeyPatch) -> None:
 
 
 def overlooks_what_a_flush_changes(patch: pytest.MonkeyPatch) -> None:
-    """Of a replica that has voted, or become the leader, readers hear what it was before."""
+    """Readers see the previous state of a replica that has just voted or become leader."""
     finish = ReplicationHost._finish
 
     def quietly(host: ReplicationHost, replica: Replica, ready: Ready) -> None:

@@ -56,7 +56,7 @@ def begins_again_in_a_restart(patch: pytest.MonkeyPatch) -> None:
 
 
 def promises_above_its_ceiling(patch: pytest.MonkeyPatch) -> None:
-    """A node whose clock is above its ceiling answers, though a crash would forget that."""
+    """A server responds while its clock is above the durable ceiling, which a crash would undo."""
 
     def always(self: HybridClock, timestamp: Timestamp) -> bool:
         return True
@@ -65,7 +65,7 @@ def promises_above_its_ceiling(patch: pytest.MonkeyPatch) -> None:
 
 
 def believes_its_wall_clock(patch: pytest.MonkeyPatch) -> None:
-    """However far it is ahead of everybody else's."""
+    """A server trusts its wall clock however far it is ahead of its peers."""
 
     def trusting(self: ClockSkewMonitor, reading: Reading, offsets: list[int]) -> None:
         self._wall.believe(reading)
@@ -74,7 +74,7 @@ def believes_its_wall_clock(patch: pytest.MonkeyPatch) -> None:
 
 
 def takes_no_note_of_clocks(patch: pytest.MonkeyPatch) -> None:
-    """A follower acknowledges a round without raising its clock to the one that it carried."""
+    """A follower acknowledges a round without merging the sender's clock."""
     on_frames, merge = PeerRpc.on_frames, HybridClock.merge
     deaf = False
 
@@ -94,7 +94,7 @@ def takes_no_note_of_clocks(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_snapshots_unconfirmed(patch: pytest.MonkeyPatch) -> None:
-    """Who says that it leads is believed, though no quorum in its term has raised its clock."""
+    """A server's claim to lead is trusted although no quorum in its term has raised its clock."""
     patch.setattr(confirmed_leaders, "_is_followed", lambda *_: True)
 
 
@@ -105,7 +105,7 @@ def _applied_here(replica: Replica) -> asyncio.Future[int]:
 
 
 def reads_snapshots_too_early(patch: pytest.MonkeyPatch) -> None:
-    """A replica reads T without all that its leader had proposed before."""
+    """A replica reads at T before applying everything that its leader had proposed."""
 
     def at_once(self: SnapshotRounds, round_: Any, verdict: Any) -> ReadPoint:
         return ReadPoint(round_.timestamp)
@@ -114,7 +114,7 @@ def reads_snapshots_too_early(patch: pytest.MonkeyPatch) -> None:
 
 
 def names_what_is_applied(patch: pytest.MonkeyPatch) -> None:
-    """A leader that is asked for a snapshot names what it has applied, not what is in flight."""
+    """A leader gives a snapshot its applied index, which omits in-flight entries."""
     answer = SnapshotRounds._answer_here
 
     def short(self: SnapshotRounds, reader: Reader, timestamp: Timestamp, hold_s: float) -> Any:
@@ -133,7 +133,7 @@ def reads_what_is_not_applied_yet(patch: pytest.MonkeyPatch) -> None:
 
 
 def closes_above_undecided_intents(patch: pytest.MonkeyPatch) -> None:
-    """What a transaction will write at or below it is not complete."""
+    """A timestamp is closed although an undecided transaction may commit at or below it."""
     patch.setattr(Evaluation, "lowest_prepared", None)
 
 
@@ -143,13 +143,13 @@ def closes_unconfirmed(patch: pytest.MonkeyPatch) -> None:
 
 
 def closes_before_it_is_committed(patch: pytest.MonkeyPatch) -> None:
-    """Before the entries up to its index are: a resolve among them may be lost, and come again."""
+    """A timestamp is closed before its index commits, so a resolve may be lost and repeated."""
 
     patch.setattr(ClosedTimestamps, "_wait_for_index", ClosedTimestamps._complete)
 
 
 def takes_closed_for_applied(patch: pytest.MonkeyPatch) -> None:
-    """A replica serves what is closed without having the entries."""
+    """A replica serves a closed timestamp before applying its entries."""
 
     def of(self: ClosedTimestamps, group: GroupId) -> closed_timestamps.Point:
         return self.newest(group)
@@ -158,7 +158,7 @@ def takes_closed_for_applied(patch: pytest.MonkeyPatch) -> None:
 
 
 def judges_ages_by_its_own_clock(patch: pytest.MonkeyPatch) -> None:
-    """A snapshot is as old as it is far behind the timestamps of the node that has it."""
+    """A snapshot's staleness is measured only against the local clock."""
 
     def of(self: StalenessBound, timestamp: Timestamp) -> int:
         return max(0, self._clock.latest - timestamp) >> COUNTER_BITS
@@ -171,12 +171,12 @@ def judges_ages_by_its_own_clock(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_below_the_horizon(patch: pytest.MonkeyPatch) -> None:
-    """A read of what is no longer kept is answered with what is left."""
+    """A read below the GC threshold returns the versions that remain."""
     patch.setattr(Reads, "require_history", lambda *_: None)
 
 
 def looks_at_the_horizon_once(patch: pytest.MonkeyPatch) -> None:
-    """Before a read, and not again when all is read."""
+    """The GC threshold is checked before a read but not after it."""
 
     async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget) -> Result:
         for partition in local.partitions_of(task):
@@ -191,7 +191,7 @@ def looks_at_the_horizon_once(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_what_is_to_come(patch: pytest.MonkeyPatch) -> None:
-    """A time ahead of the clock is not waited for: the read takes the clocks there."""
+    """A read at a future timestamp advances the clocks instead of waiting."""
 
     async def at_once(self: Reads, timestamp: Timestamp, deadline: float) -> None:
         pass
@@ -200,7 +200,7 @@ def reads_what_is_to_come(patch: pytest.MonkeyPatch) -> None:
 
 
 def follows_its_clients_clocks(patch: pytest.MonkeyPatch) -> None:
-    """A client's timestamp counts like a peer's."""
+    """A client's timestamp is merged into the clock like a peer's."""
     wait = Reads._wait_for_clock
 
     async def merge(self: Reads, timestamp: Timestamp, deadline: float) -> None:
@@ -211,12 +211,12 @@ def follows_its_clients_clocks(patch: pytest.MonkeyPatch) -> None:
 
 
 def merges_whatever_it_hears(patch: pytest.MonkeyPatch) -> None:
-    """A peer's clock counts, however far it is ahead."""
+    """A peer's clock is merged however far ahead it is."""
     patch.setattr(HybridClock, "_judge", lambda *_: None)
 
 
 def collects_above_the_horizon(patch: pytest.MonkeyPatch) -> None:
-    """Each replica up to its own clock, not up to a horizon of the log."""
+    """Each replica collects versions above the GC threshold in its log."""
     collection = mvcc_gc.GcPass
 
     def greedy(engine: Any, group: GroupId, horizon: Timestamp) -> Any:
@@ -226,7 +226,7 @@ def collects_above_the_horizon(patch: pytest.MonkeyPatch) -> None:
 
 
 def keeps_a_horizon_of_its_own(patch: pytest.MonkeyPatch) -> None:
-    """It is no entry of the log: each replica gives up what is old enough by its own clock."""
+    """Each replica sets its GC threshold from its own clock instead of through the log."""
 
     def by_itself(self: mvcc_gc.MvccGarbageCollector, replica: Replica) -> None:
         closed_here = self._closed.of(replica.group).timestamp
@@ -238,7 +238,7 @@ def keeps_a_horizon_of_its_own(patch: pytest.MonkeyPatch) -> None:
 
 
 def keeps_every_version_but_the_newest(patch: pytest.MonkeyPatch) -> None:
-    """The newest version below the horizon is given up with the others."""
+    """The newest version below the GC threshold is collected with the older ones."""
     keeps = mvcc_gc.VersionFilter.keeps
 
     def drops(self: mvcc_gc.VersionFilter, key: bytes, value: bytes) -> bool:

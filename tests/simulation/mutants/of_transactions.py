@@ -45,21 +45,21 @@ __all__ = ["MUTANTS", "reads_at_its_moment"]
 
 AREA = "Transactions"
 BANK = Whole(Plan(seconds=6, clients=0, bank_clients=5))
-"""Transfers and nothing else: they meet all the time."""
+"""Only bank transfers, which conflict constantly."""
 
 MUTED = Whole(Plan(seconds=6, clients=0, bank_clients=6, only=("mute",), pace=0.5))
-"""Leaders answer that they have prepared, and nobody else has it when another is elected."""
+"""Leaders report a prepare that no other replica has when a new leader is elected."""
 
 DYING = Whole(
     Plan(
         seconds=6, clients=0, bank_clients=6, only=("crash", "slow_disk"), pace=0.3, impatient=True
     )
 )
-"""Coordinators die, slow disks leave much undecided when they do, and others decide it at once."""
+"""Coordinators crash with much left undecided by slow disks, and recovery starts at once."""
 
 
 def locks_nothing(patch: pytest.MonkeyPatch) -> None:
-    """No lock is ever in the way."""
+    """Locks never conflict."""
 
     def never(table: LockTable, locks: object, transaction: bytes) -> None:
         pass
@@ -68,7 +68,7 @@ def locks_nothing(patch: pytest.MonkeyPatch) -> None:
 
 
 def locks_no_reads(patch: pytest.MonkeyPatch) -> None:
-    """What a transaction reads and does not change may change before it is decided."""
+    """A transaction does not lock the entities that it only reads."""
 
     def writes_only(parts: Iterable[Part]) -> list[Lock]:
         return locks_of_parts(
@@ -79,7 +79,7 @@ def locks_no_reads(patch: pytest.MonkeyPatch) -> None:
 
 
 def drops_shared_locks(patch: pytest.MonkeyPatch) -> None:
-    """Who creates an edge holds nothing of its ends."""
+    """Creating an edge does not lock its endpoints."""
 
     def own(locks: list[Lock]) -> list[Lock]:
         return [lock for lock in locks if lock[1] is not LockKind.SHARED]
@@ -89,12 +89,12 @@ def drops_shared_locks(patch: pytest.MonkeyPatch) -> None:
 
 
 def writes_past_locks(patch: pytest.MonkeyPatch) -> None:
-    """A write of a single partition does not look for the locks of transactions."""
+    """A single-partition write ignores the locks of transactions."""
     patch.setattr(executor, "_require_unlocked", lambda evaluation, parts: None)
 
 
 def ignores_preconditions(patch: pytest.MonkeyPatch) -> None:
-    """``if_version`` is not looked at."""
+    """``if_version`` is ignored."""
     require_live = evaluation._require_live
     patch.setattr(
         evaluation,
@@ -104,7 +104,7 @@ def ignores_preconditions(patch: pytest.MonkeyPatch) -> None:
 
 
 def passes_over_intents(patch: pytest.MonkeyPatch) -> None:
-    """A read at T does not wait for what was prepared below T."""
+    """A read at T does not wait for intents prepared below T."""
 
     def nothing(
         index: IntentIndex, timestamp: Timestamp, digests: Collection[Digest] | None, **_: bool
@@ -115,7 +115,7 @@ def passes_over_intents(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_intents_in_a_restart(patch: pytest.MonkeyPatch) -> None:
-    """They are on the disk, and nobody looks."""
+    """Intents are not loaded from disk after a restart."""
     patch.setattr(Replica, "_load_intents", lambda self: None)
 
 
@@ -144,7 +144,7 @@ def aborts_what_is_prepared(patch: pytest.MonkeyPatch) -> None:
 
 
 def leaves_no_trace_of_an_abort(patch: pytest.MonkeyPatch) -> None:
-    """A missing record is not created as ABORTED: a late staging is accepted."""
+    """A missing transaction record is not created as ABORTED, so a late staging succeeds."""
 
     async def forgetful(
         self: Recovery, replica: Replica, transaction: bytes, begin: Timestamp, deadline: float
@@ -155,15 +155,17 @@ def leaves_no_trace_of_an_abort(patch: pytest.MonkeyPatch) -> None:
 
 
 def goes_on_after_its_abort_is_forgotten(patch: pytest.MonkeyPatch) -> None:
-    """Refusals and ABORTED records go at a horizon; what began before it is prepared and staged all
-    the same."""
+    """A transaction that began before the horizon can still be prepared and staged.
+
+    Its refusals and its ABORTED record may already have been deleted.
+    """
     patch.setattr(two_phase_commit, "begin_floor", lambda evaluation: 0)
     patch.setattr(participant, "begin_floor", lambda evaluation: 0)
     patch.setattr(recovery, "begin_floor", lambda evaluation: 0)
 
 
 def deletes_records_too_early(patch: pytest.MonkeyPatch) -> None:
-    """Before every participant has applied its resolve."""
+    """A transaction record is deleted before every participant has applied its resolve."""
 
     async def hasty(self: IntentResolver, committed: list[Committed]) -> None:
         settled = await self._change_records(committed, self._commit_record)
@@ -182,7 +184,7 @@ def deletes_records_too_early(patch: pytest.MonkeyPatch) -> None:
 
 
 def waits_in_a_circle(patch: pytest.MonkeyPatch) -> None:
-    """Who finds a lock waits for it, old or young, for as long as it takes."""
+    """A transaction waits indefinitely for any lock, regardless of its age."""
     make = participant.make_intent
 
     def patient(*args: Any, **how: Any) -> Any:
@@ -197,7 +199,7 @@ def waits_in_a_circle(patch: pytest.MonkeyPatch) -> None:
 
 
 def grows_young_again(patch: pytest.MonkeyPatch) -> None:
-    """Each attempt begins anew, so whoever loses is the younger the next time as well."""
+    """Each attempt gets a new begin timestamp, so the loser is always the younger transaction."""
     begin = TwoPhaseCommit.begin
 
     def anew(self: TwoPhaseCommit, request: Any, parts: Any, _: Timestamp) -> Transaction:
@@ -207,8 +209,7 @@ def grows_young_again(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_at_its_moment(patch: pytest.MonkeyPatch) -> None:
-    """A read of one entity shows what was written by the time it was given, and does not look at
-    what has come since."""
+    """A point read uses its assigned timestamp and ignores newer versions."""
     strong, given = Reads.strong, ContextVar("given", default=TIMESTAMP_MAX)
 
     async def noting(self: Reads, partition: int, deadline: float) -> ReadPoint:
@@ -228,7 +229,7 @@ def reads_at_its_moment(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_on_at_an_old_moment(patch: pytest.MonkeyPatch) -> None:
-    """Nor does a read that waited for a transaction begin again above its commit."""
+    """In addition, a read that waited for a transaction does not restart above its commit."""
     reads_at_its_moment(patch)
     decided = IntentIndex.decided
 
@@ -250,7 +251,7 @@ def reads_on_at_an_old_moment(patch: pytest.MonkeyPatch) -> None:
 
 
 def keeps_the_answer_of_an_abort(patch: pytest.MonkeyPatch) -> None:
-    """A request whose transaction was aborted is answered from its dedupe entry."""
+    """The idempotency record of an aborted transaction is kept and returned to retries."""
     delete = Draft.delete
 
     def spare(draft: Draft, key: bytes) -> None:
@@ -261,7 +262,7 @@ def keeps_the_answer_of_an_abort(patch: pytest.MonkeyPatch) -> None:
 
 
 def believes_an_undecided_attempt(patch: pytest.MonkeyPatch) -> None:
-    """A retry is answered from the dedupe entry of an attempt that may still be aborted."""
+    """A retry returns the idempotency record of an attempt that may still abort."""
     patch.setattr(TwoPhaseCommit, "undecided", lambda self, evaluation, transaction: False)
 
 

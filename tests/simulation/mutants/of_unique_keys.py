@@ -65,18 +65,18 @@ Schedule = Callable[[World], Coroutine[Any, Any, None]]
 
 
 def creates_past_keys(patch: pytest.MonkeyPatch) -> None:
-    """A creation whose block is made already takes no key, and nobody asks for one."""
+    """A creation with a prebuilt block takes no unique key, and nothing checks for one."""
     patch.setattr(executor, "_is_keyless_creation", lambda *_: True)
     patch.setattr(evaluate, "check_moves", lambda *_: None)
 
 
 def cuts_long_keys(patch: pytest.MonkeyPatch) -> None:
-    """Of each value as much is compared as a property index reads."""
+    """Unique keys use only the value prefix that a property index stores."""
     patch.setattr(unique, "order_key", value_key)
 
 
 def frees_what_others_own(patch: pytest.MonkeyPatch) -> None:
-    """Whoever had the value gives its key away, also one that was another's."""
+    """Any vertex that had the value releases the key, even if another vertex owns it."""
     change = key_ownership._change_key
 
     def generous(part: ChangeKey, view: View) -> Outcome:
@@ -88,12 +88,12 @@ def frees_what_others_own(patch: pytest.MonkeyPatch) -> None:
 
 
 def enters_what_is_gone(patch: pytest.MonkeyPatch) -> None:
-    """The pass gives a vertex its key, whatever became of the vertex since it was read."""
+    """The backfill gives a vertex its key even if the vertex has changed since it was read."""
     _only_lock(patch, KeepVertex)
 
 
 def forgives_twins(patch: pytest.MonkeyPatch) -> None:
-    """An index is ready after a pass that has met twins, once they are told apart."""
+    """A backfill pass that found duplicates is not repeated before the index becomes ready."""
     look = IndexBackfill._pass
     seen: set[GroupId] = set()
 
@@ -107,7 +107,7 @@ def forgives_twins(patch: pytest.MonkeyPatch) -> None:
 
 
 def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
-    """After a conflict a transaction's home asks nobody which indexes there are."""
+    """After a conflict, the home partition does not ask the others for their indexes."""
     wanted = decompose_transaction.wanted
 
     def incurious(
@@ -123,22 +123,22 @@ def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
 
 
 def asks_by_any_index(patch: pytest.MonkeyPatch) -> None:
-    """That nobody has a key is said of a dropped index too."""
+    """A dropped index still reports that a key has no owner."""
     patch.setattr(key_owners, "_owner", key_ownership.owner_of)
 
 
 def believes_the_entry(patch: pytest.MonkeyPatch) -> None:
-    """What a key led to is changed, whoever has the key by then."""
+    """A write changes the vertex that a key resolved to, even if the key has since moved."""
     _only_lock(patch, KeepKey)
 
 
 def looks_past_intents(patch: pytest.MonkeyPatch) -> None:
-    """A key that an undecided transaction moves is still where it was."""
+    """A key lookup ignores undecided transactions that move the key."""
     patch.setattr(key_owners, "_holder", lambda *_: None)
 
 
 def keys_what_was_made_before(patch: pytest.MonkeyPatch) -> None:
-    """A creation takes its keys, also where an earlier try made the vertex."""
+    """A creation takes its keys even if an earlier attempt already created the vertex."""
     check_moves = key_ownership.check_moves
 
     def generous(part: PutVertex | ChangeVertex | DropVertex, moves: set[UniqueKey]) -> None:
@@ -149,7 +149,7 @@ def keys_what_was_made_before(patch: pytest.MonkeyPatch) -> None:
 
 
 def merges_again(patch: pytest.MonkeyPatch) -> None:
-    """A merge is repeated when nobody knows what became of it."""
+    """A merge with an unknown outcome is retried."""
     is_lookup_stale = merges._is_lookup_stale
 
     def stubborn(one: Any, executed: Any, outcome: Any) -> bool:
@@ -159,32 +159,34 @@ def merges_again(patch: pytest.MonkeyPatch) -> None:
 
 
 def refuses_what_still_waits(patch: pytest.MonkeyPatch) -> None:
-    """That a key is taken is certain, also where an earlier try may still come."""
+    """A taken key is reported as a definite failure although an earlier attempt may arrive."""
     patch.setattr(delivery, "AlreadyExists", RetryError)
 
 
 def checks_keys_in_between(patch: pytest.MonkeyPatch) -> None:
-    """Each operation of a transaction has to find its keys free."""
+    """Uniqueness is checked after each operation of a transaction instead of at its end."""
     patch.setattr(decompose_transaction, "_net_key_changes", lambda parts: parts)
 
 
 def links_again(patch: pytest.MonkeyPatch) -> None:
-    """That a key has passed on is certain, also where an earlier try may have written."""
+    """A moved key is reported as a definite failure although an earlier attempt may have
+    written.
+    """
     patch.setattr(delivery, "KeyMoved", RetryError)
 
 
 def merges_edges_unseen(patch: pytest.MonkeyPatch) -> None:
-    """Who merges an edge holds nothing but that edge."""
+    """An edge merge locks only its own edge."""
     patch.setattr(parts, "_between", lambda part: id_of(part.digest))
 
 
 def compares_edges_unheld(patch: pytest.MonkeyPatch) -> None:
-    """Who merges an edge by its values compares others that are just being changed."""
+    """An edge merge by values does not lock the parallel edges that it compares."""
     patch.setattr(parts, "PARALLEL_EDGES_MAX", 0)
 
 
 def frees_keys_last(patch: pytest.MonkeyPatch) -> None:
-    """The key of a vertex that is deleted in chunks is held until the last edge is gone."""
+    """A chunked deletion holds the vertex's key until the last edge is deleted."""
 
     async def nothing(*_: object) -> None:
         return None
@@ -193,13 +195,13 @@ def frees_keys_last(patch: pytest.MonkeyPatch) -> None:
 
 
 def clears_what_the_leader_has(patch: pytest.MonkeyPatch) -> None:
-    """Of a dropped index those versions go that its leader has not collected."""
+    """Dropping an index deletes only the versions that the leader has not collected."""
     clear = Draft.clear
     patch.setattr(Draft, "clear", lambda self, begin, _: clear(self, begin, begin))
 
 
 def _only_lock(patch: pytest.MonkeyPatch, kind: type[KeepKey | KeepVertex]) -> None:
-    """What such a part is to keep is held as it is by now."""
+    """Make parts of this kind take their locks without validating the current state."""
     evaluate_ownership = key_ownership.evaluate_ownership
 
     def trusting(part: ChangeKey | KeepKey | KeepVertex, view: View) -> Outcome:
@@ -217,7 +219,7 @@ def _seen_by(
     config: ClusterConfig = SIM_CONFIG,
     nodes: int = 3,
 ) -> Mutant:
-    """At once, each time."""
+    """Build a mutant that its schedule detects immediately, on any seed."""
     scenario = Everywhere(schedule, config=config, nodes=nodes)
     return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=3)
 

@@ -34,7 +34,7 @@ AREA = "Writing"
 
 
 def keeps_its_overlay(patch: pytest.MonkeyPatch) -> None:
-    """What a leader had in flight when it lost its term is seen by its next term."""
+    """A leader's overlay of in-flight writes survives into its next term."""
     update = Replica._update_evaluation
 
     def reluctant(self: Replica) -> None:
@@ -63,7 +63,7 @@ def succeeds_whatever_the_term(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_what_writes_nothing_at_once(patch: pytest.MonkeyPatch) -> None:
-    """A refusal, or a repeated answer, of a leader that may be deposed."""
+    """A possibly deposed leader returns rejections and stored responses without confirmation."""
 
     def trusting(self: confirm) -> Generator[Any, None, None]:
         return
@@ -73,13 +73,13 @@ def answers_what_writes_nothing_at_once(patch: pytest.MonkeyPatch) -> None:
 
 
 def takes_unknown_for_not_executed(patch: pytest.MonkeyPatch) -> None:
-    """What was asked over a connection that broke, or not decided in time, is asked again."""
+    """A request is retried after a broken connection or a timeout as if it had not executed."""
     patch.setattr(rpc, "OutcomeUnknown", NoLeader)
     patch.setattr(replica, "OutcomeUnknown", NoLeader)
 
 
 def remembers_requests_later(patch: pytest.MonkeyPatch) -> None:
-    """The dedupe entry follows its write in an entry of its own."""
+    """The idempotency record is written in a separate log entry after its write."""
     write = Executor._write
 
     def late(
@@ -112,7 +112,7 @@ def remembers_requests_later(patch: pytest.MonkeyPatch) -> None:
 
 
 def executes_retries_again(patch: pytest.MonkeyPatch) -> None:
-    """Nobody looks whether a request was answered before."""
+    """Idempotency records are never consulted."""
 
     def never(executor: Executor, job: object, evaluation: object) -> None:
         return None
@@ -121,7 +121,7 @@ def executes_retries_again(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_what_is_in_flight(patch: pytest.MonkeyPatch) -> None:
-    """Operations are evaluated against what is applied, without those before them."""
+    """Operations are evaluated against the applied state, without earlier in-flight writes."""
     patch.setattr(Evaluation, "newest", _newest_applied)
 
 

@@ -33,7 +33,7 @@ VERDICTS = (
 
 
 def finding(first: int = 1, **trouble: Any) -> str:
-    """What the first run that fails says; it has to be about halves of a deletion."""
+    """Return the message of the first failing run, which must report a partial deletion."""
     for seed in range(first, first + SEEDS):
         found = verdict(seed, **trouble)
         if found:
@@ -57,7 +57,7 @@ def test_nothing_is_found_where_nothing_is_broken() -> None:
 
 
 def test_intents_that_go_before_the_edges_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The edges follow, but nothing holds off who looks meanwhile."""
+    """Intents are resolved before the edges are deleted, so nothing blocks readers meanwhile."""
     delete = IntentResolver._delete_edges
 
     async def too_late(self: IntentResolver, committed: Committed) -> bool:
@@ -71,7 +71,9 @@ def test_intents_that_go_before_the_edges_are_found(monkeypatch: pytest.MonkeyPa
 def test_edges_that_go_before_the_record_is_committed_are_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """When all are prepared, which one that lost against another transaction may be as well."""
+    """Edges are deleted once all participants have prepared, but the transaction can still
+    abort.
+    """
     prepare = TwoPhaseCommit._prepare
 
     async def eager(self: TwoPhaseCommit, transactions: Any, deadline: float) -> None:
@@ -87,7 +89,7 @@ def test_edges_that_go_before_the_record_is_committed_are_found(
 
 
 def test_a_forgotten_chunk_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of each page what one partition has of it."""
+    """One partition's share of each page of edges is skipped."""
     halves = EdgeDeletion._halves
 
     def some(self: EdgeDeletion, *args: Any, **kwargs: Any) -> Any:
@@ -111,8 +113,10 @@ def test_a_forgotten_page_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_the_listed_half_first_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who goes on after a crash does not find the other half any more. One run in twelve shows it:
-    a leader has to die between the two."""
+    """After a crash, the deletion no longer finds an edge's other half.
+
+    One run in twelve shows this, because a leader must crash between the two halves.
+    """
     halves = EdgeDeletion._halves
 
     def backwards(self: EdgeDeletion, *args: Any, **kwargs: Any) -> Any:

@@ -47,7 +47,7 @@ def test_a_verdict_without_a_quorum_is_found(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_who_differs_and_leads_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As if a restart made it forget, and the others trusted it."""
+    """The diverged replica forgets its state on restart, and the others trust it."""
     monkeypatch.setattr(ConsistencyChecker, "load", lambda self, groups: None)
     monkeypatch.setattr(Raft, "distrust", lambda self: None)
     assert_found(4, lambda seed: play_compared(seed, restart_who_differs))

@@ -30,13 +30,13 @@ pytestmark = [*BROKEN_RUNS, pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def moving(seed: int) -> Run:
-    """A short run in which replicas move while nodes crash."""
+    """Run a short simulation in which replicas move while servers crash."""
     faults = ("move_replicas", "crash")
     return run(seed, nodes=5, seconds=5, pace=0.3, clients=2, bank_clients=0, only=faults)
 
 
 def assert_found(mutant: pytest.MonkeyPatch, seeds: Iterable[int], says: str) -> None:
-    """Some run with the mutant ``says`` what is wrong, and the same run without it is well."""
+    """Assert that some seed fails with the message ``says``, and passes without the mutant."""
     for seed in seeds:
         found = ""
         try:
@@ -54,7 +54,7 @@ def assert_found(mutant: pytest.MonkeyPatch, seeds: Iterable[int], says: str) ->
 
 
 def with_old_ids(table: GroupTable, nodes: list[NodeId]) -> GroupTable:
-    """A node that comes back gets the id that it had."""
+    """Like ``with_voters``, but a returning server gets its previous replica id."""
     after = with_voters(table, nodes)
     ids = {
         one: 10 + int(node.removeprefix("node")) if one >= table.next_id else one
@@ -76,7 +76,7 @@ def test_an_id_that_is_given_again_is_found(monkeypatch: pytest.MonkeyPatch) -> 
 def test_a_replica_that_came_back_without_its_votes_is_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """And neither its node nor its group remembers that the id was there before."""
+    """The id is reused, and neither the server nor the group remembers its earlier use."""
 
     def unremembered(engine: Engine, group: GroupId) -> LocalReplicaRecord:
         return replace(read_replica_record(engine, group), removed=0)
@@ -112,7 +112,7 @@ def test_a_learner_that_votes_before_it_has_caught_up_is_found(
 
 
 def test_a_removal_before_the_group_let_go_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The group goes on counting on a replica that its node has removed."""
+    """The group still counts on a replica that its server has removed."""
     follow = LocalReplicas._follow
 
     def hasty(self: LocalReplicas, group: GroupId, table: GroupTable) -> bool:

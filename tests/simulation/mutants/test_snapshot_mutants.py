@@ -62,7 +62,7 @@ def test_a_log_that_is_truncated_under_a_transfer_is_found(
 def test_chunks_that_are_answered_before_they_are_durable_are_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The sender has let go of what the crash of the receiver takes away."""
+    """The sender discards chunks that the receiver then loses in a crash."""
 
     async def hasty(self: Receiver, transfer: receiver._Transfer, chunk: Chunk) -> Position:
         if chunk.number > transfer.staging.next:
