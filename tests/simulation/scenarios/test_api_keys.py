@@ -29,7 +29,7 @@ pytestmark = pytest.mark.simulation
 
 
 def broken(test: Callable[..., None]) -> Callable[..., None]:
-    """Marks a test whose run ends in the middle."""
+    """Mark a test whose simulated run is expected to abort."""
     for mark in BROKEN_RUNS:
         test = mark(test)
     return test
@@ -73,7 +73,7 @@ def test_a_revoked_key_is_refused_everywhere_within_a_second(seed: int) -> None:
 
 
 async def revoke_two_at_once(world: World) -> None:
-    """The last two admin keys, at two nodes: one has to stay."""
+    """Two servers revoke the last two admin keys concurrently. One key must remain."""
     await settle(world)
     one, two, three = world.nodes
     founder = await who(one, FOUNDER)
@@ -127,7 +127,7 @@ def test_a_node_that_is_cut_off_trusts_its_keys_for_a_while_only() -> None:
 
 
 async def miss_the_first_key(world: World) -> None:
-    """A node is down while a cluster that was open gets its first key."""
+    """A server is down while a cluster without authentication gets its first key."""
     await settle(world)
     late, *others = sorted(world.nodes, key=lambda node: node is leading(world, META_GROUP)[0])
     assert await who(late, None) is ANONYMOUS
@@ -158,7 +158,7 @@ def test_a_node_that_believes_what_it_has_on_its_disk_is_found(
 
 
 def test_a_node_whose_table_is_being_made_anew_is_not_open_for_it() -> None:
-    """The cluster was founded without keys, and that is all that is left to it."""
+    """While its meta replica is rebuilt, the server has only the keyless bootstrap state."""
 
     async def scenario(world: World) -> None:
         await settle(world)
@@ -182,7 +182,7 @@ def test_a_node_whose_table_is_being_made_anew_is_not_open_for_it() -> None:
 
 
 def test_who_does_not_reach_the_meta_leader_hears_of_the_first_key_from_others() -> None:
-    """It can still pass on writes to them."""
+    """The server can still forward writes to its peers, so it must enforce the key."""
 
     async def scenario(world: World) -> None:
         await settle(world)

@@ -55,13 +55,13 @@ Live = Callable[[World], Coroutine[Any, Any, None]]
 @pytest.mark.slow
 @pytest.mark.parametrize("step", range(STEPS))
 def test_nodes_may_die_at_every_step(step: int) -> None:
-    """In turn who is at it, who leads, and all."""
+    """The victim rotates among the calling server, the meta leader and all servers."""
     play(step + step % 3 * STEPS, backups.a_node_dies_at_a_step, config=FORGETS_SOON)
 
 
 @pytest.mark.slow
 def test_backups_are_whole_through_all_faults() -> None:
-    """For more: ``python -m tests.simulation --backups``."""
+    """For more seeds, run ``python -m tests.simulation --backups``."""
     run(2, seconds=8, clients=3, bank_clients=1, detach_clients=1, backups=True)
 
 
@@ -81,7 +81,7 @@ async def two_at_once(world: World) -> None:
 
 
 async def a_target_is_full(world: World) -> None:
-    """For a moment, and then for good; and at last it has room again."""
+    """The target is full briefly, then long enough to fail a backup, and then has space again."""
     archive = await Archive(world).open()
     events = await world.nodes[2].ask(_events)
     for lasts_s, state in ((2, "done"), (8, "failed")):
@@ -105,7 +105,7 @@ async def a_target_is_full(world: World) -> None:
 
 
 async def each_try_comes_half_way(world: World) -> None:
-    """That is no progress: the pin ends, though every backup of the schedule writes pages."""
+    """Backups that write segments but never finish are not progress, so the pin expires."""
     archive = await Archive(world).open()
     first = await archive.back_up(every_s=2)
 
@@ -192,7 +192,7 @@ async def pages_are_those_of_backups(world: World) -> None:
 
 
 async def a_majority_is_lost(world: World) -> None:
-    """The survivor's partitions have heard of pins that its meta group has not."""
+    """The survivor's partitions know of pins that its meta replica does not."""
     archive = await Archive(world).open()
     await archive.back_up()
     await asyncio.sleep(CLOSED_S)
@@ -223,7 +223,7 @@ async def a_target_is_misspelt(world: World) -> None:
 
 
 async def an_increment_passes_no_older_request(world: World) -> None:
-    """It would stumble over them."""
+    """The older idempotency records are corrupted, so reading them would fail the backup."""
     archive, node = await Archive(world).open(), world.nodes[0]
     await execute(node, CreateNode(), idempotency_key="old")
     await archive.back_up()
@@ -274,7 +274,7 @@ async def all_is_bounded(world: World) -> None:
     ids=lambda value: getattr(value, "__name__", value),
 )
 def test_backups(live: Live, nodes: int) -> None:
-    """The other schedules are played by the hunts for their mutants, with and without these."""
+    """The mutation tests run the other schedules, both with and without their mutants."""
     play(0, live, nodes=nodes, config=FORGETS_SOON)
 
 

@@ -101,9 +101,9 @@ def test_a_node_whose_clock_is_an_hour_behind_is_as_good_as_any(seed: int) -> No
         vertices = await at_home(world)
         await third.crash()
         await behind.crash()
-        await asyncio.sleep(AHEAD_MS_MAX / 1000 + 10)  # until even its ceiling is long ago
+        await asyncio.sleep(AHEAD_MS_MAX / 1000 + 10)  # until even its ceiling is far in the past
         behind.start()
-        for vertex in vertices.values():  # which needs both
+        for vertex in vertices.values():  # a quorum needs both servers
             await update(other, vertex, n=1)
         third.start()
         await at_rest(world, watch)
@@ -126,7 +126,7 @@ def test_a_read_of_what_is_to_come_waits_until_it_has() -> None:
 
         async def ask_ahead(cluster: KotobaCluster) -> None:
             clock = cluster.node.clock
-            clock.merge(cluster.now() + (300 << COUNTER_BITS))  # as a snapshot may have it
+            clock.merge(cluster.now() + (300 << COUNTER_BITS))  # as a snapshot round may do
             ahead = cluster.now() + (300 << COUNTER_BITS)
             await cluster.execute_query(Count(), as_of=ahead)
             assert max(one.clock.wall_ms() for one in world.nodes) >= wall_of(ahead)

@@ -23,7 +23,7 @@ def test_a_cluster_without_faults_is_linearizable() -> None:
 
 
 async def until_led_at_once(world: World) -> None:
-    """Sooner than an election time-out is over."""
+    """Start the servers, and require leaders for all groups within one election timeout."""
 
     def led(node: SimNode) -> int:
         return len(led_by(node))
@@ -66,7 +66,7 @@ _PRINT = "from tests.simulation.runs import run; print(run(7, seconds=3).world.f
 
 
 def test_a_run_does_not_depend_on_the_order_of_sets() -> None:
-    """Python hashes strings differently in each process, and so orders sets of them."""
+    """String hashes, and therefore set order, differ between Python processes."""
     prints = {
         subprocess.run(
             [sys.executable, "-c", _PRINT],

@@ -27,7 +27,7 @@ from tests.simulation.schedules.steps import Events, are_there, at_rest, execute
 pytestmark = pytest.mark.simulation
 
 LOOK_S: Final = 0.6
-"""In which a node looks at its disk and tells the others."""
+"""Time for a server to check its disk and inform its peers."""
 
 STORAGE_EVENTS: Final = ("StorageFull", "StorageRecovered")
 
@@ -35,7 +35,7 @@ Scenario = Callable[[World], Coroutine[Any, Any, None]]
 
 
 async def create(node: SimNode, timeout_ms: int = 2_000) -> OperationResult:
-    """A disk that takes nothing must not hold up the scenario."""
+    """Create a vertex with a short timeout, so that a stuck disk cannot stall the scenario."""
     return await execute(node, CreateNode(("Thing",)), timeout_ms=timeout_ms)
 
 
@@ -44,7 +44,7 @@ async def is_there(node: SimNode, digest: bytes) -> bool:
 
 
 async def create_until(node: SimNode, wanted: type[KotobaError], count_max: int = 500) -> int:
-    """Create until it is refused with ``wanted``; how many were."""
+    """Create vertices until ``wanted`` is raised, and return the number of earlier attempts."""
     for count in range(count_max):
         try:
             await create(node)
@@ -70,8 +70,10 @@ def storage_state(node: SimNode) -> str:
 
 
 def run(scenario: Scenario, seed: int, *, complaint: str = "", **how: Any) -> None:
-    """The scenario among three nodes; every invariant is looked at, on the way and at its end.
-    ``complaint``: what nodes should log as an error."""
+    """Run the scenario on three servers, checking all invariants during and after it.
+
+    ``complaint`` is an error that the servers are expected to log.
+    """
 
     async def whole(world: World) -> None:
         watch = Watch(world)
@@ -101,7 +103,7 @@ def test_full_disks_refuse_writes_keep_reads_and_clear_themselves(seed: int) -> 
             with pytest.raises(StorageFull):
                 await create(node)
             assert await is_there(node, made.digest)
-        await asyncio.sleep(10)  # the cluster lives from its reserve
+        await asyncio.sleep(10)  # the cluster runs on its reserved space
         assert all([await is_there(node, made.digest) for node in nodes])
         for node in nodes:
             node.empty_disk()
@@ -133,7 +135,7 @@ def test_leaderships_leave_a_full_disk_and_no_write_is_refused() -> None:
 
 @pytest.mark.parametrize("seed", [4, 5, 6, 7])
 def test_a_node_that_could_not_write_rebuilds_itself_from_its_disk(seed: int) -> None:
-    """What failed is undetermined, and only what the disk shows counts afterwards."""
+    """The outcome of a failed write is unknown, so only the state on disk counts afterwards."""
 
     async def scenario(world: World) -> None:
         full, other = world.nodes[0], world.nodes[1]
@@ -270,7 +272,7 @@ def test_a_failed_sync_is_final_for_the_process_which_passes_requests_on() -> No
 
 @pytest.mark.slow
 def test_others_replace_what_was_on_a_disk_that_failed() -> None:
-    """Though its node goes on, and everybody hears it."""
+    """Replicas are replaced although the server keeps running and stays reachable."""
     replication = replace(SIM_CONFIG.replication, node_failure_timeout_ms=5_000)
 
     async def scenario(world: World) -> None:

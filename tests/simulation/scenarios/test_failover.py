@@ -20,8 +20,10 @@ pytestmark = pytest.mark.simulation
 
 
 def longest_without_leader(seed: int) -> float:
-    """Stop the nodes gracefully, one after the other, while the others look for leaderships to send
-    home all the time; for how long at most a group then had nobody who takes writes, in seconds."""
+    """Return the longest time in seconds that a group has no leader during a rolling restart.
+
+    Servers stop gracefully while the others keep transferring leaderships to preferred servers.
+    """
     longest = 0.0
 
     async def stop(world: World, leaver: SimNode) -> None:
@@ -41,7 +43,7 @@ def longest_without_leader(seed: int) -> float:
     async def scenario(world: World) -> None:
         await settle(world)
         for node in world.nodes:
-            await asyncio.sleep(1.1 * PREFER_AFTER_S)  # now leaderships go home to it
+            await asyncio.sleep(1.1 * PREFER_AFTER_S)  # leaderships now return to it
             await stop(world, node)
             node.start()
             await world.until_ready()
@@ -51,7 +53,7 @@ def longest_without_leader(seed: int) -> float:
 
 
 def out_of_work(nodes: list[SimNode], groups: list[GroupId]) -> bool:
-    """Whether one of ``groups`` has no leader among ``nodes`` that would take a write now."""
+    """Return whether any of ``groups`` lacks a leader among ``nodes`` that accepts writes now."""
     replicas = [node.cluster.node.host.replicas for node in nodes]
     return not all(
         any(
@@ -63,7 +65,7 @@ def out_of_work(nodes: list[SimNode], groups: list[GroupId]) -> bool:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_graceful_stop_leaves_no_group_without_leader(seed: int) -> None:
-    """Not even one whose leadership is going home to the node that stops."""
+    """This includes a group whose leadership is being transferred to the stopping server."""
     assert longest_without_leader(seed) < 0.15
 
 
@@ -76,13 +78,13 @@ def test_one_election_a_group_and_all_within_half_a_second() -> None:
 
 @pytest.mark.slow
 def test_one_election_a_group_where_votes_wait_for_slow_disks() -> None:
-    """A replica that waits for its votes does not begin anew."""
+    """A candidate that is waiting for votes does not start a new election."""
     elections = sum((fail_over(seed, sync_s=0.15, within_s=2) for seed in range(3)), Counter[int]())
     assert elections[1] >= 0.95 * elections.total(), elections
 
 
 def test_no_election_without_a_fault_where_nodes_are_slow() -> None:
-    """A saturated machine: everything takes up to 0.3 s longer, and nobody is given up for it."""
+    """On a saturated machine everything takes up to 0.3 s longer, but no leader is deposed."""
 
     async def scenario(world: World) -> None:
         await settle(world, 5.0)

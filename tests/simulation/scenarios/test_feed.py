@@ -60,7 +60,7 @@ async def _link(node: SimNode, source: OperationResult, target: OperationResult)
 async def _read(
     node: SimNode, count: int, *, types: set[str] | None = None, **how: Any
 ) -> list[Event]:
-    """The first ``count`` changes of a subscription, and the Resolved among and behind them."""
+    """Return a subscription's first ``count`` changes and the events up to the next Resolved."""
 
     async def follow(cluster: KotobaCluster) -> list[Event]:
         subscription = cluster.subscribe_events(types or {"Change", "Resolved"}, **how)
@@ -144,7 +144,7 @@ def test_labels_narrow_what_is_caught_up_too() -> None:
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("queue_bytes", [16 << 20, 20_000])
 def test_each_change_brings_the_entity_as_it_was_then(nodes: int, queue_bytes: int) -> None:
-    """Live and later, from whoever has it, also where a few fill a queue."""
+    """This holds live and in catch-up, on any server, and when a few changes fill the queue."""
     limits = replace(SIM_CONFIG.limits, event_queue_bytes_max=queue_bytes)
 
     async def scenario(world: World) -> None:
@@ -263,7 +263,7 @@ def test_what_is_not_kept_any_more_is_refused() -> None:
 def test_a_hub_that_is_deleted_with_its_edges_goes_to_live_readers_in_pieces(
     nodes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All changes of the deletion have one timestamp: more than a queue holds."""
+    """The deletion's changes share one timestamp and exceed the queue's capacity."""
     monkeypatch.setattr(feed, "UNIT_CHANGES", 16)
     monkeypatch.setattr(feed, "TIMESTAMP_CHANGES", 4)
     monkeypatch.setattr(feed, "SLICE_CHANGES", 8)

@@ -142,7 +142,7 @@ def test_what_is_closed_is_served_without_a_leader_in_reach() -> None:
 
 
 def test_what_is_closed_names_what_every_replica_has_to_have_applied() -> None:
-    """Also those that are here: another replica may have come before they are read."""
+    """Local replicas are included, because one may be replaced before it is read."""
 
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -222,20 +222,20 @@ def test_a_node_that_restarts_while_it_is_cut_off_calls_nothing_fresh() -> None:
 
 @pytest.mark.parametrize("count", [1, 3])
 def test_clocks_that_are_behind_make_nothing_younger(count: int) -> None:
-    """An hour long the timestamps of these nodes stand still while nobody talks to them."""
+    """For an hour, these servers' timestamps advance only when they receive messages."""
 
     async def scenario(world: World) -> None:
         await settle(world)
         for node in world.nodes[-count:]:
             node.clock.jump(-HOUR_MS)
-        await asyncio.sleep(3)  # it is believed
+        await asyncio.sleep(3)  # until the new time is trusted
         await read_what_grew_old(world, nothing_more)
 
     play(10, scenario)
 
 
 async def turn(nodes: Sequence[SimNode], query: FindNodes, **how: Any) -> list[QueryResult]:
-    """All pages, each at the next node."""
+    """Fetch all result pages, each from the next server."""
     pages: list[QueryResult] = []
     while not pages or pages[-1].cursor is not None:
         cursor = pages[-1].cursor if pages else None
@@ -252,7 +252,7 @@ def shown(pages: list[QueryResult]) -> list[Any]:
     "query", [FindNodes(limit=3), FindNodes(limit=3, order_by=(OrderBy("n"),))]
 )
 def test_pages_of_an_eventual_read_lose_and_double_nothing(query: FindNodes) -> None:
-    """Though transactions settle between them."""
+    """This holds although transactions are resolved between pages."""
 
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -279,8 +279,10 @@ def test_pages_of_an_eventual_read_lose_and_double_nothing(query: FindNodes) -> 
 
 
 def test_a_node_that_is_cut_off_goes_on_turning_pages() -> None:
-    """Of what was closed before. After a restart it knows of no snapshot: then there is one page,
-    which says that it is not all."""
+    """It pages through the last closed snapshot.
+
+    After a restart it knows no snapshot, so it returns one page that is marked as truncated.
+    """
 
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -398,7 +400,7 @@ def test_the_past_is_kept_for_its_retention_and_then_gone_everywhere() -> None:
 def test_pages_whose_snapshot_goes_while_they_are_turned_end_with_410_and_not_short(
     query: FindNodes,
 ) -> None:
-    """Until then each page has what was there at first, whatever is deleted meanwhile."""
+    """Until then each page shows the original snapshot, despite concurrent deletions."""
 
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -432,7 +434,7 @@ def test_pages_whose_snapshot_goes_while_they_are_turned_end_with_410_and_not_sh
 def test_a_partition_without_a_leader_for_longer_than_history_is_kept_ends_no_eventual_read() -> (
     None
 ):
-    """What it has closed is no snapshot any more, for the others have moved on."""
+    """Its closed timestamp is below the other partitions' GC thresholds, so no snapshot exists."""
 
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -483,6 +485,6 @@ def _ago(node: SimNode, milliseconds: int) -> int:
 
 
 def _pairs(node: SimNode) -> list[tuple[bytes, bytes]]:
-    """The data of a node, without what remembers requests."""
+    """Return a server's stored data without idempotency records."""
     pairs = node.engine.scan(DATA, b"", b"\xff" * 8)
     return [(key, value) for key, value in pairs if key[2:3] != keys.DEDUPE]

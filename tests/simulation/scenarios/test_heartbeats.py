@@ -56,7 +56,7 @@ def raft_messages(monkeypatch: pytest.MonkeyPatch) -> list[Message]:
 
 @pytest.fixture
 def heartbeats(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, NodeId]]:
-    """How many each node has sent to each other one."""
+    """Count the coalesced heartbeats sent between each pair of servers."""
     counted: Counter[tuple[NodeId, NodeId]] = Counter()
     tell = PeerRpc.tell
 
@@ -192,7 +192,7 @@ def test_beats_may_be_lost() -> None:
 
 
 def test_who_sends_no_beats_is_told_what_is_closed_and_follows_heartbeats() -> None:
-    """A program that knows none, as during an update from it."""
+    """Simulates an older release without coalesced heartbeats, as during a rolling upgrade."""
 
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.simulation
 
 
 async def codes(node: SimNode) -> set[str]:
-    """Of what is wrong, as ``node`` says in time."""
+    """Return the issue codes that ``node`` reports, and assert that it responds in time."""
     began = asyncio.get_running_loop().time()
     found: set[str] = {issue.code for issue in await node.cluster.issues()}
     assert asyncio.get_running_loop().time() - began <= ANSWERS_S + 0.1

@@ -36,7 +36,7 @@ def test_who_counts_as_more_nodes_gets_more_replicas() -> None:
         assert all(5 <= load.replicas <= 7 for load in (await loads(node)).values())
         after = await node.ask(lambda cluster: cluster.add_node("node1", 300))
         assert after.nodes[0].virtual_nodes == 300
-        assert after.variance > 2  # it should have all 10, of which the others have 5 each
+        assert after.variance > 2  # its target is all 10, and 5 for each other server
         await asyncio.sleep(2)
         await until_settled(world, node)
         assert (await loads(node))["node1"].replicas >= 9
@@ -57,7 +57,7 @@ def test_a_node_that_was_given_up_is_replaced_at_once_and_may_come_back() -> Non
             await node.ask(lambda cluster: cluster.handle_node_failure("node9"))
         await dead.crash()
         await asyncio.sleep(10)
-        assert (await loads(node))["node4"].replicas >= 5  # it may only restart
+        assert (await loads(node))["node4"].replicas >= 5  # it may just be restarting
         status = await node.ask(lambda cluster: cluster.handle_node_failure("node4"))
         assert status.moving
         assert {source for move in status.moving for source in move.sources} == {"node4"}
@@ -71,7 +71,7 @@ def test_a_node_that_was_given_up_is_replaced_at_once_and_may_come_back() -> Non
 
 
 def holds(node: SimNode, name: str) -> list[int]:
-    """The partitions that ``name`` has, as ``node`` knows it."""
+    """Return the partitions that ``name`` holds, according to ``node``."""
     tables = node.cluster.node.tables
     return [group for group, table in tables.items() if group and name in table.members.values()]
 

@@ -32,14 +32,14 @@ async def state_of(at: SimNode, name: str) -> str:
 
 
 async def put(at: SimNode, count: int) -> None:
-    """Things of a kilobyte: too many to be told by logs alone."""
+    """Create vertices of 1 kB each, too much data for replicas to catch up from the log."""
     thing = CreateNode(properties={"text": "x" * 1_000})
     things = [BatchOperation(thing)] * count
     await at.ask(lambda cluster: cluster.execute_batch(things))
 
 
 async def until_rest(at: SimNode) -> None:
-    """Nothing moves, and nothing is to."""
+    """Wait until no replica move is running or pending."""
     async with asyncio.timeout(60):
         while True:
             status = await at.ask(lambda cluster: cluster.rebalancing())

@@ -133,7 +133,7 @@ def test_a_node_that_begins_alone_where_a_cluster_misses_another_one_does_not_jo
 
 
 def test_a_first_node_without_its_disk_does_not_count_the_time_for_which_it_stood_still() -> None:
-    """Its cluster could not find it then, and it must not found one beside it."""
+    """Its cluster could not find it during the pause, so it must not bootstrap a second one."""
 
     async def scenario(world: World) -> None:
         await settle(world)
@@ -142,7 +142,7 @@ def test_a_first_node_without_its_disk_does_not_count_the_time_for_which_it_stoo
         await join(world, first)
         await first.crash()
         first.replace_disk()
-        await asyncio.sleep(5)  # the others look for it more seldom by now
+        await asyncio.sleep(5)  # the others now search for it less often
         first.start()
         await asyncio.sleep(0.02)
         await first.pause(3)
@@ -160,7 +160,7 @@ def test_the_meta_group_never_has_two_voters_for_the_third_died_too_soon() -> No
     async def scenario(world: World) -> None:
         await settle(world)
         first = world.nodes[0]
-        # Else partitions would hold on to the third node as well.
+        # Otherwise partitions would also depend on the third server.
         await first.ask(lambda cluster: cluster.change_rebalancing(paused=True))
         await join(world, first)
         third = world.add(peers=[first])
@@ -183,7 +183,7 @@ def test_the_meta_group_never_has_two_voters_for_the_third_died_too_soon() -> No
 
 
 def test_of_a_disk_and_its_copy_only_one_runs() -> None:
-    """A machine is moved, and the old one is switched on once more."""
+    """A server is migrated to a new machine, and the old machine is switched on again."""
 
     async def scenario(world: World) -> None:
         watch = Watch(world)
@@ -203,7 +203,7 @@ def test_of_a_disk_and_its_copy_only_one_runs() -> None:
         await old.crash()
         moved.start()
         await settle(world)
-        for _ in range(3):  # it starts more often than the one that is heard
+        for _ in range(3):  # the copy restarts more often than the accepted server
             old.start()
             await asyncio.sleep(3)
             for other in others:
@@ -219,7 +219,7 @@ def test_of_a_disk_and_its_copy_only_one_runs() -> None:
 
 
 def greet(node: SimNode, other: SimNode) -> None:
-    """``node`` says hello there."""
+    """Send the handshake of ``node`` to ``other``."""
     other.cluster.lifecycle.on_hello(node.cluster.node.member_directory.hello())
 
 
@@ -228,7 +228,7 @@ def applied(node: SimNode) -> list[Member]:
 
 
 def test_who_writes_at_a_node_that_is_removed_is_not_kept_waiting() -> None:
-    """Its clients may go on at another one, which they do not before they have an answer."""
+    """Its clients can fail over to another server only after they get a response."""
 
     async def scenario(world: World) -> None:
         await settle(world)
@@ -253,7 +253,7 @@ def test_who_writes_at_a_node_that_is_removed_is_not_kept_waiting() -> None:
 
 
 def test_who_is_stopped_while_it_hears_of_its_removal_stops_whole() -> None:
-    """As by a script that removes a node, waits for that, and ends its process."""
+    """Simulates a script that removes a server, waits for the removal, and stops the process."""
 
     async def scenario(world: World) -> None:
         await settle(world)

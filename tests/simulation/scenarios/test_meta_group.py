@@ -29,13 +29,13 @@ class Motto:
         meta.serve("motto.change", self._serve_change)
 
     def known(self) -> str:
-        """As this node has heard of it, which takes a heartbeat."""
+        """Return the motto in the local replica, which may lag by a heartbeat."""
         replica = self._meta.replica
         motto = None if replica is None else replica.state(MOTTO)
         return "" if motto is None else motto.decode()
 
     async def change(self, motto: str, deadline: float) -> None:
-        """Returns when it is decided."""
+        """Change the motto, and return once the change is committed."""
         await self._meta.ask("motto.change", motto.encode(), deadline)
 
     # At the meta leader.
@@ -43,7 +43,7 @@ class Motto:
     async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
         replica, evaluation = self._meta.leading()
         if evaluation.plain(keys.state(META_GROUP, MOTTO)) == body:
-            await confirm(replica)  # before every answer, or refusal, that proposes nothing
+            await confirm(replica)  # required before any response that proposes nothing
             return b""
         draft = self._meta.draft(replica)
         draft.put(keys.state(META_GROUP, MOTTO), body)

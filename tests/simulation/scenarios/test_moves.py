@@ -67,7 +67,7 @@ def test_who_comes_back_is_another_replica() -> None:
 
 
 def test_nothing_is_placed_at_who_was_just_asked_to_leave() -> None:
-    """Else it is removed before it gets that, for it has nothing yet."""
+    """Otherwise the empty server would be removed before it receives the replica."""
 
     async def scenario(world: World) -> None:
         await with_things(world)
@@ -92,7 +92,7 @@ def test_nothing_is_placed_at_who_was_just_asked_to_leave() -> None:
 
 
 def test_a_replica_that_moved_here_stays_while_the_partition_table_is_made_anew() -> None:
-    """A crash in the middle of that leaves the node with the founding's, which has it elsewhere."""
+    """A crash during the rebuild leaves the bootstrap table, which places the replica elsewhere."""
 
     async def scenario(world: World) -> None:
         watch = await with_things(world)
@@ -203,7 +203,7 @@ def test_what_cannot_be_is_refused() -> None:
 
 @pytest.mark.parametrize("seed", range(300, 303))
 def test_promises_hold_while_replicas_move(seed: int) -> None:
-    """Moves under faults; the runs of the campaign have all of them."""
+    """Uses a subset of faults. The full campaign runs all of them."""
     faults = ("crash", "crash_all", "isolate", "lose_frames", "move_replicas", "prefer_leader")
     made = run(seed, nodes=5, seconds=8, pace=0.3, clients=4, bank_clients=1, only=faults)
     assert made.configurations > 0

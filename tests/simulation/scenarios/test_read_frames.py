@@ -30,12 +30,12 @@ pytestmark = pytest.mark.simulation
 ROUNDS: Final = ("moments", "snapshot", "release", "entity", "query")
 
 QUIET: Final = replace(IDLE, partition_count=1)
-"""Three of the nodes have a replica."""
+"""One partition, so only three servers have a replica."""
 
 
 @pytest.fixture
 def asked(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, str, NodeId]]:
-    """How often who has asked whom what, for reads."""
+    """Count read RPCs by sender, method and receiver."""
     counted: Counter[tuple[NodeId, str, NodeId]] = Counter()
     send = PeerRpc._send_request
 

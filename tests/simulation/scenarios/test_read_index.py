@@ -29,7 +29,7 @@ pytestmark = pytest.mark.simulation
 
 
 async def read_at_a_leader_that_stood_still(world: World) -> Any:
-    """It was asked before it could hear that another node leads now."""
+    """Read from a paused leader before it can learn that it was deposed."""
     group, vertex = next(iter((await at_home(world)).items()))
     leader, _ = leading(world, group)
     others = [node for node in world.nodes if node is not leader]
@@ -111,7 +111,7 @@ def test_a_node_that_stands_still_holds_up_only_reads_of_what_it_leads() -> None
 def test_an_answer_that_was_held_does_not_pass_a_later_table_for_its_own(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """By it a leader of a later term would vouch for a moment of an earlier one."""
+    """Otherwise a leader of a later term would confirm a read index of an earlier term."""
     told: dict[tuple[NodeId, int], list[Here]] = {}
     look, learn = ConfirmedLeaders.look, ConfirmedLeaders.learn
 

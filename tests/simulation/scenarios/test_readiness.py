@@ -11,7 +11,7 @@ pytestmark = pytest.mark.simulation
 
 
 async def doubt_all_leaders(world: World) -> None:
-    """As after requests that were not answered in time, by leaders that go on leading."""
+    """Make servers forget all leaders, as after timeouts of leaders that remain in office."""
     await settle(world, AT_HOME_S)
     for node in world.nodes:
         for group in node.cluster.node.tables:

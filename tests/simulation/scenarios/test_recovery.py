@@ -27,7 +27,7 @@ BUSY_S = 4.0
 
 
 def settle_when_told(monkeypatch: pytest.MonkeyPatch) -> asyncio.Event:
-    """What follows a decision waits, wherever that is, as where there is a lot to do."""
+    """Block intent resolution on all servers, as under heavy load, until the event is set."""
     return hold_back(monkeypatch, IntentResolver, "_finish")
 
 
@@ -49,8 +49,7 @@ def left(nodes: list[SimNode], table: bytes) -> int:
 
 
 def test_what_its_home_has_in_hand_is_not_recovered(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Decided anew by each participant, it would be done twice, and leave an ABORTED record where
-    the question comes after the end."""
+    """Recovery would repeat the work, and leave an ABORTED record if it came after the end."""
 
     async def scenario(world: World) -> None:
         vertices = await at_home(world)

@@ -44,7 +44,7 @@ class Waiting:
 
 
 def test_an_answer_to_a_process_that_is_gone_is_not_taken_for_another_one() -> None:
-    """Such as that a prepare is applied: a transaction would be taken for committed."""
+    """A stale response could, for example, confirm a prepare and wrongly commit a transaction."""
 
     async def scenario(world: World) -> None:
         await settle(world)
@@ -101,7 +101,7 @@ def test_whoever_looks_for_a_leader_among_nodes_that_stand_still_gives_up_in_tim
 
 
 def garble_one(node: SimNode, method: str) -> None:
-    """Nobody can read its next answer to such a request, which it has executed."""
+    """Make the server execute the next ``method`` request but send a malformed response."""
     handlers = node.cluster.node.rpc._handlers
     serve = handlers[method]
 
@@ -114,7 +114,7 @@ def garble_one(node: SimNode, method: str) -> None:
 
 
 def test_a_write_whose_answer_cannot_be_read_is_one_of_which_nobody_knows() -> None:
-    """With an Idempotency-Key that is found out."""
+    """With an idempotency key, the outcome is determined by a retry."""
 
     async def scenario(world: World) -> None:
         group, vertex = next(iter((await at_home(world)).items()))

@@ -180,7 +180,7 @@ def test_a_target_that_is_gone_is_told_of_and_waited_for() -> None:
 
 
 def test_a_full_backup_that_is_finished_meanwhile_does_not_bring_back_what_was_deleted() -> None:
-    """A schedule ends an increment, and goes on to a full backup of the same moment."""
+    """A backup schedule follows an incremental backup with a full one at the same timestamp."""
 
     async def scenario(world: World) -> None:
         past = await backed_up(world)

@@ -132,7 +132,7 @@ def test_readers_of_one_moment_share_a_round(monkeypatch: pytest.MonkeyPatch) ->
 def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Each of its questions raises the clocks above which the next one goes."""
+    """Each attempt raises the clocks, and the next attempt picks a timestamp above them."""
     answer_here = SnapshotRounds._answer_here
 
     async def scenario(world: World) -> None:
@@ -159,7 +159,7 @@ def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
 
 
 def test_a_leader_that_was_just_deposed_does_not_say_that_it_leads_in_the_new_term() -> None:
-    """Its evaluation lasts until the next flush, and a question may come before that."""
+    """Its evaluation state lasts until the next flush, and a request may arrive before that."""
 
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)

@@ -50,7 +50,7 @@ def test_a_crash_of_the_sender_costs_another_snapshot_at_most(stage: str) -> Non
 
 
 def test_a_leader_that_was_cut_off_and_leads_again_begins_once_more() -> None:
-    """Its first attempt still waits for an answer then, and fails while the second is under way."""
+    """The first attempt is still waiting for a response, and fails during the second."""
 
     async def scenario(trial: Trial) -> None:
         trial.away.start()

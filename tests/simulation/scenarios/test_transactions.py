@@ -69,7 +69,7 @@ class Graph:
         return caught.value
 
     async def spread(self, count: int, **properties: Any) -> list[OperationResult]:
-        """Vertices in different partitions."""
+        """Create ``count`` vertices in different partitions."""
         made: dict[int, OperationResult] = {}
         number = 0
         while len(made) < count:
@@ -88,7 +88,7 @@ class Graph:
         return {row.digest: row for row in result.rows}
 
     async def versions(self, digest: Digest) -> list[Digest | None]:
-        """Newest first; None is a deletion."""
+        """Return an entity's versions, newest first. None stands for a deletion."""
         result = await self.ask(lambda cluster: cluster.execute_query(History(digest=digest)))
         return [None if row.entity is None else row.entity.version for row in result.rows]
 
@@ -246,7 +246,7 @@ def test_a_retry_under_a_key_gives_the_first_answer() -> None:
 
 
 def test_write_skew_is_impossible() -> None:
-    """Both read both, each writes one: at most one of them may succeed."""
+    """Two transactions read both vertices and each writes one. At most one may commit."""
 
     async def scenario(graph: Graph) -> None:
         x, y = await graph.spread(2, on=True)

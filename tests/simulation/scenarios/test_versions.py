@@ -18,7 +18,7 @@ LATER = Protocols(SPOKEN.newest + 1, SPOKEN.newest + 1)
 
 
 def test_nodes_are_updated_one_after_the_other() -> None:
-    """First to a version that speaks the old protocol too, then to one that does not."""
+    """Upgrade to a release that also supports the old protocol, then to one that does not."""
 
     async def scenario(world: World) -> None:
         watch = Watch(world)

@@ -82,13 +82,13 @@ FORGETS_SOON: Final = replace(
 KEEPS_HISTORY: Final = replace(
     IDLE, partition_count=2, limits=replace(IDLE.limits, detach_step_edges_max=2)
 )
-"""And deletes the edges of a vertex in chunks, from three on."""
+"""Keeps history, and deletes a vertex's edges in chunks if it has three or more."""
 
 FORGOTTEN_S: Final = 3 * RETENTION_S
-"""By then all that nothing pins is collected."""
+"""Time after which all unpinned history has been collected."""
 
 STEPS: Final = 34
-"""More than the calls of a target that an increment and a full backup take here."""
+"""Exceeds the number of target calls made by one incremental and one full backup."""
 
 
 class Archive:
@@ -113,7 +113,7 @@ class Archive:
         return nodes[number % len(nodes)]
 
     async def change(self) -> None:
-        """Something of every kind."""
+        """Perform every kind of write."""
         self._changes += 1
         node, first, second = self._any(self._changes), *self.vertices[:2]
         for vertex in self.vertices[:4]:
@@ -127,7 +127,7 @@ class Archive:
         return await self._any().ask(lambda cluster: cluster.back_up(self.target.url, **how))
 
     async def job(self) -> BackupJobStatus:
-        """Once it has nothing left to do."""
+        """Wait until the backup job is idle, and return its status."""
         for _ in range(600):
             with suppress(KotobaError, ProcessDied):
                 (job,) = await self._any().ask(lambda cluster: cluster.backup_jobs())
@@ -137,7 +137,7 @@ class Archive:
         raise AssertionError("a backup comes to no end")
 
     async def back_up(self, **how: Any) -> BackupStatus:
-        """One that succeeds."""
+        """Run a backup and assert that it succeeds."""
         await self.ask(**how)
         return await self.done()
 
@@ -157,7 +157,7 @@ class Archive:
         return await compare_backups(self.target, self.watch.closed.versions)
 
     def damage(self, node: SimNode, table: bytes, harm: Callable[[bytes], bytes | None]) -> None:
-        """Behind the back of the log."""
+        """Corrupt a table directly in the store, bypassing the Raft log."""
         batch = node.engine.batch()
         for group in self.world.groups[1:]:
             for key, value in replica_of(node, group).scan(table):
@@ -187,8 +187,11 @@ class _Counting(MemoryTarget):
 
 
 async def a_node_dies_at_a_step(world: World) -> None:
-    """The seed says at which call of the target, and who: the caller, the leader of the cluster, or
-    all. They stay away until history would be collected; the backups come out whole."""
+    """Servers crash at one call to the target, and the backups still complete.
+
+    The seed selects the call and the victim: the caller, the meta leader or all servers. They stay
+    down until unpinned history would be collected.
+    """
     who, step = divmod(world.seed, STEPS)
     deaths: list[Awaitable[None]] = []
 
@@ -223,7 +226,7 @@ async def a_node_dies_at_a_step(world: World) -> None:
 
 
 async def a_leader_dies_half_way(world: World) -> None:
-    """Its successor goes on behind the pages that the log names, and writes none of them again."""
+    """The new leader resumes after the segments recorded in the log and rewrites none of them."""
     archive = await Archive(world).open()
     held = HeldUp(archive.target, "put")
     await archive.ask()
@@ -239,7 +242,7 @@ async def a_leader_dies_half_way(world: World) -> None:
 
 
 async def history_would_be_collected(world: World) -> None:
-    """During a backup, and between two."""
+    """The retention period elapses during a backup and between two backups."""
     archive = await Archive(world).open()
     for kind in ("full", "increment"):
         held = HeldUp(archive.target, "put")
@@ -255,7 +258,7 @@ async def history_would_be_collected(world: World) -> None:
 
 
 async def a_pin_is_taken_away(world: World) -> None:
-    """Under an increment, which then fails; the next backup is a full one."""
+    """Removing the pin fails a running incremental backup, and the next backup is a full one."""
     archive = await Archive(world).open()
     await archive.back_up()
     await archive.change()
@@ -271,7 +274,7 @@ async def a_pin_is_taken_away(world: World) -> None:
 
 
 async def a_pin_is_forgotten(world: World) -> None:
-    """A schedule whose every backup fails does not renew it either."""
+    """A pin expires if every scheduled backup fails."""
     archive = await Archive(world).open()
     first = await archive.back_up(every_s=2)
     archive.target.trouble = "no space left"
@@ -285,7 +288,7 @@ async def a_pin_is_forgotten(world: World) -> None:
 
 
 async def a_transaction_is_undecided(world: World) -> None:
-    """It was acknowledged, and its intents are still there."""
+    """A backup includes an acknowledged transaction whose intents are unresolved."""
     archive = await Archive(world).open()
     await asyncio.sleep(CLOSED_S)
     held = [HeldUp(node.cluster.node.participant, "resolve") for node in world.nodes]
@@ -308,7 +311,7 @@ async def _a_copy_is_harmed(world: World, harm: Callable[[bytes], bytes | None])
 
 
 async def a_copy_has_rotted(world: World) -> None:
-    """A bit of each vertex, which leaves their names and so the sums as they were."""
+    """One replica has a flipped bit in each vertex, which leaves CIDs and checksums unchanged."""
 
     def flipped(record: bytes) -> bytes:
         is_vertex = record and record_kind(record) == VERTEX
@@ -318,12 +321,12 @@ async def a_copy_has_rotted(world: World) -> None:
 
 
 async def a_copy_has_lost_rows(world: World) -> None:
-    """What is left has its hashes."""
+    """One replica loses rows, while its remaining blocks have valid hashes."""
     await _a_copy_is_harmed(world, lambda record: None)
 
 
 async def a_chain_has_a_hole(world: World) -> None:
-    """All replicas lack some changes, as after a bug: the next full backup tells."""
+    """All replicas lack some changes, as after a bug. The next full backup detects it."""
     archive = await Archive(world).open()
     await archive.back_up()
     await archive.change()
@@ -337,7 +340,7 @@ async def a_chain_has_a_hole(world: World) -> None:
 
 
 async def each_has_a_folder_of_its_own(world: World) -> None:
-    """No page is written."""
+    """If each server sees a different target folder, no segment is written."""
     for node in world.nodes:
         node.target = MemoryTarget(world.target.url)
     archive = await Archive(world).open()
@@ -349,7 +352,7 @@ async def each_has_a_folder_of_its_own(world: World) -> None:
 
 
 async def a_target_loses_its_pages(world: World) -> None:
-    """It is emptied in the middle, as by a disk that is mounted anew."""
+    """The target is emptied during a backup, as if its disk were remounted."""
     archive = await Archive(world).open()
     held = HeldUp(archive.target, "put")
     await archive.ask()
@@ -361,7 +364,7 @@ async def a_target_loses_its_pages(world: World) -> None:
 
 
 async def a_base_is_deleted(world: World) -> None:
-    """Then the next backup is a full one."""
+    """After a base backup is deleted, the next backup is a full one."""
     archive = await Archive(world).open()
     await archive.back_up()
     await archive.back_up()
@@ -370,7 +373,7 @@ async def a_base_is_deleted(world: World) -> None:
 
 
 async def a_restore_comes_between(world: World) -> None:
-    """It writes below the end of the chain, where no increment would look."""
+    """A restore writes below the end of the chain, where an incremental backup would miss it."""
     await settle(world, AT_HOME_S)
     archive, node = Archive(world), world.nodes[0]
     await archive.back_up()
@@ -384,7 +387,7 @@ async def a_restore_comes_between(world: World) -> None:
 
 
 async def requests_are_remembered(world: World) -> None:
-    """Each backup has the answers to those of its time."""
+    """Each backup contains the idempotency records of its time span."""
     archive = await Archive(world).open()
     answers = []
     for key in ("before", "between"):
@@ -396,14 +399,16 @@ async def requests_are_remembered(world: World) -> None:
 
 
 async def a_pin_is_away_for_a_while(world: World) -> None:
-    """Meanwhile no request is noted by its time, and history is still kept: an increment has to
-    look through all of them."""
+    """Without a pin, requests are not indexed by time, so an incremental backup must scan all.
+
+    History is still retained meanwhile.
+    """
     archive, node = await Archive(world).open(), world.nodes[0]
     held = HeldUp(archive.target, "files")
     job = await archive.ask()
     await held.begun()
     await node.ask(lambda cluster: cluster.remove_pin(f"backup-{job.id}"))
-    await asyncio.sleep(1.5)  # until the partitions have heard of it
+    await asyncio.sleep(1.5)  # until the partitions see the removal
     edge = CreateEdge("TO", archive.vertices[0], archive.vertices[1])
     answers = [[await execute(node, edge, idempotency_key=f"k{n}")] for n in range(20)]
     held.release()
@@ -420,7 +425,7 @@ async def answers_in(target: MemoryTarget, backup: Manifest) -> list[list[Operat
 
 
 async def the_disks_fill_under_a_detach(world: World) -> None:
-    """It is committed, and nothing after it is closed until all its edges are gone."""
+    """The disks fill during a committed detach, which blocks closing until its edges are gone."""
     archive, node = await Archive(world).open(), world.nodes[0]
     hub = (await create(node)).digest
     for vertex in archive.vertices[:4]:

@@ -30,8 +30,10 @@ IN_CHUNKS: Final = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, detach_
 
 
 async def change_what_was_read(world: World) -> None:
-    """By a write of one partition, by commits, and by the chunks of a deletion; after each step
-    all earlier moments are read again."""
+    """Change cached data by single-partition writes, transactions and a chunked deletion.
+
+    All earlier timestamps are read again after each step.
+    """
     watch, node = Watch(world), world.nodes[0]
     vertex, hub, other, _ = (await at_home(world)).values()
     past: list[tuple[Timestamp, int, int]] = []
@@ -58,7 +60,7 @@ async def change_what_was_read(world: World) -> None:
 
 
 async def replace_what_was_read(world: World) -> None:
-    """A node is cut off for longer than the log lasts: it never applies the changes."""
+    """An isolated server catches up by snapshot, so it never applies the individual changes."""
     watch = Watch(world)
     node, second, away = world.nodes
     group, vertex = next(iter((await at_home(world)).items()))

@@ -48,13 +48,15 @@ __all__ = ["lose_a_majority", "lose_a_partition", "refound"]
 REPLICAS: Final = 3
 
 Pairs = dict[GroupId, dict[bytes, bytes]]
-"""Of each partition, what is applied of the graph."""
+"""The applied graph data of each partition."""
 
 
 async def lose_a_majority(world: World) -> None:
-    """While clients write, a majority dies for good. The others are recovered, new machines join,
-    and those who were given up come back: nothing that a survivor had applied is missing, and
-    nobody hears the dead."""
+    """A majority is lost permanently while clients write.
+
+    The survivors are recovered, new servers join, and the abandoned servers restart. Nothing that a
+    survivor had applied may be missing, and no member may connect to an abandoned server.
+    """
     Watch(world)
     made = await at_home(world)
     await _change_all_that_was_founded(world)
@@ -98,9 +100,12 @@ async def lose_a_majority(world: World) -> None:
 
 
 async def lose_a_partition(world: World) -> None:
-    """Two of five are lost, and with them the majority of one partition. Another one is whole, at
-    the three who are left, and its log names them as its voters. The plan lets it go on at one of
-    them, who starts last: the others must not go on without him."""
+    """Two of five servers are lost, and with them one partition's majority.
+
+    Another partition is intact on the three survivors, which its log lists as voters. The recovery
+    plan continues it on one survivor, which starts last. The other two must not continue without
+    it.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     whole, broken = world.groups[1:]
@@ -114,7 +119,7 @@ async def lose_a_partition(world: World) -> None:
     await _place(left[0], broken, [lost[0].name, lost[1].name, left[0].name])
     await world.until(watch.moves_are_settled, 10, "moved")
     await lost[0].crash()
-    # One replica of the whole partition is to move to a dead node: it is named in the log.
+    # Start moving a replica of the intact partition to a dead server, so the log names it.
     await _place(left[0], whole, [left[0].name, left[1].name, lost[0].name])
     await world.until(lambda: _has_learner(world, whole), 10, "a new replica")
     for node in (lost[1], *left):
@@ -145,8 +150,7 @@ def _has_learner(world: World, group: GroupId) -> bool:
 
 
 async def refound(world: World, survivors: Sequence[SimNode]) -> RecoveryPlan:
-    """What an operator does on machines that are off. Files travel from one to the other, and the
-    power may fail once more."""
+    """Run the operator's offline recovery, with serialized files and possible power failures."""
     remains = []
     for node in survivors:
         engine = MemoryEngine(node.disk)
@@ -169,7 +173,7 @@ async def refound(world: World, survivors: Sequence[SimNode]) -> RecoveryPlan:
 
 
 async def _change_all_that_was_founded(world: World) -> None:
-    """The member list, and the tables."""
+    """Change the member list and the partition tables from their bootstrap state."""
     node = world.nodes[0]
     await node.ask(
         lambda cluster: cluster.node.members.describe(
@@ -186,7 +190,7 @@ async def _place(via: SimNode, group: GroupId, nodes: Sequence[NodeName]) -> Non
 
 
 async def _write(world: World, vertices: Sequence[Digest], vertex: Digest) -> None:
-    """Change a vertex, and link it to others, for ever."""
+    """Update a vertex and link it to others until cancelled."""
     number = 0
     while True:
         number += 1
@@ -198,7 +202,7 @@ async def _write(world: World, vertices: Sequence[Digest], vertex: Digest) -> No
 
 
 def _applied(node: SimNode, groups: Collection[GroupId]) -> Pairs:
-    """What the disk of a node that is off has of the graph."""
+    """Read the graph data from the disk of a stopped server."""
     engine = MemoryEngine(node.disk)
     found = {
         group: {
@@ -241,7 +245,7 @@ def _require_all(world: World, pairs: Pairs) -> None:
 
 
 def _require_strangers(members: Sequence[SimNode], ghosts: Sequence[SimNode]) -> None:
-    """Nobody has a stream to somebody of the other cluster."""
+    """Assert that no server has a stream to a server of the other cluster."""
     for ones, others in ((members, ghosts), (ghosts, members)):
         names = {node.name for node in others}
         for node in ones:

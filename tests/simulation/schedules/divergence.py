@@ -60,11 +60,11 @@ GROUP: Final = 1
 ACCUSATION: Final = "differs from the others and will be rebuilt"
 
 Damage = Callable[[Engine], tuple[bytes, bytes | None]]
-"""What to put where, or to delete."""
+"""Returns the key to corrupt and its new value, or None to delete it."""
 
 
 def first_of(engine: Engine, table: bytes) -> tuple[bytes, bytes]:
-    """The first pair that is no tombstone."""
+    """Return the table's first pair that is not a tombstone."""
     prefix = keys.table_prefix(GROUP, table)
     return next(pair for pair in engine.scan(DATA, prefix, keys.after(prefix)) if pair[1])
 
@@ -90,7 +90,7 @@ def damage(node: SimNode, what: Damage) -> None:
     else:
         batch.put(DATA, key, value)
     node.engine.write(batch)
-    if node.founded is not None:  # else its memory would hide the damage from readers
+    if node.founded is not None:  # or the record cache would hide the damage
         node.founded.host.record_cache.forget(GROUP, [key])
 
 
@@ -99,7 +99,7 @@ def serves(node: SimNode) -> bool:
 
 
 def distrusted(world: World) -> set[str]:
-    """By those that know."""
+    """Return the servers whose replica any server knows to have diverged."""
     return {
         name
         for node in world.nodes
@@ -116,8 +116,10 @@ def play_compared(
     config: ClusterConfig = CONFIG,
     accused: bool = True,
 ) -> None:
-    """The scenario, while clients write; whether a replica was ``accused`` of being different. In
-    the end none is."""
+    """Run the scenario while clients write.
+
+    ``accused`` says whether a divergence must be reported. No replica may be distrusted at the end.
+    """
 
     async def whole(world: World) -> None:
         watch = Watch(world)
@@ -149,8 +151,7 @@ def followers(world: World) -> list[SimNode]:
 
 
 async def lack_an_intent(world: World) -> None:
-    """A follower has lost what a commit refers to: it serves nobody from then on, for it would show
-    half of the transaction."""
+    """A follower that lost a committed intent stops serving, or it would show a partial commit."""
     vertices = list((await at_home(world)).values())
     victim = followers(world)[0]
     replica = replica_of(victim, GROUP)
@@ -168,7 +169,7 @@ async def lack_an_intent(world: World) -> None:
 
 
 async def restart_who_differs(world: World) -> None:
-    """It does not forget that it does."""
+    """A diverged replica stays quarantined after a restart."""
     victim, _ = followers(world)
     damage(victim, a_changed_byte)
     await world.until(lambda: not serves(victim), 10, "it is withdrawn", every=0.001)
@@ -181,7 +182,7 @@ async def restart_who_differs(world: World) -> None:
 
 
 async def differ_without_a_quorum(world: World) -> None:
-    """One of three is away: the two that are there differ, and nobody can know who is right."""
+    """With one of three replicas down, the other two differ and neither can be blamed."""
     away, other = followers(world)
     await away.crash()
     damage(other, a_changed_byte)
@@ -193,7 +194,7 @@ async def differ_without_a_quorum(world: World) -> None:
 
 
 async def collect_at_different_times(world: World) -> None:
-    """What is collected here and not yet there is no difference."""
+    """Replicas that collect garbage at different times do not count as diverged."""
     await asyncio.sleep(6)
     for node in world.nodes:
         assert node.cluster.node.comparison.compared > 3

@@ -26,8 +26,7 @@ __all__ = [
 
 
 async def bundle_what_fails(world: World) -> None:
-    """In each partition an edge has no source, and one no target. The others are one transaction
-    all the same."""
+    """In each partition one edge lacks its source and one its target. The rest commit together."""
     watch = Watch(world)
     vertices = await at_home(world)
     good = _between(vertices.values())
@@ -39,7 +38,7 @@ async def bundle_what_fails(world: World) -> None:
 
 
 async def bundle_namesakes(world: World) -> None:
-    """Edges of one batch want the same ids."""
+    """Edges of one batch have colliding ids."""
     with few_ids(100):
         watch = Watch(world)
         edges = 6 * _between((await at_home(world)).values())
@@ -50,7 +49,7 @@ async def bundle_namesakes(world: World) -> None:
 
 
 async def lose_a_participant(world: World) -> None:
-    """The leader of a partition says that it has prepared, and nobody else gets its entries."""
+    """A partition's leader reports a prepare, but its entries reach no follower."""
     watch = Watch(world)
     vertices = await at_home(world)
     node, _ = leading(world, 1)
@@ -65,7 +64,7 @@ async def lose_a_participant(world: World) -> None:
 
 
 async def stage_and_hear_nothing(world: World) -> None:
-    """The record of a bundle reaches the followers when its time is over."""
+    """A bundle's transaction record reaches the followers only after its deadline."""
     watch = Watch(world)
     vertices = await at_home(world)
     home = next(iter(vertices))
@@ -79,7 +78,7 @@ async def stage_and_hear_nothing(world: World) -> None:
 
 
 def _silence(world: World) -> set[GroupId]:
-    """Raft's messages of the groups that are put into this set get lost."""
+    """Return a set. The Raft messages of any group added to it are dropped."""
     silent: set[GroupId] = set()
     for node in world.nodes:
         host: Any = node.cluster.node.host

@@ -39,7 +39,7 @@ __all__ = [
 ]
 
 SIXTEEN_PARTITIONS: Final = replace(SIM_CONFIG, partition_count=16)
-"""Each node leads several."""
+"""Enough partitions for each server to lead several."""
 
 
 def terms(node: SimNode) -> dict[GroupId, int]:
@@ -47,7 +47,7 @@ def terms(node: SimNode) -> dict[GroupId, int]:
 
 
 def leaderless(nodes: list[SimNode], groups: list[GroupId]) -> bool:
-    """Whether one of ``groups`` has no leader among ``nodes`` that is ready to write."""
+    """Return whether any of ``groups`` lacks a leader among ``nodes`` that is ready to write."""
     return not all(
         any(node.cluster.node.host.replicas[group].evaluation is not None for node in nodes)
         for group in groups
@@ -55,8 +55,10 @@ def leaderless(nodes: list[SimNode], groups: list[GroupId]) -> bool:
 
 
 def fail_over(seed: int, *, sync_s: float | None = None, within_s: float = 0.5) -> Counter[int]:
-    """Crash the node that leads most, while a sync of the others takes ``sync_s``; how many
-    elections each of its groups then had."""
+    """Crash the server that leads the most groups, and count each such group's elections.
+
+    A sync on the other servers takes ``sync_s``.
+    """
     elections: Counter[int] = Counter()
 
     async def scenario(world: World) -> None:
@@ -87,8 +89,10 @@ def fail_over(seed: int, *, sync_s: float | None = None, within_s: float = 0.5) 
 
 
 async def elect_without_a_witness(world: World) -> None:
-    """A leader whose disk is slow and one follower have an entry; the leader's power fails, and it
-    comes back together with the node that has nothing of it."""
+    """A leader with a slow disk and one follower have an entry.
+
+    The leader loses power and restarts with only the server that never received the entry.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     group, vertex = next(iter(vertices.items()))

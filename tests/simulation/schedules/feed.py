@@ -36,7 +36,7 @@ TRANSACTIONS: Final = 12
 
 
 async def create_things(node: SimNode, count: int) -> list[OperationResult]:
-    """In one batch."""
+    """Create ``count`` vertices in one batch."""
     steps = [BatchOperation(CreateNode(("Thing",), {"n": 0})) for _ in range(count)]
     results = await node.ask(lambda cluster: cluster.execute_batch(steps))
     return [one for one in results if isinstance(one, OperationResult)]
@@ -45,7 +45,7 @@ async def create_things(node: SimNode, count: int) -> list[OperationResult]:
 async def follow(
     node: SimNode, since: Timestamp, count: int, *, entities: bool = False
 ) -> list[Change]:
-    """The first changes behind ``since``, to the end of a Resolved; each must cover them."""
+    """Read at least ``count`` changes after ``since``, checking them against each Resolved."""
 
     async def read(cluster: KotobaCluster) -> list[Change]:
         subscription = cluster.subscribe_events({"Change"}, since=since, entities=entities)
@@ -68,7 +68,7 @@ async def follow(
 
 
 async def catch_up_piece_by_piece(world: World) -> None:
-    """A feed reads a few changes at a time, of transactions over all partitions."""
+    """The feed catches up in small portions on transactions that span all partitions."""
     await at_home(world)
     first = await create(world.nodes[0], n=0)
     made = [one for node in world.nodes for one in await create_things(node, TRANSACTIONS)]
@@ -91,7 +91,7 @@ async def catch_up_piece_by_piece(world: World) -> None:
 
 
 async def resume_below_the_horizon(world: World) -> None:
-    """A reader of the feed comes back when what it missed is not kept any more."""
+    """A subscriber resumes after the changes it missed have been garbage-collected."""
     await at_home(world)
     first = await create(world.nodes[0], n=0)
     await create_things(world.nodes[1], 5)
@@ -106,8 +106,7 @@ async def resume_below_the_horizon(world: World) -> None:
 
 
 async def follow_through_trouble(world: World, seconds: float, *, chaos: bool = True) -> None:
-    """Readers that begin again at another node whenever they lose theirs see all that is committed,
-    once and in order."""
+    """Subscribers that resume on other servers see every commit exactly once and in order."""
     watch = Watch(world)
     history = History()
     await settle(world)

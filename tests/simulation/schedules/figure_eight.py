@@ -24,7 +24,7 @@ __all__ = ["EACH_ALONE", "figure_eight"]
 GROUP: Final[GroupId] = 1
 
 EACH_ALONE: Final = replace(SIM_CONFIG, raft=replace(SIM_CONFIG.raft, append_bytes_max=1))
-"""One entry in a message."""
+"""One entry per message."""
 
 
 def of(node: SimNode) -> Replica:
@@ -46,7 +46,7 @@ async def propose(cluster: KotobaCluster) -> None:
 
 
 async def figure_eight(world: World) -> None:
-    """An entry of an old term is on a majority, and is replaced all the same."""
+    """An entry of an old term reaches a majority and is still overwritten."""
     watch = Watch(world)
     director = Director(world)
     await settle(world)
@@ -56,11 +56,11 @@ async def figure_eight(world: World) -> None:
     others = [node for node in world.nodes if node is not first]
     term, index = of(first).raft.term, of(first).log.last_index() + 1
 
-    # (a) The first leader has an entry that nobody else gets.
+    # (a) The first leader appends an entry that no other server receives.
     set_links(world, first, *others, cut=True)
     await first.ask(propose)
 
-    # (b) Another leads the next term, and its entry reaches nobody either.
+    # (b) A second server leads the next term, and its entry is not replicated either.
     await director.when(
         lambda: any(of(node).is_leader for node in others),
         lambda: set_links(world, *others, cut=True),

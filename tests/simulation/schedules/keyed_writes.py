@@ -62,7 +62,7 @@ BOB: Final = "bob@example.org"
 
 
 async def create_two_of_a_kind(world: World) -> None:
-    """One after the other, at two nodes."""
+    """Two servers in turn create a vertex with the same unique key."""
     watch, history = Watch(world), History()
     await indexed(world)
     first = await execute(world.nodes[1], person())
@@ -71,7 +71,7 @@ async def create_two_of_a_kind(world: World) -> None:
 
 
 async def merge_long_values(world: World) -> None:
-    """Two values begin alike, for longer than a property index reads."""
+    """Two values share a prefix longer than a property index stores."""
     watch, history = Watch(world), History()
     node = await indexed(world)
     long = "x" * 1_000
@@ -81,7 +81,7 @@ async def merge_long_values(world: World) -> None:
 
 
 async def swap_keys(world: World) -> None:
-    """In between the first of them has what the second has too."""
+    """A transaction swaps two keys, so both vertices briefly have the same key."""
     watch, history = Watch(world), History()
     node = await indexed(world)
     ann, bob = (await merge(node)).digest, (await merge(node, BOB)).digest
@@ -94,7 +94,7 @@ async def swap_keys(world: World) -> None:
 
 
 async def change_who_had_the_key(world: World) -> None:
-    """A key has led an update to a vertex, and passes to another one before anything is changed."""
+    """A key moves to another vertex between an update's lookup and its write."""
     watch, history = Watch(world), History()
     node = await indexed(world)
     ann, bob = (await merge(node, n=0)).digest, (await merge(node, BOB, n=0)).digest
@@ -110,7 +110,7 @@ async def change_who_had_the_key(world: World) -> None:
 
 
 async def find_what_was_just_created(world: World) -> None:
-    """It is acknowledged, and what it wrote not yet to be seen where its key is."""
+    """A creation is acknowledged but not yet visible in the partition of its key."""
     watch, history = Watch(world), History()
     await indexed(world)
     for number in range(8):
@@ -125,8 +125,7 @@ async def find_what_was_just_created(world: World) -> None:
 
 
 async def create_again_when_it_is_gone(world: World) -> None:
-    """The first try of a creation stands still. The second one makes the vertex, somebody deletes
-    it, and the first goes on."""
+    """A creation's first attempt stalls, and resumes after its retry's vertex has been deleted."""
     watch, history = Watch(world), History()
     node = await indexed(world)
     creation = person()
@@ -143,8 +142,10 @@ async def create_again_when_it_is_gone(world: World) -> None:
 
 
 async def refuse_while_a_try_is_late(world: World) -> None:
-    """The first try of a creation is on its way, and the second finds its key taken. Whoever is
-    told that must not meet the vertex later."""
+    """A creation's first attempt is delayed, and its retry finds the key taken.
+
+    If the client gets that rejection, the vertex must not appear later.
+    """
     watch, history = Watch(world), History()
     await indexed(world)
     ann, creation = await merge(world.nodes[0]), person()
@@ -172,8 +173,7 @@ async def refuse_while_a_try_is_late(world: World) -> None:
 
 
 async def merge_and_hear_nothing(world: World) -> None:
-    """A merge is executed, and its answer lost. Before whoever asked can ask again, somebody else
-    writes."""
+    """A merge's response is lost, and another client writes before the merge can be retried."""
     watch, history = Watch(world), History()
     await indexed(world)
     ann = await merge(world.nodes[0], n=0)
@@ -196,8 +196,7 @@ async def merge_and_hear_nothing(world: World) -> None:
 
 
 async def link_and_hear_nothing(world: World) -> None:
-    """An edge is made to whom a key leads, and the answer lost. Before the creation is tried again
-    the key leads to somebody else."""
+    """The response to an edge creation by key is lost, and the key moves before the retry."""
     watch, history = Watch(world), History()
     node = await indexed(world)
     source = await execute(node, CreateNode())
@@ -224,8 +223,10 @@ async def link_and_hear_nothing(world: World) -> None:
 
 
 async def merge_what_was_just_changed(world: World) -> None:
-    """A transaction gives an edge the values that a merge looks for. It is acknowledged, and what
-    it wrote not yet to be seen where the edge is."""
+    """A transaction gives an edge the values that a merge looks for.
+
+    It is acknowledged but not yet visible in the edge's partition.
+    """
     watch, history = Watch(world), History()
     home, source, target, _ = (await at_home(world)).values()
     node = world.nodes[0]
@@ -240,7 +241,7 @@ async def merge_what_was_just_changed(world: World) -> None:
 
 
 async def merge_an_edge_at_two_nodes(world: World) -> None:
-    """At the same time, and between two partitions: neither sees what the other one is to write."""
+    """Two servers concurrently merge the same edge between two partitions."""
     watch, history = Watch(world), History()
     vertices = list((await at_home(world)).values())
     merging = FindingOperation(MergeEdge(label=ONLY, source=vertices[0], target=vertices[1]))
@@ -262,7 +263,7 @@ async def _find(node: SimNode, finding: FindingOperation) -> OperationResult:
 
 
 def _nonce_away_from_its_key(world: World, creation: CreateNode) -> bytes:
-    """With it the vertex belongs to another partition than its key, so both take a transaction."""
+    """Find a nonce that puts the vertex and its key in different partitions."""
     count = world.config.partition_count
     (index,) = world.nodes[0].cluster.node.indexes.known()
     key = unique_key(index.id, [creation.properties["email"]])

@@ -59,31 +59,31 @@ __all__ = [
 HOUR_MS: Final = 3_600_000
 
 PATIENCE_S: Final = 20.0
-"""For what a cluster without faults does by itself."""
+"""Time limit for automatic actions in a healthy cluster."""
 
 
 # Steps.
 
 
 def serves(node: SimNode) -> bool:
-    """Whether it is a member, and has arrived."""
+    """Return whether the server is a member and has finished joining."""
     return node.founded is not None and node.founded.join_progress.trouble is None
 
 
 def knows(node: SimNode, name: str) -> bool:
-    """Whether a member of that name is there, as ``node`` has applied it."""
+    """Return whether the member list that ``node`` has applied contains ``name``."""
     return node.founded is not None and any(
         member.name == name for member in node.founded.members.applied
     )
 
 
 def says_removed(node: SimNode) -> bool:
-    """Whether it serves nothing more, for it has heard that it was removed."""
+    """Return whether the server has stopped serving because it was removed."""
     return "was removed from its cluster" in (node.cluster.observed.trouble or "")
 
 
 async def join(world: World, *peers: SimNode) -> SimNode:
-    """Another machine asks ``peers``, or everybody, to let it in."""
+    """Add a server that joins through ``peers``, or through all servers."""
     node = world.add(peers=peers or [*world.nodes])
     node.start()
     await world.until(lambda: serves(node), PATIENCE_S, f"{node.name} serves")
@@ -91,12 +91,12 @@ async def join(world: World, *peers: SimNode) -> SimNode:
 
 
 async def let_go(via: SimNode, node: SimNode) -> None:
-    """Raises what is in the way."""
+    """Request the graceful removal of ``node``. Raises if it is refused."""
     await via.ask(partial(_leave, name=node.name, force=False))
 
 
 async def force_out(via: SimNode, node: SimNode) -> None:
-    """Asked again until it is decided: others have to notice first that ``node`` is not there."""
+    """Force the removal of ``node``, retrying until the others have detected its absence."""
     for _ in range(60):
         with suppress(RetryError, OutcomeUnknown, InvalidRequest):
             await via.ask(partial(_leave, name=node.name, force=True))
@@ -110,7 +110,7 @@ async def _leave(cluster: KotobaCluster, *, name: str, force: bool) -> None:
 
 
 async def until_gone(world: World, node: SimNode) -> None:
-    """Everybody else knows that ``node`` is no member any more."""
+    """Wait until all other live servers know that ``node`` was removed."""
     others = [other for other in world.nodes if other is not node and other.alive]
     await world.until(
         lambda: not any(knows(other, node.name) for other in others),
@@ -120,7 +120,7 @@ async def until_gone(world: World, node: SimNode) -> None:
 
 
 async def until_arranged(world: World, watch: Watch) -> None:
-    """Replicas are where they are wanted."""
+    """Wait until all replica moves have finished."""
     await world.until(watch.moves_are_settled, PATIENCE_S, "moves ended")
 
 
@@ -128,7 +128,7 @@ async def until_arranged(world: World, watch: Watch) -> None:
 
 
 async def replace_a_disk(world: World) -> None:
-    """A node loses its disk, is forced out, and joins again under its name."""
+    """A server loses its disk, is removed by force, and rejoins under the same name."""
     watch = Watch(world)
     vertices = await at_home(world)
     lost, via, _ = world.nodes
@@ -144,7 +144,7 @@ async def replace_a_disk(world: World) -> None:
 
 
 async def lose_the_disk_of_the_first(world: World) -> None:
-    """The node with which a cluster began was given no peers. It comes back without its disk."""
+    """The first server, which was started without peers, restarts with an empty disk."""
     first = world.nodes[0]
     await settle(world)
     second, _ = await _join_two(world)
@@ -158,7 +158,7 @@ async def lose_the_disk_of_the_first(world: World) -> None:
 
 
 async def start_whom_nobody_counts(world: World) -> None:
-    """Who was removed says so, and stays out, however often it starts."""
+    """A removed server stays out of the cluster across restarts."""
     await settle(world)
     gone = world.nodes[-1]
     await let_go(world.nodes[0], gone)
@@ -173,8 +173,10 @@ async def start_whom_nobody_counts(world: World) -> None:
 
 
 async def sleep_through_its_removal(world: World) -> None:
-    """The node with which a cluster began is forced out while it is off. It was given no peers, and
-    nobody whom it knows lets it in any more."""
+    """The first server is removed by force while it is down.
+
+    It has no configured peers, and no server that it knows admits it any more.
+    """
     await settle(world)
     first = world.nodes[0]
     second, _ = await _join_two(world)
@@ -186,7 +188,7 @@ async def sleep_through_its_removal(world: World) -> None:
     await first.crash()
     await force_out(second, first)
     await until_gone(world, first)
-    await asyncio.sleep(12)  # nobody waits for it any more
+    await asyncio.sleep(12)  # until the others stop waiting for it
     first.start()
     await world.until(lambda: says_removed(first), PATIENCE_S, "it is told that it was removed")
 
@@ -195,7 +197,7 @@ async def sleep_through_its_removal(world: World) -> None:
 
 
 async def join_and_rest(world: World) -> None:
-    """A fourth node finds all replicas where the others know them to be."""
+    """A fourth server joins and agrees with the others on the placement of all replicas."""
     watch = Watch(world)
     vertices = await at_home(world)
     newcomer = await join(world)
@@ -205,7 +207,7 @@ async def join_and_rest(world: World) -> None:
 
 
 async def ask_twice_to_join(world: World) -> None:
-    """The answer to who asks to join is lost."""
+    """The response to a join request is lost."""
     await settle(world)
     members = [*world.nodes]
     director = Director(world)
@@ -226,7 +228,7 @@ async def ask_twice_to_join(world: World) -> None:
 
 
 async def join_an_hour_ahead(world: World) -> None:
-    """The second node of a cluster has a wrong clock."""
+    """The second server of a cluster has a clock that is an hour ahead."""
     vertices = await at_home(world)
     first = world.nodes[0]
     newcomer = world.add(peers=[first])
@@ -240,7 +242,7 @@ async def join_an_hour_ahead(world: World) -> None:
 
 
 async def restart_the_first_an_hour_ahead(world: World) -> None:
-    """Who founded its cluster alone is one of three by now."""
+    """The first server restarts with a wrong clock after the cluster has grown to three."""
     Watch(world)
     await settle(world)
     first = world.nodes[0]
@@ -252,7 +254,7 @@ async def restart_the_first_an_hour_ahead(world: World) -> None:
 
 
 async def lose_the_second_node(world: World) -> None:
-    """A node that ran alone goes on when the one that has joined it dies."""
+    """A single-server cluster keeps working when a newly joined second server crashes."""
     vertices = await at_home(world)
     first = world.nodes[0]
     second = await join(world)
@@ -262,7 +264,7 @@ async def lose_the_second_node(world: World) -> None:
 
 
 async def _join_two(world: World) -> list[SimNode]:
-    """A node that ran alone becomes one of three that vote."""
+    """Grow a single-server cluster to three voters."""
     joined = [await join(world) for _ in range(2)]
     meta = replica_of(joined[0], META_GROUP)
     await world.until(lambda: len(meta.raft.voters) == 3, PATIENCE_S, "three votes")
@@ -281,7 +283,7 @@ async def _written(node: SimNode, *digests: Any) -> None:
 
 
 async def drain_two_of_four(world: World) -> None:
-    """At the same time; each alone could go, for three are enough."""
+    """Two of four servers ask to leave at once. Only one may, since three are required."""
     await settle(world)
     one, other, third, _ = world.nodes
     answers = await asyncio.gather(let_go(third, one), let_go(third, other), return_exceptions=True)
@@ -290,8 +292,7 @@ async def drain_two_of_four(world: World) -> None:
 
 
 async def force_out_whom_a_partition_needs(world: World) -> None:
-    """Two of five nodes, which have a majority of one partition, are cut off and said to be lost.
-    Then they are back."""
+    """Two of five servers, a majority of one partition, are isolated, declared lost, and return."""
     watch = Watch(world)
     vertices = await at_home(world)
     group = next(iter(vertices))
@@ -312,7 +313,7 @@ async def force_out_whom_a_partition_needs(world: World) -> None:
 
 
 async def sleep_while_all_voters_leave(world: World) -> None:
-    """A node wakes up, and nobody whom it knew votes in the meta group any more."""
+    """A server restarts after all meta group voters that it knew have left."""
     await settle(world)
     first = world.nodes[0]
     sleeper = await join(world)
@@ -332,7 +333,7 @@ async def sleep_while_all_voters_leave(world: World) -> None:
 
 
 async def move_everybody(world: World) -> None:
-    """All nodes come back at new addresses, and are told those of the others."""
+    """All servers restart at new addresses, with each other's new addresses as peers."""
     vertices = await at_home(world)
     for node in world.nodes:
         await node.crash()
@@ -344,8 +345,7 @@ async def move_everybody(world: World) -> None:
 
 
 async def change_the_list_in_vain(world: World) -> None:
-    """The leader of the meta group is asked for a change when nobody hears its log any more, and
-    the others decide otherwise."""
+    """A meta leader that cannot replicate proposes a change, and the others commit another."""
     Watch(world)
     await settle(world, 1)
     old, _ = leading(world, META_GROUP)
@@ -360,7 +360,7 @@ async def change_the_list_in_vain(world: World) -> None:
 
 
 async def _until_led_by(world: World, nodes: list[SimNode]) -> None:
-    """The meta group, so that they can decide about members."""
+    """Wait until one of ``nodes`` leads the meta group and can change the membership."""
     replicas = [replica_of(node, META_GROUP) for node in nodes]
     await world.until(
         lambda: any(replica.evaluation is not None for replica in replicas), 10, "one of them leads"

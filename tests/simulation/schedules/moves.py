@@ -48,14 +48,13 @@ __all__ = [
 ]
 
 GROUP: Final = 1
-"""Of the partition that is moved by hand."""
+"""The group of the partition that is moved manually."""
 
 VERTICES: Final = 40
 
 
 async def with_things(world: World) -> Watch:
-    """Five nodes, each of which has created some of the vertices, and where nothing moves by
-    itself."""
+    """Start five servers, pause rebalancing, and create vertices through each server."""
     watch = Watch(world)
     await settle(world)
     await world.nodes[0].ask(_pause)
@@ -87,7 +86,7 @@ async def move(via: SimNode, source: SimNode, target: SimNode, *, group: GroupId
 
 
 async def until_settled(world: World, watch: Watch, nodes: set[str]) -> None:
-    """The partition is at ``nodes``, everybody knows, and what has left is gone."""
+    """Wait until all servers see the partition on ``nodes`` and the old replicas are gone."""
 
     def settled() -> bool:
         known = all(set(table_of(node, GROUP).nodes) == nodes for node in world.nodes)
@@ -98,7 +97,7 @@ async def until_settled(world: World, watch: Watch, nodes: set[str]) -> None:
 
 
 async def leave_and_come_back(world: World) -> None:
-    """A replica that moves to a node which had one before is another one."""
+    """A replica that moves to a server which held one before gets a new id."""
     watch = await with_things(world)
     source, target = insiders(world)[1], outsiders(world)[0]
     for old, new in ((source, target), (target, source), (source, target)):
@@ -130,8 +129,7 @@ class _Cast:
         return self.meta.ask(lambda cluster: cluster.change_replicas(self.group - 1, names))
 
     async def want_and_take_back(self) -> None:
-        """The outsider is to take the place of the third, and then is not; the second shall lead,
-        and then shall not."""
+        """Request a move from third to outsider with second as leader, then revert both."""
         await self.place(self.second, self.first, self.outsider)
         await self.place(self.first, self.second, self.third)
 
@@ -146,9 +144,11 @@ async def _cast(world: World) -> _Cast:
 
 
 async def move_by_an_old_table(world: World) -> None:
-    """A move is wanted and taken back; the new node and the next leader of the group have heard of
-    the first only. Had they gone on by it, the group would count on a replica that the table does
-    not have any more, and that its node removes."""
+    """A move is requested and reverted, but its target and the next leader miss the revert.
+
+    If they acted on the stale table, the group would count on a replica that the table no longer
+    lists and that its server removes.
+    """
     watch = Watch(world)
     director = Director(world)
     cast = await _cast(world)
@@ -176,9 +176,11 @@ async def move_by_an_old_table(world: World) -> None:
 
 
 async def report_by_an_old_table(world: World) -> None:
-    """A leader says that nothing has moved, and its frame is long on its way: meanwhile the replica
-    moves, and is to move back. Had the report counted then, the table would drop a replica that the
-    group counts on, and its node would remove it."""
+    """A leader's report that nothing has moved is delayed.
+
+    Meanwhile the replica moves, and a move back is requested. If the stale report counted, the
+    table would drop a replica that the group counts on, and its server would remove it.
+    """
     watch = Watch(world)
     cast = await _cast(world)
     group, rpc = cast.group, cast.first.cluster.node.rpc

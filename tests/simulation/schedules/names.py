@@ -41,7 +41,7 @@ def namesake(digest: Digest) -> Digest:
 
 
 async def name_what_never_was(world: World) -> None:
-    """Everything that names an entity gets a CID that begins like one, and that nobody has."""
+    """Every kind of request refers to an unused CID that shares its prefix with an entity."""
     watch = Watch(world)
     source, target, *_ = (await at_home(world)).values()
     edge = (await execute(world.nodes[0], CreateEdge("KNOWS", source, target))).digest
@@ -73,8 +73,10 @@ async def name_what_never_was(world: World) -> None:
 
 
 async def create_under_taken_names(world: World) -> None:
-    """Imports are sent several times, at the same time and by all nodes, while most ids are taken:
-    each makes what it makes once."""
+    """All servers send the same imports concurrently while most ids are taken.
+
+    Each import must create its entities exactly once.
+    """
     with few_ids(IDS):
         watch = Watch(world)
         await at_home(world)
@@ -97,7 +99,7 @@ async def create_under_taken_names(world: World) -> None:
 
 
 async def create_until_no_name_is_free(world: World) -> None:
-    """Who finds none in time hears that he may try again, whichever way he asks."""
+    """A creation that finds no free id in time gets a retryable error on every write path."""
     await at_home(world)
     with few_ids(IDS_OF_A_SMALL_WORLD):
         told: set[type[KotobaError]] = set()

@@ -46,14 +46,16 @@ class Past:
             self._change(at)
 
     def graph(self, at: Timestamp) -> dict[Digest, Row]:
-        """The rows that live then."""
+        """Return the rows that are live at ``at``."""
         newest = {row.entity: row for row in self.rows if row.written <= at}
         return {entity: row for entity, row in newest.items() if row.version is not None}
 
     async def back_up(
         self, repository: BackupRepository, ends: Sequence[Timestamp]
     ) -> list[Manifest]:
-        """A full backup at the first of ``ends``, and an increment to each of the others."""
+        """Write a full backup at the first of ``ends``, and an incremental one at each of the
+        rest.
+        """
         full = [replace(row, replaced=None) for row in self.graph(ends[0]).values()]
         backups = [await shelve(repository, None, ends[0], full)]
         for after, upto in pairwise(ends):
@@ -111,7 +113,7 @@ async def shelve(
     rows: Sequence[Row],
     *keys: ArchivedKey,
 ) -> Manifest:
-    """A backup of ``rows``, in small pages."""
+    """Write a backup of ``rows`` in small segments."""
     span = Span("past", after, upto)
     homes: list[list[Row]] = [[] for _ in range(PARTITIONS)]
     for row in rows:

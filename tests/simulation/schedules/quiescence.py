@@ -46,8 +46,10 @@ async def until_asleep(world: World) -> None:
 
 
 async def give_up_a_leadership_at_rest(world: World) -> None:
-    """The disk of a leader hangs while nobody writes. It gives up what it leads, and says so with
-    its beats: no stream breaks, and nothing is written that would wake anybody."""
+    """An idle leader's disk hangs, so it steps down and says so in its coalesced heartbeats.
+
+    No stream breaks, and no write wakes the followers.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     await until_asleep(world)
@@ -63,8 +65,10 @@ async def give_up_a_leadership_at_rest(world: World) -> None:
 
 
 async def rest_on_what_one_disk_has(world: World) -> None:
-    """Of three nodes one is dead, and the disk of the leader hangs: its follower has an entry, and
-    no quorum. Whoever wrote it has given up, so nobody waits for anything."""
+    """One of three servers is down and the leader's disk hangs, so an entry has no quorum.
+
+    The writer has timed out, so no request is waiting for the entry.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     await until_asleep(world)
@@ -76,13 +80,13 @@ async def rest_on_what_one_disk_has(world: World) -> None:
     hang_syncs(leader)
     with suppress(OutcomeUnknown):
         await execute(leader, UpdateNode(vertex, {"n": 1}), timeout_ms=50)
-    await asyncio.sleep(0.7)  # some ticks, each of which closes the present if it may
+    await asyncio.sleep(0.7)  # several ticks, each of which may close a timestamp
     dead.start()
     await at_rest(world, watch)
 
 
 async def lose_a_round_at_rest(world: World) -> None:
-    """The one round of heartbeats that an answer waits for is lost, and no stream breaks."""
+    """The heartbeat round that a response waits for is lost, and no stream breaks."""
     vertices = await at_home(world)
     await until_asleep(world)
     group, vertex = next(iter(vertices.items()))
@@ -95,8 +99,10 @@ async def lose_a_round_at_rest(world: World) -> None:
 
 
 async def write_what_nobody_hears(world: World) -> None:
-    """The beats of a leader arrive, and no Raft message of it. As long as there is nothing to say
-    that does no harm; with the first write it must lose its group."""
+    """A leader's coalesced heartbeats arrive but its Raft messages do not.
+
+    This is harmless while the group is idle. The first write must cost it the leadership.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     await until_asleep(world)

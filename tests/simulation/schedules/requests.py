@@ -85,13 +85,13 @@ SHORT_OF_MEMORY: Final = replace(
     SIM_CONFIG,
     replication=replace(SIM_CONFIG.replication, dedupe_retention_ms=500, sweep_interval_ms=20),
 )
-"""What a key stood for may be forgotten after half a second."""
+"""Idempotency records may expire after half a second."""
 
 CREATIONS: Final = 8
 
 
 async def deposed(world: World, digest: Digest) -> SimNode:
-    """Another node leads the partition of the vertex ``digest`` now; returns it."""
+    """Transfer the leadership of the partition of ``digest``, and return the new leader."""
     group = partition_of(digest, world.config.partition_count) + 1
     old, _ = leading(world, group)
     new = next(node for node in world.nodes if node is not old)
@@ -100,7 +100,7 @@ async def deposed(world: World, digest: Digest) -> SimNode:
 
 
 async def write_at_a_stranded_leader(world: World) -> None:
-    """It is cut off with a write in its log, and comes back when another entry has that place."""
+    """A leader is isolated with a write in its log, and returns after the entry was overwritten."""
     group, vertex = next(iter((await at_home(world)).items()))
     old, _ = leading(world, group)
     others = [node for node in world.nodes if node is not old]
@@ -114,7 +114,7 @@ async def write_at_a_stranded_leader(world: World) -> None:
 
 
 async def refuse_at_a_stranded_leader(world: World) -> None:
-    """It is cut off, and an update meets a deletion there that is never committed."""
+    """On an isolated leader, an update sees a deletion that never commits."""
     group, vertex = next(iter((await at_home(world)).items()))
     old, _ = leading(world, group)
     others = [node for node in world.nodes if node is not old]
@@ -130,8 +130,10 @@ async def refuse_at_a_stranded_leader(world: World) -> None:
 
 
 async def create_again_with_its_nonce(world: World) -> None:
-    """A client is sent to the leader with the nonce of its creation, hears nothing, and asks
-    again: another leader, and once more when somebody has deleted what it made."""
+    """A client is redirected with its creation's nonce and retries as if it got no response.
+
+    It retries under a new leader, and again after the edge has been deleted.
+    """
     watch = Watch(world)
     source, target, *_ = (await at_home(world)).values()
     leader, _ = leading(world, partition_of(source, world.config.partition_count) + 1)
@@ -156,7 +158,7 @@ async def create_again_with_its_nonce(world: World) -> None:
 
 
 async def create_again_at_other_leaders(world: World) -> None:
-    """A batch under a key is asked for again at each node, and of other leaders."""
+    """A batch with an idempotency key is retried on each server and under different leaders."""
     watch = Watch(world)
     source, target, *_ = (await at_home(world)).values()
     steps = [BatchOperation(CreateNode(("Thing",), {"n": n})) for n in range(CREATIONS)]
@@ -174,7 +176,7 @@ async def create_again_at_other_leaders(world: World) -> None:
 
 
 async def create_again_with_another_body(world: World) -> None:
-    """A key that was used for one creation is used for another one, at any node."""
+    """An idempotency key is reused for a different creation on any server."""
     watch = Watch(world)
     await at_home(world)
     for n in range(CREATIONS):
@@ -193,8 +195,10 @@ async def create_again_with_another_body(world: World) -> None:
 
 
 async def refuse_though_a_try_is_held_up(world: World) -> None:
-    """A creation is held up on its way. Its client asks again, and is told that another node has
-    the value; when that one is gone, the first try arrives."""
+    """A creation is delayed, and its retry is rejected because the unique value is taken.
+
+    The first attempt arrives after the value's owner has been deleted.
+    """
     watch = Watch(world)
     first, *others = await _with_people(world)
     ann = CreateNode(("Person",), {"email": "ann@example.org"})
@@ -215,8 +219,7 @@ async def refuse_though_a_try_is_held_up(world: World) -> None:
 
 
 async def write_again_by_a_key_that_has_passed_on(world: World) -> None:
-    """A node is changed that its client names by a unique key; when he asks again, another one has
-    the value."""
+    """An update by unique key is retried after the key has moved to another vertex."""
     watch = Watch(world)
     first, *others = await _with_people(world)
     old: dict[str, Value] = {"email": "ann@example.org"}
@@ -237,7 +240,7 @@ async def write_again_by_a_key_that_has_passed_on(world: World) -> None:
 
 
 async def _with_people(world: World) -> list[SimNode]:
-    """The nodes, when no two people can have one address."""
+    """Create a unique index on ``Person.email`` and return the servers."""
     await settle(world)
     first = world.nodes[0]
     await first.ask(lambda cluster: cluster.declare_index("Person", "email", unique=True))
@@ -246,7 +249,7 @@ async def _with_people(world: World) -> list[SimNode]:
 
 
 async def write_again_after_others(world: World) -> None:
-    """An update is asked for again at each node, when others have written after it and lead."""
+    """An update is retried on each server after a later write and a leader change."""
     watch = Watch(world)
     vertices = list((await at_home(world)).values())
     for vertex in vertices:
@@ -262,7 +265,7 @@ async def write_again_after_others(world: World) -> None:
 
 
 async def forget_old_keys(world: World) -> None:
-    """Keys are forgotten, and their partition is led by somebody else then."""
+    """An idempotency record expires, and then its partition changes leader."""
     watch = Watch(world)
     await at_home(world)
     made = await execute(world.nodes[0], CreateNode(), idempotency_key="key")
@@ -275,8 +278,11 @@ async def forget_old_keys(world: World) -> None:
 
 
 async def create_again_where_one_end_forgot(world: World) -> None:
-    """Edges are deleted, and their creations sent again when the keys are forgotten, and the
-    history of one of their ends. Where that is the source they are new; else they were there."""
+    """Deleted edges are created again after their idempotency records have expired.
+
+    One endpoint's history has been collected too. If it is the source, the edges count as new.
+    Otherwise they count as already created.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     groups = list(vertices)
@@ -295,8 +301,11 @@ async def create_again_where_one_end_forgot(world: World) -> None:
 
 
 async def live_again(world: World) -> None:
-    """A vertex is deleted, and its creation and updates are sent again when its key and its history
-    are forgotten, but before what was is collected."""
+    """A deleted vertex's creation and updates are sent again.
+
+    Its idempotency record has expired and the GC threshold has passed its versions, but they have
+    not been collected yet.
+    """
     watch = Watch(world)
     await at_home(world)
     first = await _live(world.nodes[0])
@@ -313,13 +322,13 @@ async def live_again(world: World) -> None:
 
 
 async def _live(node: SimNode) -> list[Digest]:
-    """The versions of a vertex."""
+    """Create and update a vertex, and return its versions."""
     made = await execute(node, CreateNode(("Thing",)), idempotency_key="key")
     return [made.digest, *[(await update(node, made.digest, n=n)).version for n in range(3)]]
 
 
 async def _create_in_each_way(node: SimNode, creation: CreateEdge, other: Digest) -> list[Digest]:
-    """Alone, in a batch, and in transactions that begin with it and elsewhere."""
+    """Create the edge alone, in a batch, and as first and as last operation of a transaction."""
     alone = await execute(node, creation, idempotency_key=f"alone {creation}")
     several = [BatchOperation(creation)]
     behind = [BatchOperation(UpdateNode(other, {"n": 1})), *several]
@@ -342,7 +351,7 @@ async def _forget_keys(world: World) -> None:
 
 
 async def _forget_history(world: World, group: GroupId) -> None:
-    """The horizon of one partition passes all that is closed, and all its replicas collect."""
+    """Advance a partition's GC threshold to its closed timestamp, and wait for collection."""
     await _collected(world, group, await _move_horizon(world, group))
 
 
@@ -371,7 +380,7 @@ async def _move_horizon(world: World, group: GroupId) -> Timestamp:
 
 
 async def _changes_of_each_kind(world: World, vertices: Sequence[Digest]) -> list[BatchOperation]:
-    """Updates and deletions, in one partition and over several; as a client may say them."""
+    """Build a batch of every form of update and deletion, within and across partitions."""
     node = world.nodes[0]
     changes: list[Operation] = [UpdateNode(vertex, {"n": 1}) for vertex in vertices]
     for source, target in pairwise(vertices):
@@ -390,15 +399,18 @@ async def _changes_of_each_kind(world: World, vertices: Sequence[Digest]) -> lis
 async def _send(
     node: SimNode, batch: Sequence[BatchOperation], timeout_ms: int | None = None
 ) -> list[OperationResult | KotobaError]:
-    """Under the same key each time."""
+    """Send the batch, always with the same idempotency key."""
     return await node.ask(
         lambda cluster: cluster.execute_batch(batch, idempotency_key="key", timeout_ms=timeout_ms)
     )
 
 
 async def write_a_batch_again(world: World) -> None:
-    """A batch of changes is asked for until all of it is answered, while a node crashes; then again
-    at each node, when others have written after it and lead; then another one under its key."""
+    """A batch is retried during a crash until every change has a response.
+
+    It is then retried on each server after later writes and a leader change. Finally a different
+    batch reuses its idempotency key.
+    """
     watch = Watch(world)
     vertices = list((await at_home(world)).values())
     batch = await _changes_of_each_kind(world, vertices)
@@ -434,8 +446,10 @@ async def write_a_batch_again(world: World) -> None:
 
 
 async def forget_old_batches(world: World) -> None:
-    """A batch is sent again when something is in the way of it no more. What was done then is
-    remembered as long as if it were new; in the end nothing is left of any of it."""
+    """A partly rejected batch is retried after the obstacle has been removed.
+
+    The retry's results get a full retention period. In the end all its records expire.
+    """
     watch = Watch(world)
     vertex, other, *_ = (await at_home(world)).values()
     obstacle = await execute(world.nodes[0], CreateEdge("KNOWS", other, vertex))
@@ -457,8 +471,10 @@ async def forget_old_batches(world: World) -> None:
 
 
 async def write_edges_without_their_source(world: World) -> None:
-    """Of an edge its CID alone is known, which does not say where it lives; its deletion is asked
-    for again, as if the answer had been lost."""
+    """Edges are written by CID alone, which does not identify their partition.
+
+    Each deletion is retried as if its response had been lost.
+    """
     watch = Watch(world)
     vertices = list((await at_home(world)).values())
     for number, (source, target) in enumerate(pairwise(vertices)):

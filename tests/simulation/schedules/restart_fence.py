@@ -35,19 +35,19 @@ HASTY: Final = replace(
         SIM_CONFIG.replication, node_failure_timeout_ms=int(FAILURE_TIMEOUT_S * 1000)
     ),
 )
-"""Replicas are replaced soon."""
+"""Short failure timeouts, so that re-replication starts soon."""
 
 LONG_S: Final = 2.5 * FAILURE_TIMEOUT_S
 
 
 def _places(world: World) -> dict[GroupId, set[NodeId]]:
-    """Where replicas are wanted, as the leader of the meta group knows it."""
+    """Return the target placement of each partition according to the meta leader."""
     leader, _ = leading(world, META_GROUP)
     return {group: set(table_of(leader, group).nodes) for group in world.groups[1:]}
 
 
 async def _begin(world: World) -> tuple[Watch, SimNode, SimNode]:
-    """The leader of the meta group, and some other node with replicas."""
+    """Return the invariant checker, the meta leader and another server with replicas."""
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     leader, _ = leading(world, META_GROUP)
@@ -56,7 +56,7 @@ async def _begin(world: World) -> tuple[Watch, SimNode, SimNode]:
 
 
 async def _miss_nobody(world: World, *, accused: SimNode, by: SimNode) -> None:
-    """For long enough to replace whoever is dead."""
+    """Wait well past the failure timeout, and assert that no server was declared dead."""
     before = _places(world)
     events = [Events(node.cluster, "NodeFailed") for node in world.nodes]
     await asyncio.sleep(LONG_S)
@@ -68,7 +68,7 @@ async def _miss_nobody(world: World, *, accused: SimNode, by: SimNode) -> None:
 
 
 async def cut_a_pair(world: World) -> None:
-    """Nothing passes between the leader of the meta group and another node."""
+    """The link between the meta leader and another server fails in both directions."""
     watch, leader, other = await _begin(world)
     set_links(world, leader, other, cut=True)
     await _miss_nobody(world, accused=other, by=leader)
@@ -76,7 +76,7 @@ async def cut_a_pair(world: World) -> None:
 
 
 async def be_deaf_to_a_node(world: World) -> None:
-    """What another node says does not reach the leader of the meta group."""
+    """Another server's messages do not reach the meta leader."""
     watch, leader, other = await _begin(world)
     world.network.cut(other.address, leader.address)
     await _miss_nobody(world, accused=other, by=leader)
@@ -84,7 +84,7 @@ async def be_deaf_to_a_node(world: World) -> None:
 
 
 async def replace_the_dead(world: World) -> None:
-    """And nobody else, though the leader of the meta group does not hear another one either."""
+    """Only a dead server is replaced, although the meta leader cannot reach a live one either."""
     _, leader, dead = await _begin(world)
     deaf_to = next(node for node in world.nodes if node not in (leader, dead))
     events = [Events(node.cluster, "NodeFailed") for node in world.nodes if node is not dead]

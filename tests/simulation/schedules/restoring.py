@@ -88,7 +88,7 @@ __all__ = [
 FORGETFUL: Final = replace(
     SIM_CONFIG, replication=replace(SIM_CONFIG.replication, history_retention_ms=1_000)
 )
-"""All that is restored is below the horizon."""
+"""Short retention, so that all restored data is below the GC threshold."""
 
 SHORT_LOGS: Final = replace(
     SIM_CONFIG, raft=replace(SIM_CONFIG.raft, log_keep_bytes=64, log_bytes_max=256)
@@ -102,7 +102,7 @@ _LOST: Final = (ProcessDied, RetryError, OutcomeUnknown)
 
 
 async def backed_up(world: World, *, ago_ms: int = 10_000) -> Past:
-    """The nodes are ready, and the target has a full backup and two increments."""
+    """Start the servers, and put one full and two incremental backups in the target."""
     await settle(world, AT_HOME_S)
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - ago_ms))
     await past.back_up(BackupRepository(world.target), past.times[29::30])
@@ -114,7 +114,7 @@ async def begin(node: SimNode, **how: Any) -> None:
 
 
 def job_of(world: World) -> IngestJob | None:
-    """As the node has it that is furthest."""
+    """Return the restore job from the most up-to-date meta replica."""
     found = [node.founded.host.replicas.get(META_GROUP) for node in world.nodes if node.founded]
     replica = max(filter(None, found), key=lambda one: one.applied, default=None)
     value = replica and replica.state(JOB)
@@ -151,7 +151,7 @@ def _as_read(graph: dict[Digest, Row], *, edges: bool) -> dict[Digest, Any]:
 
 
 async def require_graph(node: SimNode, graph: dict[Digest, Row], **how: Any) -> None:
-    """The same CIDs, versions and times, but for what clients have added."""
+    """Assert that CIDs, versions and timestamps match ``graph``, ignoring client writes."""
     for query in (FindNodes(limit=1_000), FindEdges(limit=1_000)):
         wanted = _as_read(graph, edges=isinstance(query, FindEdges))
         assert await _entities(node, query, **how) == wanted, "it is another graph"
@@ -183,8 +183,10 @@ class _Clients:
 
 
 async def crash_at_each_step(world: World) -> None:
-    """To some moment of a chain. At each step the power fails: of the node that drives it, of
-    another one, or of all."""
+    """Restore to a random point in time, with a power failure at each step.
+
+    The failure hits the driving server, another server or all servers.
+    """
     watch, random = Watch(world), world.random
     director = Director(world)
     past = await backed_up(world)
@@ -217,7 +219,7 @@ async def crash_at_each_step(world: World) -> None:
 
 async def _fail_power(world: World) -> None:
     victims = world.random.choice([world.nodes, [world.random.choice(world.nodes)], []])
-    with suppress(AssertionError):  # there may be none
+    with suppress(AssertionError):  # there may be no leader
         victims = victims or [leading(world, META_GROUP)[0]]
     for node in victims:
         await node.crash()
@@ -226,7 +228,7 @@ async def _fail_power(world: World) -> None:
 
 
 async def write_before_it_begins(world: World) -> None:
-    """All partitions have said that they are empty; before they hear more, a client writes."""
+    """A client writes after all partitions reported empty but before they enter restore mode."""
     watch = Watch(world)
     await backed_up(world)
     driver, _ = leading(world, META_GROUP)
@@ -245,7 +247,7 @@ async def write_before_it_begins(world: World) -> None:
 
 
 async def bring_a_page_late(world: World) -> None:
-    """The keys of a page are held up until the restore was given up, and another has begun."""
+    """A segment arrives after its restore was aborted and another load has begun."""
     watch = Watch(world)
     past = await backed_up(world)
     driver, _ = leading(world, META_GROUP)
@@ -273,7 +275,7 @@ async def bring_a_page_late(world: World) -> None:
 
 
 async def _begin_load(world: World, name: str) -> list[Row]:
-    """Begin a first load; the rows of a ring for it."""
+    """Begin a bulk load, and return the rows of a ring graph to load."""
     await world.nodes[0].ask(lambda cluster: cluster.begin_load(name))
     at = (await come_to(world, "loading")).as_of
     ring = [vertex(f"{name} {number}", at) for number in range(24)]
@@ -283,7 +285,7 @@ async def _begin_load(world: World, name: str) -> list[Row]:
 async def _insist(
     world: World, asking: Callable[[KotobaCluster], Coroutine[Any, Any, object]]
 ) -> None:
-    """As a client does: at any node, until it is answered."""
+    """Retry on random servers until the request succeeds, as a client would."""
     while True:
         with suppress(*_LOST):
             await world.random.choice(world.nodes).ask(asking)
@@ -300,7 +302,7 @@ def _sum(rows: list[Row]) -> int:
 
 
 async def _finish(world: World, name: str, rows: list[Row], why_not: str) -> None:
-    """The cluster opens with ``rows``, and with nothing else."""
+    """Finish the load, and assert that the cluster opens with exactly ``rows``."""
     await _insist(world, lambda cluster: cluster.finish_load(name, _sum(rows)))
     job = await come_to(world, "done", "differs")
     assert job.state == "done", why_not
@@ -312,14 +314,16 @@ async def _hand_over(world: World, to: SimNode) -> None:
 
 
 def _hold_gathered_keys(world: World) -> tuple[SimNode, HeldUp]:
-    """The first entry of a leader stands still between gathering and proposing."""
+    """Block a leader's first entry between buffering its keys and proposing them."""
     node, _ = leading(world, group_of(0))
     return node, HeldUp(node.cluster.node.restores.partitions._gathering, "_load")
 
 
 async def crash_with_gathered_keys(world: World) -> None:
-    """The client of a first load sends each page until it is answered. A leader crashes with keys
-    that it has only gathered, and then the power fails here and there."""
+    """A leader crashes with buffered keys during a bulk load, and a power failure follows.
+
+    The client resends each segment until it is acknowledged.
+    """
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     rows = await _begin_load(world, "first")
@@ -339,7 +343,7 @@ async def crash_with_gathered_keys(world: World) -> None:
 
 
 async def give_up_with_gathered_keys(world: World) -> None:
-    """Keys wait at a leader until their load was given up, and another has begun."""
+    """Keys stay buffered on a leader until their load is aborted and another has begun."""
     await settle(world, AT_HOME_S)
     page = encode_page(Segment(await _begin_load(world, "first")))[1]
     leader, held = _hold_gathered_keys(world)
@@ -354,7 +358,7 @@ async def give_up_with_gathered_keys(world: World) -> None:
 
 
 async def give_up_with_pages_answered(world: World) -> None:
-    """The logs have all keys of a load when it is given up; then another brings others."""
+    """A load is aborted with all its keys in the logs, and a second load brings other keys."""
     await settle(world, AT_HOME_S)
     await _send(world, "first", await _begin_load(world, "first"))
     await world.nodes[0].ask(KotobaCluster.give_up_restore)
@@ -365,8 +369,10 @@ async def give_up_with_pages_answered(world: World) -> None:
 
 
 async def lead_by_a_snapshot(world: World) -> None:
-    """A node is away while the pages come, gets them by a snapshot, and writes the tables; with
-    ``SHORT_LOGS``."""
+    """A server misses the segments, gets them by snapshot, and then builds the SST files.
+
+    Requires ``SHORT_LOGS``.
+    """
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     rows = await _begin_load(world, "first")
@@ -383,8 +389,10 @@ async def lead_by_a_snapshot(world: World) -> None:
 
 
 async def come_back_to_short_logs(world: World) -> None:
-    """Logs keep next to nothing while all keep up, and what they would for one who is away; with
-    ``LONG_LOGS``."""
+    """Logs stay minimal while all replicas keep up, but are retained for an absent replica.
+
+    Requires ``LONG_LOGS``.
+    """
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     rows = await _begin_load(world, "first")
@@ -405,7 +413,7 @@ async def come_back_to_short_logs(world: World) -> None:
 
 
 async def move_under_a_parcel(world: World) -> None:
-    """The pieces for one node go together, and a partition is led elsewhere when they come."""
+    """A partition's leader changes while the combined pieces for its server are in flight."""
     await settle(world, AT_HOME_S)
     rows = await _begin_load(world, "first")
     leader, _ = leading(world, group_of(0))
@@ -421,8 +429,10 @@ async def move_under_a_parcel(world: World) -> None:
 
 
 async def lead_again_with_a_table(world: World) -> None:
-    """A leader has begun to read for a table, and lacks what another takes meanwhile, as one would
-    that was deposed before. When the table is written it leads again."""
+    """A leader starts an SST file and misses keys that another leader accepts meanwhile.
+
+    A deposed leader would do the same. It leads again by the time the file is written.
+    """
     await settle(world, AT_HOME_S)
     rows = await _begin_load(world, "first")
     turn, group = (await come_to(world, "loading")).turn, group_of(0)
@@ -440,7 +450,7 @@ async def lead_again_with_a_table(world: World) -> None:
 
 
 async def crash_between_tables(world: World) -> None:
-    """Where partitions get many tables: the power fails again and again while they are written."""
+    """The power fails repeatedly while partitions write many SST files."""
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     rows = await _begin_load(world, "first")
@@ -459,8 +469,10 @@ async def crash_between_tables(world: World) -> None:
 
 
 async def bring_a_deletion_first(world: World) -> None:
-    """A table ends with a deletion, and that with the version which it ends comes much later;
-    with ``FORGETFUL``."""
+    """An SST file ends with a tombstone, and the file with the deleted version comes much later.
+
+    Requires ``FORGETFUL``.
+    """
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000), changes=40)
@@ -488,8 +500,10 @@ async def bring_a_deletion_first(world: World) -> None:
 
 
 async def bring_half_edges(world: World) -> None:
-    """A backup whose sums are right has edges at a vertex that it lacks. The operator insists,
-    and deletes them."""
+    """A backup with valid checksums has dangling edges.
+
+    The operator forces the restore and deletes them.
+    """
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000))
@@ -517,7 +531,7 @@ async def bring_half_edges(world: World) -> None:
 
 
 async def bring_the_future(world: World) -> None:
-    """The clocks of the cluster that was backed up were some seconds ahead."""
+    """The clocks of the backed-up cluster were several seconds ahead."""
     past = await backed_up(world, ago_ms=-6_000)
     await begin(world.nodes[0])
     await come_to(world, "done")
@@ -525,8 +539,10 @@ async def bring_the_future(world: World) -> None:
 
 
 async def look_into_the_gap(world: World) -> None:
-    """Clients of the old cluster come to the new one, which is of an earlier moment than they have
-    seen; and one has listened since before the restore."""
+    """Clients of the old cluster use timestamps later than the restore point.
+
+    Another client has been subscribed to the change feed since before the restore.
+    """
     past = await backed_up(world)
     as_of, seen, node = past.times[70], past.times[80], world.nodes[0]
     listening = asyncio.ensure_future(node.ask(lambda cluster: _listen(cluster, None)))
@@ -550,7 +566,7 @@ async def look_into_the_gap(world: World) -> None:
 
 
 async def _listen(cluster: KotobaCluster, since: Timestamp | None) -> None:
-    """Until the first change."""
+    """Read the change feed until the first change."""
     subscription = cluster.subscribe_events(since=since)
     try:
         async for event in subscription:
@@ -561,7 +577,7 @@ async def _listen(cluster: KotobaCluster, since: Timestamp | None) -> None:
 
 
 async def bring_another_sum(world: World) -> None:
-    """A manifest has lost the name of its only page: no edge is half."""
+    """A manifest omits its only segment, so the checksum differs but no edge dangles."""
     await settle(world, AT_HOME_S)
     at = first_of_ms(world.nodes[0].clock.wall_ms() - 10_000)
     await shelve(BackupRepository(world.target), None, at, [vertex("Ada", at)])
@@ -576,7 +592,7 @@ async def bring_another_sum(world: World) -> None:
 
 
 async def bring_what_has_not_expired(world: World) -> None:
-    """All is to expire that the last increment does not need, and that needs all."""
+    """Expiry keeps the whole chain, because the last incremental backup depends on it."""
     past, repository = await backed_up(world), BackupRepository(world.target)
     for folder in (await repository.catalogue()).expired(past.times[-1], past.times[-1]):
         await repository.remove(folder)
@@ -587,7 +603,7 @@ async def bring_what_has_not_expired(world: World) -> None:
 
 
 async def bring_api_keys(world: World, *, with_keys: bool = False) -> None:
-    """The backup has an administrator's key, and the cluster one of its own."""
+    """The backup and the cluster each have their own admin key."""
     await settle(world)
     node, own, old = world.nodes[0], b"1" * 32, b"2" * 32
     await node.ask(lambda cluster: cluster.create_key("own", "admin", own))

@@ -61,8 +61,11 @@ def _holds(world: World) -> bool:
 
 
 async def restart_after_a_promotion(pair: Pair) -> None:
-    """All of the old cluster was down, and one node is back long before the others; or one node has
-    survived, and heard the follower before. The new cluster is heard only after some seconds."""
+    """The old primary restarts after its standby was promoted.
+
+    Either all its servers were down and one returns long before the others, or one survived and had
+    contact with the standby earlier. The new primary becomes reachable only after several seconds.
+    """
     run, first, second = await Run.following(pair), pair.first, pair.second
     down = first.nodes[first.seed % 2 :]
     for node in down:
@@ -84,7 +87,10 @@ async def restart_after_a_promotion(pair: Pair) -> None:
 
 
 async def restart_with_a_dead_follower(pair: Pair) -> None:
-    """It is waited for only when most nodes restart, and not for long; one that lives is heard."""
+    """The primary waits for a dead standby only after a majority restart, and only briefly.
+
+    A live standby ends the wait early.
+    """
     await Run.following(pair)
     first = pair.first
     for is_dead, nodes, within_s in (
@@ -100,7 +106,7 @@ async def restart_with_a_dead_follower(pair: Pair) -> None:
 
 
 async def lose_a_source_before_its_first_window(pair: Pair) -> None:
-    """The follower has the graph, and none of its unique constraints."""
+    """The primary is lost when the standby has the graph but none of its unique constraints."""
 
     async def lose_windows(question: bytes) -> None:
         if decode_asked(question).what == "window":
@@ -119,7 +125,7 @@ async def lose_a_source_before_its_first_window(pair: Pair) -> None:
 
 
 async def fence_for_long(pair: Pair) -> None:
-    """Longer than history and the follower's pin are kept; then its lost writes are saved."""
+    """A primary stays fenced beyond its retention and pin, then backs up its lost writes."""
     await Run.following(pair)
     first, second = pair.first, pair.second
     pair.cut()
@@ -138,8 +144,11 @@ async def fence_for_long(pair: Pair) -> None:
 
 
 async def switch_through_all_faults(pair: Pair) -> None:
-    """In each cluster disks fill, links are cut, nodes crash or stand still, and with more nodes
-    than copies replicas move: during the first copy, windows, and a switch."""
+    """Both clusters suffer all faults during the initial copy, replication and a switchover.
+
+    Disks fill, links fail, and servers crash or pause. With more servers than replicas, replicas
+    also move.
+    """
     run, first, second = await Run.begin(pair), pair.first, pair.second
     pair.to_first.loss = pair.to_second.loss = 0.03
 

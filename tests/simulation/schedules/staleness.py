@@ -21,8 +21,7 @@ __all__ = ["read_what_grew_old", "restart_while_cut_off"]
 async def read_what_grew_old(
     world: World, mishap: Callable[[World, SimNode], Awaitable[None]]
 ) -> None:
-    """A node misses a write, and all that comes after it: nothing that it serves is said to be
-    younger than that write."""
+    """An isolated server misses a write. It never reports less staleness than that write's age."""
     await settle(world)
     made = await create(world.nodes[0], n=0)
     await asyncio.sleep(CLOSED_S)
@@ -52,7 +51,7 @@ async def read_what_grew_old(
 
 
 async def restart_while_cut_off(world: World) -> None:
-    """A node that hears of nobody since it started knows nothing of the time before."""
+    """A server that has been isolated since its restart cannot bound its staleness."""
 
     async def restart(world: World, node: SimNode) -> None:
         await node.crash()

@@ -54,16 +54,16 @@ from tests.simulation.schedules.steps import (
 T = TypeVar("T")
 
 _SWITCH: Final = ("fencing", "fenced", "handing_over", "following")
-"""What becomes of its source."""
+"""The states of the primary during a switchover."""
 
 _LOST: Final = (ProcessDied, KotobaError)
 
 
-# Words.
+# Shared steps.
 
 
 def standby_state_of(world: World) -> StandbyState:
-    """As the node has it that is furthest."""
+    """Return the standby state from the most up-to-date meta replica."""
     nodes = [node.founded for node in world.nodes if node.founded]
     metas = [(node.host.replicas.get(META_GROUP), node) for node in nodes]
     known = [
@@ -80,7 +80,7 @@ async def come_to(world: World, *states: str) -> StandbyState:
 
 
 async def insist(world: World, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
-    """At any node, until one has done it."""
+    """Retry the request on random servers until it succeeds."""
     for _ in range(100):
         with suppress(*_LOST):
             return await world.random.choice(world.nodes).ask(request)
@@ -89,7 +89,7 @@ async def insist(world: World, request: Callable[[KotobaCluster], Coroutine[Any,
 
 
 async def caught_up(source: World, follower: World) -> Timestamp:
-    """The follower has all that was written before, and the indexes that were ready."""
+    """Wait until the standby has all earlier writes and the indexes that were ready."""
     for _ in range(2):
         now = max(node.founded.clock.latest for node in source.nodes if node.founded)
         now = max(now, standby_state_of(follower).applied + 1)
@@ -105,9 +105,9 @@ async def caught_up(source: World, follower: World) -> Timestamp:
 
 
 async def fail_power(world: World) -> None:
-    """Of the node that drives, of another one, or of all."""
+    """Crash and restart the driving server, another server or all servers."""
     victims = world.random.choice([world.nodes, [world.random.choice(world.nodes)], [], []])
-    with suppress(AssertionError):  # there may be none
+    with suppress(AssertionError):  # there may be no leader
         victims = victims or [leading(world, META_GROUP)[0]]
     for node in victims:
         if node.alive:
@@ -117,8 +117,10 @@ async def fail_power(world: World) -> None:
 
 
 def stored(world: World, at: Timestamp, *, since: Timestamp) -> dict[bytes, bytes]:
-    """The graph ``at`` a time, key by key, and its changes ``since`` another. Of a world at rest;
-    without indexes, whose ids are each cluster's own, and which ``Watch`` looks at."""
+    """Return the stored graph at ``at`` and its changes after ``since``, from an idle cluster.
+
+    Indexes are omitted: their ids differ between clusters, and ``Watch`` checks them.
+    """
     found: dict[bytes, bytes] = {}
     for group in world.groups[1:]:
         engine = leading(world, group)[0].engine
@@ -143,7 +145,7 @@ class Clients:
     def __init__(self, pair: Pair, accounts: list[Digest]) -> None:
         self.acknowledged: list[tuple[World, str, list[BatchOperation], TransactionResult]] = []
         self.followed = 0
-        """Reads that a follower has served."""
+        """The number of reads served by a standby."""
         self._worlds = pair.first, pair.second
         self._random = pair.first.random
         self._accounts = accounts
@@ -221,7 +223,9 @@ class Clients:
                     await task
 
     async def require_remembered(self, world: World, upto: Timestamp) -> None:
-        """A retry of what was answered by then gets the same answer from ``world``."""
+        """Assert that ``world`` returns the original responses to retries of writes up to
+        ``upto``.
+        """
         some = [one for one in self.acknowledged if one[3].timestamp <= upto]
         for _, key, steps, result in some[:2] + some[-8:]:
             retry = partial(
@@ -260,7 +264,7 @@ class Run:
                 await clients.write_once(first)
         source = pair.to_first.addresses[0]
         await insist(second, lambda cluster: cluster.follow(source))
-        await asyncio.sleep(0.3)  # else its clients may be faster
+        await asyncio.sleep(0.3)  # or clients may write to it first
         return cls(pair, clients, watches)
 
     @classmethod
@@ -270,7 +274,7 @@ class Run:
         return run
 
     async def require_alike(self, at: Timestamp) -> None:
-        """At rest all invariants hold in both, and they have the same graph and changes then."""
+        """Assert all invariants in both clusters, and equal graphs and changes at ``at``."""
         worlds = self.pair.first, self.pair.second
         for world, watch in zip(worlds, self._watches, strict=True):
             await at_rest(world, watch)
@@ -281,7 +285,7 @@ class Run:
         assert one == other, "the follower has another graph than its source had"
 
     async def require_promoted(self, promoted: Timestamp) -> None:
-        """The second cluster has what the first had then, and nothing else of it."""
+        """Assert that the second cluster has exactly the first one's data as of ``promoted``."""
         second = self.pair.second
         opened = max(gap[1] for gap in leading(second, 1)[1].mode.gaps)
         await self.require_alike(promoted)
@@ -303,8 +307,10 @@ async def _promote(world: World) -> Timestamp:
 
 
 async def follow_and_promote(pair: Pair) -> None:
-    """The power fails in either cluster while one is copied, follows, builds indexes, is promoted
-    and fences. Then the old one is emptied, and follows the new one."""
+    """Power failures hit either cluster during copy, replication, index build and promotion.
+
+    The old primary is then fenced and emptied, and becomes the standby of the new one.
+    """
     run, first, second = await Run.begin(pair), pair.first, pair.second
     random = first.random
     pair.to_first.loss = 0.03
@@ -337,7 +343,7 @@ async def follow_and_promote(pair: Pair) -> None:
 
 
 async def promote_in_half_a_window(pair: Pair) -> None:
-    """One partition of the follower takes nothing, while the others have a transaction."""
+    """The standby is promoted while one partition lacks a transaction that the others have."""
     run, first, second = await Run.following(pair), pair.first, pair.second
     replicas = [replica_of(node, 2) for node in second.nodes]
 
@@ -359,11 +365,11 @@ async def promote_in_half_a_window(pair: Pair) -> None:
     asking = ask(second.nodes[0], FindNodes(), consistency="eventual", session=lost[3].timestamp)
     (outcome,) = await asyncio.gather(asking, return_exceptions=True)
     assert isinstance(outcome, HistoryLost), "who has seen what is lost is not told"
-    await create(first.nodes[0], n=0)  # it has not heard of it
+    await create(first.nodes[0], n=0)  # it does not know of the promotion
 
 
 async def build_indexes_behind(pair: Pair) -> None:
-    """The follower learns of indexes, and builds them, while it is seconds behind."""
+    """The standby learns of indexes and builds them while it lags by seconds."""
     run, first, second = await Run.following(pair), pair.first, pair.second
     async with run.clients.at_work():
         pair.cut()
@@ -381,7 +387,9 @@ async def build_indexes_behind(pair: Pair) -> None:
 
 
 async def switch_there_and_back(pair: Pair) -> None:
-    """The power fails at each step, in either cluster; the clocks of the first are ahead."""
+    """Switch over and back with power failures at any step. The first cluster's clocks are
+    ahead.
+    """
     for node in pair.first.nodes:
         node.clock.offset_ms += 1_500
     run, random = await Run.following(pair), pair.first.random
@@ -414,8 +422,10 @@ async def switch_there_and_back(pair: Pair) -> None:
 
 
 async def switch_while_behind(pair: Pair) -> None:
-    """The follower lacks seconds when the source is fenced, whose clocks are ahead; and writes at
-    once when it opens."""
+    """The standby lags by seconds when the primary, whose clocks are ahead, is fenced.
+
+    Clients write to the standby as soon as it opens.
+    """
     for node in pair.first.nodes:
         node.clock.offset_ms += 4_000
     run, first, second = await Run.following(pair), pair.first, pair.second
@@ -438,7 +448,7 @@ async def switch_while_behind(pair: Pair) -> None:
 
 
 async def take_a_switch_back(pair: Pair) -> None:
-    """The word to hand over is held up until the source has opened again."""
+    """The handover request is delayed until the primary has cancelled the switchover."""
     run, first, second = await Run.following(pair), pair.first, pair.second
     is_held, is_back = asyncio.Event(), asyncio.Event()
 
@@ -465,7 +475,7 @@ async def take_a_switch_back(pair: Pair) -> None:
 
 
 async def promote_during_a_switch(pair: Pair) -> None:
-    """The source has handed over, and the follower has not heard of it."""
+    """The standby is promoted without knowing that the primary has handed over."""
     run, first, second = await Run.following(pair), pair.first, pair.second
     await insist(second, KotobaCluster.switch)
     await Director(first).when(lambda: standby_state_of(first).state == "handing_over", pair.cut)
@@ -483,7 +493,7 @@ async def promote_during_a_switch(pair: Pair) -> None:
 
 
 async def lead_elsewhere(pair: Pair) -> None:
-    """The addresses of the source lead to a third cluster, then home; it is promoted meanwhile."""
+    """The standby is promoted while the primary's address leads to a third cluster, then itself."""
     run, first, second = await Run.following(pair), pair.first, pair.second
     third = first.beside("third", first.config)
     await settle(third)

@@ -57,7 +57,7 @@ __all__ = [
 _X: Final = "MATCH (x) WHERE elementId(x) = $x"
 _Y: Final = "MATCH (y) WHERE elementId(y) = $y"
 HELD_S: Final = 0.3
-"""Long enough for any write that does not wait, and too short for anybody to give up."""
+"""Long enough for an unblocked write to finish, and shorter than every timeout."""
 
 
 @dataclass(frozen=True)
@@ -75,7 +75,7 @@ class _Stage:
     y: Digest
 
     async def begin(self, reading: str) -> Callable[[], Awaitable[Timestamp | None]]:
-        """All but the commit, which gives None where it is refused."""
+        """Run the transaction and return its commit function, which returns None on a conflict."""
         given = {name: cid_text(getattr(self, name)) for name in ("own", "x", "y")}
 
         async def begin(cluster: KotobaCluster) -> Any:
@@ -98,11 +98,11 @@ class _Stage:
         return (await execute(leading(self.world, self.group)[0], operation)).timestamp
 
     async def among_others(self, operation: Operation) -> Timestamp:
-        """All in the partition of ``x``, where ``operation`` is."""
+        """Run ``operation`` in a transaction confined to the partition of ``x``."""
         return (await transact(self.node, UpdateNode(self.x, {"m": 1}), operation)).timestamp
 
     async def from_afar(self, operation: Operation) -> Timestamp:
-        """In a transaction of which ``x`` has only a participant."""
+        """Run ``operation`` in a transaction where the partition of ``x`` is only a participant."""
         return (await transact(self.node, UpdateNode(self.y, {"m": 1}), operation)).timestamp
 
     async def bundled(self, operation: Operation) -> Timestamp:
@@ -127,12 +127,12 @@ _NEAR: Final[tuple[_Case, ...]] = (
     ("MATCH (t {n: 0}) RETURN count(t)", lambda on: UpdateNode(on.x, {"n": 1})),
     ("MATCH ()-[r:T]->() RETURN count(r)", lambda on: CreateEdge("T", on.x, on.x)),
 )
-"""The write stays in the partition of ``x``."""
+"""Cases whose write stays in the partition of ``x``."""
 _ALL: Final[tuple[_Case, ...]] = (
     *_NEAR,
     _INCOMING,
     (f"{_X} {_Y} MATCH (x)-[r:T]->(y) RETURN count(r)", lambda on: CreateEdge("T", on.x, on.y)),
-    (  # y, for the key may live in the home, and then there would be no participant
+    (  # reads y, or there would be no participant if the key is in the home partition
         f"{_Y} OPTIONAL MATCH (p:Person {{email: $x}}) RETURN count(p)",
         lambda on: CreateNode(("Person",), {"email": cid_text(on.x)}),
     ),
@@ -144,7 +144,7 @@ async def _cypher(node: SimNode, statement: str, key: str | None = None) -> Cyph
 
 
 async def _stages(world: World, cases: Any) -> AsyncIterator[tuple[_Stage, Any]]:
-    """A stage for each case, in a world that is at rest before and after."""
+    """Yield a fresh stage for each case. The cluster is idle before and after."""
     watch = Watch(world)
     await at_home(world)
     await _cypher(world.nodes[0], "CREATE CONSTRAINT FOR (p:Person) REQUIRE p.email IS UNIQUE")
@@ -161,7 +161,7 @@ def _require_before(committed: Timestamp | None, written: Timestamp, reading: st
 
 
 async def commit_after_a_write(world: World) -> None:
-    """The write is applied when the commit comes."""
+    """The conflicting write is applied before the commit."""
     async for stage, (reading, writing) in _stages(world, _ALL):
         commit = await stage.begin(reading)
         written = await stage.alone(writing(stage))
@@ -170,7 +170,7 @@ async def commit_after_a_write(world: World) -> None:
 
 
 async def commit_beside_a_write_in_flight(world: World) -> None:
-    """It is in its leader's log, and no further."""
+    """The conflicting write is only in its leader's log when the commit arrives."""
     async for stage, (reading, writing) in _stages(world, _NEAR):
         commit = await stage.begin(reading)
         hang_syncs(*world.nodes)
@@ -182,7 +182,7 @@ async def commit_beside_a_write_in_flight(world: World) -> None:
 
 
 async def commit_after_an_unresolved_write(world: World) -> None:
-    """It is acknowledged, and still an intent."""
+    """The conflicting write is acknowledged but still an intent."""
     async for stage, (reading, writing) in _stages(world, _ALL):
         commit = await stage.begin(reading)
         for node in world.nodes:
@@ -195,7 +195,7 @@ async def commit_after_an_unresolved_write(world: World) -> None:
 
 
 async def commit_when_the_past_is_gone(world: World) -> None:
-    """What it read is deleted, and the deletion collected."""
+    """The vertex that was read is deleted, and its tombstone is garbage-collected."""
     async for stage, (reading, _) in _stages(world, [_ENTITY]):
         commit = await stage.begin(reading)
         written = await stage.alone(DeleteNode(stage.x))
@@ -209,7 +209,7 @@ async def _write_while_held(
     write: Callable[[], Awaitable[Timestamp]],
     meanwhile: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
-    """The transaction stands still when its participants have prepared."""
+    """Run ``write`` while the transaction is paused after its participants have prepared."""
     commit = await stage.begin(reading)
     transactions = stage.node.cluster.node.executor._transactions
     prepare, prepared, go_on = transactions._prepare, asyncio.Event(), asyncio.Event()
@@ -232,7 +232,7 @@ async def _write_while_held(
 
 
 async def write_what_is_held(world: World) -> None:
-    """By each way that a write can take."""
+    """Each write path conflicts with the read set of a prepared transaction."""
     cases = [
         *((_Stage.alone, case) for case in _ALL),
         *((_Stage.among_others, case) for case in _NEAR[1:3]),
@@ -244,7 +244,7 @@ async def write_what_is_held(world: World) -> None:
 
 
 async def write_at_a_new_leader(world: World) -> None:
-    """Who checked the premises leads no longer."""
+    """The write goes to a new leader, which did not validate the read set."""
     async for stage, (reading, writing) in _stages(world, [_ENTITY]):
 
         async def move(stage: _Stage = stage) -> None:
@@ -255,7 +255,7 @@ async def write_at_a_new_leader(world: World) -> None:
 
 
 async def detach_what_is_held(world: World) -> None:
-    """The edge that was read goes in a chunk, with the vertex at its other end."""
+    """A chunked deletion of the far endpoint removes the edge that was read."""
     async for stage, reading in _stages(world, [_INCOMING[0]]):
         for _ in range(world.config.limits.detach_step_edges_max + 1):
             await stage.alone(CreateEdge("T", stage.y, stage.x))
@@ -265,7 +265,7 @@ async def detach_what_is_held(world: World) -> None:
 
 
 async def repeat_a_statement(world: World) -> None:
-    """Each run of it would write to another partition."""
+    """A statement is retried, and each execution would write to a different partition."""
     vertices = await at_home(world)
     await _cypher(world.nodes[0], "MATCH (t) SET t.n = 1")
     for number, digest in enumerate(vertices.values()):
@@ -280,7 +280,7 @@ async def repeat_a_statement(world: World) -> None:
 
 
 async def repeat_what_finds_nothing_to_do(world: World) -> None:
-    """The first try is held up; the second finds what somebody else has made; that goes again."""
+    """A MERGE stalls, and its retry matches another client's vertex, which is then deleted."""
     await at_home(world)
     slow, quick, _ = world.nodes
     statement = "MERGE (t:Tag) ON CREATE SET t.n = 1 RETURN t.n"

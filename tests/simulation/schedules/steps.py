@@ -64,41 +64,41 @@ __all__ = [
 TWO_PARTITIONS: Final = replace(SIM_CONFIG, partition_count=2)
 
 FIVE_PARTITIONS: Final = replace(SIM_CONFIG, partition_count=5)
-"""Of four, one of three nodes leads none."""
+"""With four partitions, one of three servers would lead none."""
 
 IDLE: Final = replace(
     SIM_CONFIG, replication=replace(SIM_CONFIG.replication, consistency_check_interval_ms=60_000)
 )
-"""Nobody writes anything but the schedule."""
+"""No background writes: only the schedule writes."""
 
 CLOSED_S: Final = 0.5
-"""By then all that was written before is closed at every node."""
+"""Time after which all earlier writes are closed on every server."""
 
 AT_HOME_S: Final = 3.0
-"""By then each leadership is where it stays."""
+"""Time after which every leader is on its preferred server."""
 
 _SYNC_S: Final = 0.9
-"""A sync that takes so long is not over in any schedule, and the node still leads."""
+"""A sync delay that outlasts a schedule's steps without costing the server its leaderships."""
 
 
-# How a scenario begins and ends.
+# Starting and ending a scenario.
 
 
 async def settle(world: World, seconds: float = 0.0) -> None:
-    """All nodes run and are ready, for so long already."""
+    """Start all servers, wait until they are ready, then wait ``seconds`` more."""
     world.start_all()
     await world.until_ready()
     await asyncio.sleep(seconds)
 
 
 async def at_home(world: World) -> dict[GroupId, Digest]:
-    """Leaders are where they stay, and each partition has a vertex, whose ``n`` is 0."""
+    """Wait for stable leaders, and create a vertex with ``n`` = 0 in each partition."""
     await settle(world, AT_HOME_S)
     return await one_in_each_partition(world)
 
 
 async def one_in_each_partition(world: World) -> dict[GroupId, Digest]:
-    """A node makes vertices in partitions that it leads."""
+    """Create a vertex in each partition. A server creates vertices in partitions that it leads."""
     made: dict[GroupId, Digest] = {}
     number = 0
     while len(made) < world.config.partition_count:
@@ -109,8 +109,10 @@ async def one_in_each_partition(world: World) -> dict[GroupId, Digest]:
 
 
 async def at_rest(world: World, watch: Watch, history: History | None = None) -> None:
-    """Without faults all nodes come back, and all replicas level. With a ``history``, stores are
-    looked at too, and all that it has as acknowledged is there."""
+    """Heal all faults, restart all servers, and wait until all replicas have caught up.
+
+    With a ``history``, also check the stores and that every acknowledged write is present.
+    """
     world.network.heal_all()
     world.network.mute.clear()
     for node in world.nodes:
@@ -121,7 +123,7 @@ async def at_rest(world: World, watch: Watch, history: History | None = None) ->
         watch.at_rest(history)
 
 
-# Who is who.
+# Finding servers, replicas and leaders.
 
 
 def named(world: World, name: str) -> SimNode:
@@ -135,12 +137,12 @@ def replica_of(node: SimNode, group: GroupId) -> Replica:
 
 
 def table_of(node: SimNode, group: GroupId) -> GroupTable:
-    """As ``node`` knows it."""
+    """Return the placement table of ``group`` as ``node`` knows it."""
     return node.cluster.node.tables[group]
 
 
 def leading(world: World, group: GroupId) -> tuple[SimNode, Replica]:
-    """Who leads ``group`` and is ready to; the first of them, where an old leader does not know."""
+    """Return the first server that acts as the ready leader of ``group``. It may be deposed."""
     for node in world.nodes:
         replica = node.founded and node.founded.host.replicas.get(group)
         if replica and replica.evaluation is not None:
@@ -154,7 +156,7 @@ def led_by(node: SimNode) -> list[GroupId]:
 
 
 def at_three_leaders(world: World, vertices: dict[GroupId, Digest]) -> dict[GroupId, SimNode]:
-    """Groups with different leaders."""
+    """Return one group per server, each mapped to its leader."""
     leaders: dict[GroupId, SimNode] = {}
     for group in vertices:
         node, _ = leading(world, group)
@@ -175,11 +177,11 @@ async def hand_over(world: World, group: GroupId, node: SimNode) -> None:
     await world.until(lambda: taking.evaluation is not None, 5, "a leader", every=0.001)
 
 
-# What goes wrong.
+# Fault injection.
 
 
 def set_links(world: World, node: SimNode, *others: SimNode, cut: bool) -> None:
-    """Both ways, between ``node`` and each of ``others``."""
+    """Cut or heal the links between ``node`` and each of ``others``, in both directions."""
     change = world.network.cut if cut else world.network.heal
     for other in others:
         change(node.address, other.address)
@@ -209,7 +211,7 @@ class HeldUp:
         setattr(owner, method, late)
 
 
-# What clients ask, and hear.
+# Client requests.
 
 
 async def execute(node: SimNode, operation: Operation, **how: Any) -> OperationResult:
@@ -238,14 +240,14 @@ async def transact(node: SimNode, *operations: Operation) -> TransactionResult:
 
 
 def write(node: SimNode, *digests: Digest) -> asyncio.Task[Any]:
-    """Set ``n`` to 1, by a transaction whose home is the first one's partition."""
+    """Set ``n`` to 1 atomically. The first vertex's partition is the transaction's home."""
     updates = [UpdateNode(digest, {"n": 1}) for digest in digests]
     alone = len(updates) == 1
     return asyncio.ensure_future(execute(node, updates[0]) if alone else transact(node, *updates))
 
 
 async def read(node: SimNode, *digests: Digest, **how: Any) -> list[Any]:
-    """What ``n`` is now, of all in one snapshot."""
+    """Read ``n`` of all the vertices in one snapshot."""
     found = await ask(node, Get(cids=digests), **how)
     rows = {row.digest: row.properties for row in found.rows if isinstance(row, Vertex)}
     assert rows.keys() >= set(digests), "an acknowledged write is lost: the vertex is not there"

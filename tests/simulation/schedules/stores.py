@@ -31,13 +31,15 @@ from tests.simulation.schedules.steps import (
 __all__ = ["come_back_with_a_new_disk", "crash_while_others_agree", "pose_as_a_node"]
 
 ELECTION_S: Final = 10.0
-"""Long enough for whoever can elect a leader."""
+"""Long enough to elect a leader if a quorum exists."""
 
 
 async def come_back_with_a_new_disk(world: World) -> None:
-    """A leader and one follower have acknowledged a write, and the power fails. The follower comes
-    back with an empty disk, and before the leader: it meets the third node, which has nothing of
-    the write."""
+    """A leader and one follower acknowledge a write, and the power fails.
+
+    The follower restarts with an empty disk before the leader does, and meets the third server,
+    which never received the write.
+    """
     vertices = await at_home(world)
     group, vertex = next(iter(vertices.items()))
     leader, _ = leading(world, group)
@@ -63,8 +65,7 @@ async def come_back_with_a_new_disk(world: World) -> None:
 
 
 async def crash_while_others_agree(world: World) -> None:
-    """The power of an empty node with a slow disk fails when the others have agreed to found a
-    cluster with it."""
+    """An empty server with a slow disk loses power once the others have agreed to bootstrap."""
     director = Director(world)
     *others, slow = world.nodes
     hang_syncs(slow)
@@ -77,8 +78,10 @@ async def crash_while_others_agree(world: World) -> None:
 
 
 async def pose_as_a_node(world: World) -> None:
-    """Somebody who knows the cluster, but has another store, says again and again that it is a node
-    that is there. The streams of that node stay up."""
+    """A peer with another store repeatedly claims a live server's name.
+
+    The real server's streams must stay up.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     real, *others = world.nodes

@@ -54,15 +54,17 @@ __all__ = [
 ]
 
 AHEAD: Final = 1 << 20
-"""Sixteen milliseconds: above all clocks here."""
+"""Sixteen milliseconds, which is ahead of all clocks in these schedules."""
 
 LONG_TERMS: Final = replace(IDLE, raft=replace(IDLE.raft, election_ticks=100))
-"""A leader that hears nobody goes on for ten seconds: long enough to replace its voters."""
+"""An isolated leader stays in office for ten seconds, long enough to replace its voters."""
 
 
 async def read_what_is_being_resolved(world: World) -> None:
-    """A transaction is committed and answered, and a participant learns of it a little later: who
-    reads there meanwhile is given a time before its commit."""
+    """A participant learns late of an acknowledged commit.
+
+    A read there meanwhile is assigned a timestamp before the commit.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     leaders = at_three_leaders(world, vertices)
@@ -79,8 +81,10 @@ async def read_what_is_being_resolved(world: World) -> None:
 
 
 async def read_by_an_old_leader(world: World) -> None:
-    """A leader that was replaced does not know, takes a snapshot, and hears of nobody who leads its
-    group but itself: the new leader's answers do not arrive, and the third node leads the rest."""
+    """A leader that does not know it was deposed takes a snapshot.
+
+    The new leader's responses do not reach it, and the third server leads the other group.
+    """
     watch = Watch(world)
     director = Director(world)
     vertices = await at_home(world)
@@ -107,8 +111,11 @@ async def read_by_an_old_leader(world: World) -> None:
 
 
 async def read_where_a_voter_has_left(world: World) -> None:
-    """A leader that is cut off was replaced, and so was one of its voters since. A reader reaches
-    nobody but this leader and the node where that voter was: two of three nodes, and one voter."""
+    """An isolated leader was deposed, and one of its voters has since been replaced.
+
+    A reader reaches only this leader and that voter's former server: two of three servers, but one
+    voter.
+    """
     watch = Watch(world)
     director = Director(world)
     vertices = await at_home(world)
@@ -140,9 +147,11 @@ async def read_where_a_voter_has_left(world: World) -> None:
 
 
 async def change_leaders_under_a_snapshot(world: World) -> None:
-    """A snapshot has the answer of a leader, but not yet that of another group's, when the first is
-    replaced by a node that was not asked, and so holds nothing: it acknowledges a write, upon which
-    somebody writes to the other group, at an earlier time by its leader's clock."""
+    """A leader is replaced after responding to a snapshot round that awaits another group.
+
+    The new leader was not asked and has no hold, so it acknowledges a write. A client then writes
+    to the other group, whose leader's clock gives it an earlier timestamp.
+    """
     watch = Watch(world)
     (one, first), (other, second) = (await at_home(world)).items()
     old, reader, new = (named(world, name) for name in table_of(world.nodes[0], one).nodes)
@@ -150,7 +159,7 @@ async def change_leaders_under_a_snapshot(world: World) -> None:
     assert late not in (old, reader, new)
     late.clock.offset_ms = min(node.clock.offset_ms for node in world.nodes) - 200
     await asyncio.sleep(1)  # from now on it follows the others' clocks
-    reader.cluster.node.reads.rounds.too_slow()  # so holds last long enough for all this
+    reader.cluster.node.reads.rounds.too_slow()  # lengthens the holds enough for these steps
     reader.cluster.node.reads.rounds.too_slow()
     deaf = [(node.address, late.address) for node in world.nodes if node is not late]
     for way in ((reader.address, new.address), *deaf):
@@ -173,8 +182,11 @@ async def change_leaders_under_a_snapshot(world: World) -> None:
 
 
 async def end_the_quiet_under_a_snapshot(world: World) -> None:
-    """Nobody has written for long, so a snapshot holds nothing. One leader has answered it and
-    acknowledges a write, upon which somebody writes to the other, which has not heard of it yet."""
+    """Two ordered writes arrive during a snapshot that takes no holds on an idle cluster.
+
+    One leader has responded to the round and acknowledges a write. A client then writes to the
+    other leader, which the round has not reached yet.
+    """
     watch = Watch(world)
     (one, first), (other, second) = (await at_home(world)).items()
     (reader, _), (late, replica) = leading(world, one), leading(world, other)
@@ -184,7 +196,7 @@ async def end_the_quiet_under_a_snapshot(world: World) -> None:
         if rounds._quiet < QUIET_ROUNDS:
             assert await read(reader, first, second) == [0, 0]
     assert rounds._quiet == QUIET_ROUNDS, "it is never quiet"
-    rounds._lead, rounds._hold_s = 20 * AHEAD, 1.0  # ahead of all clocks, and patient
+    rounds._lead, rounds._hold_s = 20 * AHEAD, 1.0  # ahead of all clocks, with a long hold
     deaf = [(node.address, late.address) for node in world.nodes if node is not late]
     for way in deaf:
         world.network.cut(*way, hold=True)
@@ -206,7 +218,10 @@ async def end_the_quiet_under_a_snapshot(world: World) -> None:
 def stands(
     meanwhile: Callable[[], Awaitable[None]],
 ) -> Callable[[KotobaCluster], Coroutine[Any, Any, bool]]:
-    """A snapshot's round whose second half waits for something to happen; whether it stands."""
+    """Build a request that runs ``meanwhile`` between the two phases of a snapshot round.
+
+    The request returns whether the snapshot is valid.
+    """
 
     async def read(cluster: KotobaCluster) -> bool:
         rounds = cluster.node.reads.rounds
@@ -218,7 +233,7 @@ def stands(
 
 
 async def write_above_a_snapshot(world: World) -> None:
-    """Writes that come between the two halves of a snapshot's round, and are not in it."""
+    """Writes above a snapshot, between the two phases of its round, wait for the round to end."""
     vertices = await at_home(world)
     writes: list[asyncio.Task[Any]] = []
 
@@ -238,7 +253,7 @@ async def write_above_a_snapshot(world: World) -> None:
 
 
 async def read_above_a_snapshot(world: World) -> None:
-    """Whoever is told of a write may act on it, acknowledged or not."""
+    """A read of a held write waits too, since the reader could act on what it sees."""
     group, vertex = next(iter((await at_home(world)).items()))
     node, replica = leading(world, group)
     asked: list[asyncio.Future[Any]] = []
@@ -257,15 +272,16 @@ async def read_above_a_snapshot(world: World) -> None:
 
 
 async def dawdle_with_a_snapshot(world: World) -> None:
-    """Its holds end by themselves before it does."""
+    """A snapshot's holds expire before its round ends."""
     await settle(world, AT_HOME_S)
     told = await world.nodes[0].ask(stands(lambda: asyncio.sleep(1.1)))
     assert not told, "a snapshot is told whose holds have ended"
 
 
 async def read_what_was_promised(world: World) -> None:
-    """A vertex is read at every node while its leader has promised a snapshot one entry more than
-    it has."""
+    """Every server reads a vertex whose leader has promised a snapshot one more entry than it
+    has.
+    """
     group, vertex = next(iter((await at_home(world)).items()))
     leader, replica = leading(world, group)
     assert replica.evaluation is not None

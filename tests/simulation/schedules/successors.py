@@ -41,7 +41,7 @@ REMEMBERS_A_MINUTE: Final = replace(
 
 
 async def _requests(node: SimNode, vertices: Sequence[Digest]) -> list[object]:
-    """The answers to the same requests under the same keys."""
+    """Send a fixed set of requests with fixed idempotency keys, and return the responses."""
     first, second, *_ = vertices
     batch = [
         BatchOperation(CreateNode(("InBatch",))),
@@ -67,7 +67,7 @@ async def _graph(node: SimNode) -> set[str]:
 async def _lose_all(
     world: World, partition_count: int
 ) -> tuple[list[Digest], list[object], set[str]]:
-    """Some vertices, answers, and the graph that was backed up last; the nodes are new ones."""
+    """Back up the cluster and replace all disks. Return vertices, responses and the last graph."""
     archive, node = await Archive(world).open(), world.nodes[0]
     await archive.back_up()
     answers = await _requests(node, archive.vertices)
@@ -77,7 +77,7 @@ async def _lose_all(
     await asyncio.sleep(CLOSED_S)
     await archive.back_up()
     graph = await _graph(node)
-    world.loop.after_turn = None  # what was watched has come to its end
+    world.loop.after_turn = None  # the watched cluster no longer exists
     for one in world.nodes:
         await one.crash()
     for one in world.nodes:
@@ -88,7 +88,7 @@ async def _lose_all(
 
 
 async def retry_at_a_successor(world: World) -> None:
-    """With as many partitions it opens at once, and retries change nothing."""
+    """With the same partition count, the cluster opens at once and retries change nothing."""
     vertices, answers, graph = await _lose_all(world, world.config.partition_count)
     watch = Watch(world)
     await begin(world.nodes[1])
@@ -101,7 +101,7 @@ async def retry_at_a_successor(world: World) -> None:
 
 
 async def retry_at_more_partitions(world: World) -> None:
-    """Retries would not find their keys: it stays shut while these are promised."""
+    """With more partitions, retries miss their records, so the cluster waits until they expire."""
     _, _, graph = await _lose_all(world, 2 * world.config.partition_count)
     await begin(world.nodes[1])
     await asyncio.sleep(REMEMBERED_S / 2)

@@ -64,12 +64,14 @@ WRITES: Final = 20
 VERTICES: Final = 100
 
 PAUSE_S: Final = 1.5
-"""Between two pieces of a read at a node that has a lot to do."""
+"""The pause between two time slices of a read on a busy server."""
 
 
 async def lose_what_was_closed(world: World) -> None:
-    """The power fails everywhere while a participant has resolved an intent and no disk has that
-    yet. It is resolved once more, later in the log."""
+    """All servers lose power while a participant's resolve of an intent is on no disk.
+
+    The intent is resolved again, later in the log.
+    """
     watch = Watch(world)
     director = Director(world)
     vertices = await at_home(world)
@@ -78,7 +80,7 @@ async def lose_what_was_closed(world: World) -> None:
     participant = replica_of(other, group)
 
     def resolves() -> bool:
-        """The entry is proposed, and nothing of it is written."""
+        """Return whether the resolve is proposed but not yet applied."""
         evaluation = participant.evaluation
         assert evaluation is not None
         return bool(participant.intents) and evaluation.lowest_prepared is None
@@ -87,7 +89,7 @@ async def lose_what_was_closed(world: World) -> None:
     writing = write(home, *written)
     await director.when(resolves, lambda: hang_syncs(*world.nodes))
     await writing
-    await asyncio.sleep(0.3)  # some ticks, each of which closes the present if it may
+    await asyncio.sleep(0.3)  # several ticks, each of which may close a timestamp
     assert participant.intents, "no disk has the entry"
     for node in world.nodes:
         await node.crash(and_all_unsynced=True)
@@ -96,20 +98,22 @@ async def lose_what_was_closed(world: World) -> None:
 
 
 async def promise_what_a_crash_forgets(world: World) -> None:
-    """A follower whose disk hangs hears of times above its durable ceiling. It comes back from a
-    crash below them, and helps to elect who has not heard of them either."""
+    """A follower with a hung disk sees timestamps above its durable ceiling.
+
+    It restarts below them, and helps elect a server that has not seen them either.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     group, vertex = next(iter(vertices.items()))
     leader, _ = leading(world, group)
     follower, third = two = [node for node in world.nodes if node is not leader]
-    third.clock.offset_ms = -10_000  # its time is that of the others, while it hears them
+    third.clock.offset_ms = -10_000  # it follows the others' clocks while connected
     await asyncio.sleep(2)
     set_links(world, third, leader, follower, cut=True)
     follower.disk.sync_delay = lambda: 60.0
     clock = follower.cluster.node.clock
     await world.until(lambda: clock.latest > clock.ceiling, 10, "above the ceiling", every=0.01)
-    await asyncio.sleep(0.5)  # some ticks, each of which closes the present if it may
+    await asyncio.sleep(0.5)  # several ticks, each of which may close a timestamp
     for node in (leader, follower):
         await node.crash(and_all_unsynced=True)
     world.network.heal_all()
@@ -123,8 +127,11 @@ async def promise_what_a_crash_forgets(world: World) -> None:
 
 
 async def read_own_writes_elsewhere(world: World) -> None:
-    """Raft messages come late, and what is closed does not: a follower hears that a time is closed
-    before it has applied all of it, and is asked by somebody whose own write was at that time."""
+    """Raft messages are delayed but closed timestamps are not.
+
+    A follower learns that a timestamp is closed before it has applied the entries. A session whose
+    own write has that timestamp then reads there.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     group, vertex = next(iter(vertices.items()))
@@ -158,8 +165,7 @@ async def _write_and_read_elsewhere(
 
 
 async def ask_for_what_is_to_come(world: World) -> None:
-    """A client that waits for nothing asks for half a second more again and again, and another one
-    for an hour."""
+    """One client repeatedly reads 400 ms ahead without waiting, and another reads an hour ahead."""
     await settle(world)
 
     async def ask_ahead(cluster: KotobaCluster) -> None:
@@ -178,7 +184,7 @@ async def ask_for_what_is_to_come(world: World) -> None:
             answered = True
         assert not answered, "a time to come is read"
 
-    with suppress(ClockCeiling):  # which is three seconds ahead
+    with suppress(ClockCeiling):  # the ceiling is three seconds ahead
         for _ in range(20):
             await world.nodes[0].ask(ask_ahead)
     for node in world.nodes:
@@ -188,8 +194,10 @@ async def ask_for_what_is_to_come(world: World) -> None:
 
 
 async def hear_of_the_end_of_time(world: World) -> None:
-    """A faulty node sends the largest clock that there is: with a frame, as the time of a snapshot,
-    as what is closed, and in a call."""
+    """A faulty server sends the maximum timestamp.
+
+    It does so in a frame, as a snapshot timestamp, as a closed timestamp and in a call.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     faulty, *others = world.nodes
@@ -208,7 +216,7 @@ async def hear_of_the_end_of_time(world: World) -> None:
             ):
                 request = (REQUEST, 0, clock, (method, msgspec.msgpack.encode(said)))
                 transport.send(other.name, msgspec.msgpack.encode(request))
-            with suppress(Refused, Conflict):  # it is refused before its replica is looked for
+            with suppress(Refused, Conflict):  # refused before the replica lookup
                 await transport.call(other.address, SNAPSHOT, body, timeout=1)
 
     await faulty.ask(lie)
@@ -224,7 +232,7 @@ async def hear_of_the_end_of_time(world: World) -> None:
 
 
 async def read_while_it_is_given_up(world: World) -> None:
-    """A node that has a lot to do reads the past for so long that it is collected meanwhile."""
+    """A historical read on a busy server takes so long that its versions are collected."""
     await at_home(world)
     node = world.nodes[0]
     made = [await create(node, n=0) for _ in range(VERTICES)]

@@ -41,25 +41,28 @@ IMPATIENT: Final = replace(
     FIVE_PARTITIONS,
     replication=replace(SIM_CONFIG.replication, coordinator_silence_ms=20, sweep_interval_ms=20),
 )
-"""Others decide for a coordinator after 20 ms."""
+"""Recovery starts after 20 ms of coordinator silence."""
 
 OBLIVIOUS: Final = replace(
     IMPATIENT, replication=replace(IMPATIENT.replication, transaction_horizon_ms=500)
 )
-"""And what was aborted may be forgotten after half a second."""
+"""In addition, ABORTED records may be deleted after half a second."""
 
 RIVALS: Final = 8
 
 
 async def abort_what_nobody_staged(world: World) -> None:
-    """A transaction is aborted by a participant's recovery while its coordinator still waits for
-    another participant to prepare, and then has all that it needs to stage it. The participant asks
-    though the coordinator is well: somebody else led its home for a moment, and knew nothing."""
+    """Recovery aborts a transaction while its coordinator waits for another participant.
+
+    The coordinator then has all that it needs to stage it. A participant starts recovery although
+    the coordinator is healthy, as happens if another server briefly led the home partition without
+    knowing the transaction.
+    """
     await _abort_and_go_on(world, until_forgotten=False)
 
 
 async def stage_what_was_forgotten(world: World) -> None:
-    """The same, but the coordinator waits for so long that its home has forgotten the abort."""
+    """Like ``abort_what_nobody_staged``, but the coordinator outwaits the ABORTED record."""
     await _abort_and_go_on(world, until_forgotten=True)
 
 
@@ -91,8 +94,7 @@ async def _abort_and_go_on(world: World, *, until_forgotten: bool) -> None:
 
 
 async def lose_again_and_again(world: World) -> None:
-    """A transaction wants a vertex that others hold, one a moment after the other. All but the
-    first began after it."""
+    """A transaction needs a vertex that a series of rivals lock. All but the first are younger."""
     watch = Watch(world)
     vertices = await at_home(world)
     leaders = at_three_leaders(world, vertices)
@@ -101,7 +103,7 @@ async def lose_again_and_again(world: World) -> None:
     made = [await create(others, n=0) for _ in range(RIVALS)]
     waiting: asyncio.Task[Any] | None = None
     for rival in made:
-        world.network.heal(*way)  # the one before is resolved: the vertex is free
+        world.network.heal(*way)  # the previous rival is resolved, which frees the vertex
         await asyncio.sleep(0.001)
         await write(others, rival.digest, vertices[wanted])
         world.network.cut(*way, hold=True)
@@ -113,7 +115,7 @@ async def lose_again_and_again(world: World) -> None:
 
 
 async def write_in_every_order(world: World) -> None:
-    """Transactions write the same vertices in all orders; all have to succeed, in good time."""
+    """Transactions write the same vertices in different orders. All must succeed in time."""
     vertices = list((await at_home(world)).values())
 
     async def hammer(node: SimNode, number: int) -> None:

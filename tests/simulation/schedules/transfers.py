@@ -66,7 +66,7 @@ class Trial:
         await self.world.until(lambda: len(self.made) > before + 150, 30, "a log that moved on")
 
     async def end(self) -> None:
-        """All that was acknowledged is at the replica that was away."""
+        """Stop the writers, and assert that the lagging replica has every acknowledged write."""
         for writer in self._writers:
             writer.cancel()
         await asyncio.gather(*self._writers, return_exceptions=True)
@@ -86,7 +86,7 @@ class Trial:
 
     @property
     def away(self) -> SimNode:
-        """The node that needs a snapshot: the last of the group's choice of leaders."""
+        """The server that needs a snapshot: the group's least preferred leader."""
         return self.world.nodes[self._order[-1]]
 
     @property
@@ -107,10 +107,10 @@ class Trial:
         names = [node.name for node in self.world.nodes]
         return [names.index(name) for name in founded.tables[GROUP].members.values()]
 
-    # What lies on the disk of the node that was away.
+    # Inspecting the disk of the lagging server.
 
     def staged(self) -> int:
-        """How many chunks."""
+        """Return the number of staged chunks."""
         engine, begin = self.away.disk.owner, keys.staged_chunk(GROUP, 0)
         if engine is None:
             return 0
@@ -122,7 +122,7 @@ class Trial:
         return None if value is None else msgspec.msgpack.decode(value, type=Manifest)
 
     def replaced(self) -> bool:
-        """The old state is gone, and some chunks of the new one are there."""
+        """Return whether the old state is gone and part of the new state is installed."""
         engine, prefix = self.away.disk.owner, keys.group_prefix(GROUP)
         return (
             engine is not None
@@ -131,25 +131,25 @@ class Trial:
         )
 
     def applied_on_disk(self) -> int:
-        """While it is down."""
+        """Return the applied index on disk while the server is down."""
         value = self.away.disk.families.maps[DATA][keys.state(GROUP, b"applied")]
         return int.from_bytes(value[:8], "big")
 
     def applied(self) -> int | None:
-        """Of what it serves."""
+        """Return the applied index of the serving replica, or None if there is none."""
         founded = self.away.founded
         replica = None if founded is None else founded.host.replicas.get(GROUP)
         return None if replica is None else replica.applied
 
     def installed(self) -> int:
-        """By this process."""
+        """Return the number of snapshots that the current process has installed."""
         return 0 if self.away.founded is None else self.away.founded.incoming.installed
 
     def frozen(self) -> int:
         return sum(node.cluster.node.outgoing.frozen for node in self.world.nodes if node.founded)
 
     def is_level(self) -> bool:
-        """It has nearly all that is committed, while writes go on."""
+        """Return whether the replica has nearly caught up while writes continue."""
         mine, theirs = self.applied(), replica_of(self.leader, GROUP).applied
         return mine is not None and mine > theirs - 30
 
@@ -158,7 +158,7 @@ class Trial:
 
 
 def play_trial(seed: int, scenario: Scenario, config: ClusterConfig = CONFIG) -> None:
-    """The scenario, while clients write; then all has to be there, and nothing left over."""
+    """Run the scenario under writes, then check that nothing is lost or left staged."""
 
     async def whole(world: World) -> None:
         watch = Watch(world)
@@ -184,7 +184,7 @@ STAGES: Final[dict[str, Callable[[Trial], bool]]] = {
 
 
 async def write_more_than_a_log_keeps(trial: Trial) -> None:
-    """During the transfer; it is kept all the same."""
+    """Writes during the transfer exceed the log's size limit, but the log is retained."""
     trial.away.start()
     await trial.world.until(lambda: trial.staged() > 0, 10, "it begins", every=0.001)
     log = replica_of(trial.leader, GROUP).log
@@ -201,7 +201,7 @@ async def write_more_than_a_log_keeps(trial: Trial) -> None:
 
 
 async def crash_the_receiver(stage: str, trial: Trial) -> None:
-    """It comes back with the old replica or the new one, and goes on where it was."""
+    """The receiver restarts with the old replica or the new one, and resumes the transfer."""
     before = trial.applied_on_disk()
     trial.away.start()
     await trial.world.until(lambda: STAGES[stage](trial), 20, stage, every=0.000_5)
@@ -215,7 +215,7 @@ async def crash_the_receiver(stage: str, trial: Trial) -> None:
 
 
 async def damage_a_chunk(trial: Trial) -> None:
-    """Twice, on its way."""
+    """A chunk is corrupted in transit twice."""
     damaged = 0
     call = SimTransport.call
 

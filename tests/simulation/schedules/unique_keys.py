@@ -68,12 +68,15 @@ __all__ = [
 ANN = "ann@example.org"
 READY_S = 30.0
 EDGES = 12
-"""More than are deleted in one step."""
+"""More edges than one deletion step removes."""
 
 
 async def tell_twins_apart(world: World) -> None:
-    """An index is declared where three vertices have the same value. Those without their key go, or
-    the one that has it: never is a key free that somebody has, and never are there two owners."""
+    """A unique index is declared while three vertices have the same value.
+
+    A non-owner is deleted, then the owner. The key is never free while a vertex has the value, and
+    never has two owners.
+    """
     watch, history = Watch(world), History()
     await settle(world)
     node = world.nodes[0]
@@ -94,7 +97,7 @@ async def tell_twins_apart(world: World) -> None:
 
 
 async def delete_while_an_index_is_built(world: World) -> None:
-    """Vertices go that were read by the pass that is to give them their keys."""
+    """Vertices are deleted after the backfill has read them and before it assigns their keys."""
     watch, history = Watch(world), History()
     await settle(world)
     node = world.nodes[0]
@@ -110,8 +113,7 @@ async def delete_while_an_index_is_built(world: World) -> None:
 
 
 async def hear_late_of_an_index(world: World) -> None:
-    """A transaction begins in a partition that has not heard of an index, and makes a vertex in one
-    that has."""
+    """A transaction's home partition does not know an index that its participant knows."""
     watch, history = Watch(world), History()
     vertices = await at_home(world)
     (home, slow), (_, quick), _ = at_three_leaders(world, vertices).items()
@@ -132,8 +134,10 @@ async def hear_late_of_an_index(world: World) -> None:
 
 
 async def ask_by_a_dropped_index(world: World) -> None:
-    """An index is dropped and declared anew. A node that leads nothing, and does not hear who leads
-    the meta group, goes on to ask by the index that it knows."""
+    """An index is dropped and declared again.
+
+    A server that leads nothing and cannot reach the meta leader keeps querying by the old index.
+    """
     watch, history = Watch(world), History()
     node = await indexed(world)
     meta, _ = leading(world, META_GROUP)
@@ -151,7 +155,7 @@ async def ask_by_a_dropped_index(world: World) -> None:
     named = NodeKey("Person", {"email": email})
     update = FindingOperation(UpdateNode(b"", {"n": 1}), {"cid": named})
     query = KeyedQuery(Get(cids=(bytes(32),)), {bytes(32): named})
-    with suppress(RetryError):  # it may say that it does not know
+    with suppress(RetryError):  # a retryable error is acceptable
         found = await ask(deaf, query, consistency="eventual")
         assert found.rows, "a query does not find what is there"
     with suppress(RetryError):
@@ -163,15 +167,17 @@ async def ask_by_a_dropped_index(world: World) -> None:
 
 
 async def drop_what_some_have_collected(world: World) -> None:
-    """A key has passed from one vertex to another. Its leader has collected the first owner, and a
-    follower has not, when the index is dropped. Needs a short history."""
+    """An index is dropped when the leader, but not a follower, has collected a key's old owner.
+
+    Requires a short history retention.
+    """
     watch, history = Watch(world), History()
     node = await indexed(world)
     first = await merge(node)
     group = group_of(first.partition)
     leader, _ = leading(world, group)
     slow = next(one for one in world.nodes if one is not leader)
-    replica_of(slow, group).comparing = True  # who reads a checkpoint collects nothing
+    replica_of(slow, group).comparing = True  # reading a checkpoint suspends GC
     passing = [BatchOperation(DeleteNode(first.digest)), BatchOperation(person())]
     await node.ask(lambda cluster: cluster.execute_transaction(passing))
 
@@ -187,10 +193,10 @@ async def drop_what_some_have_collected(world: World) -> None:
 
 
 async def delete_a_hub_with_a_key(world: World) -> None:
-    """Its edges take their time to go; its key is free at once, wherever that is."""
+    """A high-degree vertex's key is free before its edges are deleted, in any partition."""
     watch, history = Watch(world), History()
     node = await indexed(world)
-    beside = await merge(node)  # a merge makes a vertex where its key is
+    beside = await merge(node)  # a merge creates the vertex in its key's partition
     await _delete_a_hub(world, beside.digest)
     elsewhere = await _create_elsewhere(world, beside.partition)
     await _delete_a_hub(world, elsewhere)
@@ -217,11 +223,11 @@ async def _delete_a_hub(world: World, hub: Digest) -> None:
     await deleting
 
 
-# Words of these schedules, and of those in keyed_writes.py.
+# Steps shared with keyed_writes.py.
 
 
 async def indexed(world: World) -> SimNode:
-    """All nodes run, and no two of Person may have the same email. Returns one to ask."""
+    """Start the servers, create a unique index on ``Person.email``, and return a server."""
     await settle(world)
     node = world.nodes[0]
     await declare(node)
@@ -238,7 +244,7 @@ def person(email: str = ANN) -> CreateNode:
 
 
 def key_leader(world: World, index: IndexDefinition, email: str) -> SimNode:
-    """Who leads the partition of a key."""
+    """Return the leader of the key's partition."""
     key = unique_key(index.id, [email])
     assert key is not None
     return leading(world, group_of(partition_of_key(key, world.config.partition_count)))[0]
@@ -250,7 +256,7 @@ async def merge(node: SimNode, email: str = ANN, **properties: Value) -> Operati
 
 
 async def refused_by(node: SimNode) -> Digest:
-    """Who has Ann's email: nobody else may."""
+    """Assert that Ann's email is taken, and return its owner."""
     try:
         await execute(node, person())
     except AlreadyExists as error:
@@ -263,7 +269,7 @@ def _knows_of_an_index(replica: Replica) -> bool:
 
 
 async def until_index_is(node: SimNode, state: str) -> IndexStatus:
-    """And it is the only unique one that there is."""
+    """Wait until there is exactly one unique index and it is in ``state``."""
     async with asyncio.timeout(READY_S):
         while True:
             indexes = await node.ask(lambda cluster: cluster.indexes())

@@ -35,7 +35,7 @@ ROUND_TRIPS_S: Final = {
 
 
 def spread(world: World, regions_of_machines: Sequence[str] = REGIONS * 2) -> None:
-    """By default two machines in each region."""
+    """Assign regions and latencies to the servers, by default two servers per region."""
     regions = dict(zip(world.addresses, regions_of_machines, strict=True))
     for node in world.nodes:
         node.zone = regions[node.address]
@@ -51,7 +51,7 @@ def machines(world: World, region: str) -> list[SimNode]:
 
 
 def europe_leads(world: World) -> bool:
-    with suppress(AssertionError):  # somebody has no leader
+    with suppress(AssertionError):  # a group has no leader
         return all(leading(world, group)[0].zone == "europe" for group in world.groups)
     return False
 
@@ -61,7 +61,7 @@ async def prefer_europe(cluster: KotobaCluster) -> None:
 
 
 async def write_all(node: SimNode, vertices: Iterable[Digest], n: int) -> float:
-    """Returns how many seconds the slowest one took."""
+    """Write each vertex, and return the slowest write's duration in seconds."""
     slowest = 0.0
     for vertex in vertices:
         start = asyncio.get_running_loop().time()
@@ -71,7 +71,7 @@ async def write_all(node: SimNode, vertices: Iterable[Digest], n: int) -> float:
 
 
 async def write(node: SimNode, vertex: Digest, n: int) -> None:
-    """By a client that asks again."""
+    """Update the vertex, retrying until it succeeds."""
     while True:
         try:
             await update(node, vertex, n=n)
@@ -107,7 +107,7 @@ async def lose_a_region(world: World) -> None:
 
 
 async def lose_the_largest_region(world: World) -> None:
-    """Most machines are in one region. Shares as even as they could be would stand there alone."""
+    """The region with most servers fails. Purely even placement would put whole groups there."""
     spread(world, ("europe",) * (len(world.nodes) - 2) + ("asia", "america"))
     watch = Watch(world)
     await settle(world)
