@@ -88,9 +88,7 @@ def lets_each_end_decide(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_for_one_half(patch: pytest.MonkeyPatch) -> None:
-    """For an edge that existed before, the source half is skipped but the target half is
-    written.
-    """
+    """A recreated edge skips its source half but still writes its target half."""
     put = evaluate._put_edge
 
     def answer(part: PutEdge, view: View) -> Outcome:

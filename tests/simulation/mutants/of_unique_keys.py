@@ -169,9 +169,7 @@ def checks_keys_in_between(patch: pytest.MonkeyPatch) -> None:
 
 
 def links_again(patch: pytest.MonkeyPatch) -> None:
-    """A moved key is reported as a definite failure although an earlier attempt may have
-    written.
-    """
+    """A moved key counts as a definite failure although an earlier attempt may have written."""
     patch.setattr(delivery, "KeyMoved", RetryError)
 
 

@@ -71,9 +71,7 @@ def test_intents_that_go_before_the_edges_are_found(monkeypatch: pytest.MonkeyPa
 def test_edges_that_go_before_the_record_is_committed_are_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Edges are deleted once all participants have prepared, but the transaction can still
-    abort.
-    """
+    """Edges are deleted once all participants have prepared, when an abort is still possible."""
     prepare = TwoPhaseCommit._prepare
 
     async def eager(self: TwoPhaseCommit, transactions: Any, deadline: float) -> None:

@@ -84,8 +84,10 @@ async def lose_the_log_of_a_majority_member(world: World) -> None:
 
 
 async def damage_the_last_two_copies(world: World) -> None:
-    """Of five servers, both that hold the last writes of a partition are damaged. The meta group
-    still has a quorum, but the store that can read those writes must be kept."""
+    """Both servers that hold a partition's last writes are damaged, in a cluster of five.
+
+    The meta group still has a quorum, but the store that can read those writes must be kept.
+    """
     Watch(world)
     group, vertex = next(iter((await at_home(world)).items()))
     first, _ = leading(world, group)

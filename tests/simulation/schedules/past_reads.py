@@ -53,9 +53,7 @@ class Past:
     async def back_up(
         self, repository: BackupRepository, ends: Sequence[Timestamp]
     ) -> list[Manifest]:
-        """Write a full backup at the first of ``ends``, and an incremental one at each of the
-        rest.
-        """
+        """Write a full backup at the first of ``ends``, and incremental ones at the rest."""
         full = [replace(row, replaced=None) for row in self.graph(ends[0]).values()]
         backups = [await shelve(repository, None, ends[0], full)]
         for after, upto in pairwise(ends):

@@ -223,9 +223,7 @@ class Clients:
                     await task
 
     async def require_remembered(self, world: World, upto: Timestamp) -> None:
-        """Assert that ``world`` returns the original responses to retries of writes up to
-        ``upto``.
-        """
+        """Assert that retries of writes up to ``upto`` get their first response from ``world``."""
         some = [one for one in self.acknowledged if one[3].timestamp <= upto]
         for _, key, steps, result in some[:2] + some[-8:]:
             retry = partial(
@@ -236,9 +234,7 @@ class Clients:
 
 
 class Run:
-    """A primary and a standby under invariant checks. The primary has a graph and a unique
-    index.
-    """
+    """A primary with a graph and a unique index, and its standby, under invariant checks."""
 
     def __init__(self, pair: Pair, clients: Clients, watches: list[Watch]) -> None:
         self.pair = pair
@@ -387,9 +383,7 @@ async def build_indexes_behind(pair: Pair) -> None:
 
 
 async def switch_there_and_back(pair: Pair) -> None:
-    """Switch over and back with power failures at any step. The first cluster's clocks are
-    ahead.
-    """
+    """Switch over and back under power failures. The first cluster's clocks are ahead."""
     for node in pair.first.nodes:
         node.clock.offset_ms += 1_500
     run, random = await Run.following(pair), pair.first.random

@@ -279,9 +279,7 @@ async def dawdle_with_a_snapshot(world: World) -> None:
 
 
 async def read_what_was_promised(world: World) -> None:
-    """Every server reads a vertex whose leader has promised a snapshot one more entry than it
-    has.
-    """
+    """All servers read a vertex whose leader has promised a snapshot an entry it lacks so far."""
     group, vertex = next(iter((await at_home(world)).items()))
     leader, replica = leading(world, group)
     assert replica.evaluation is not None
