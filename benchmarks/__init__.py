@@ -1,1 +1,1 @@
-"""Measures a cluster of real nodes, and etcd beside it: ``python -m benchmarks``."""
+"""Benchmarks of real clusters, with etcd for comparison: ``python -m benchmarks``."""

@@ -1,4 +1,4 @@
-"""``make bench``: writes, reads and failover of this cluster, and of etcd where there is one."""
+"""``make bench``: write, read and failover benchmarks, compared with etcd if it is installed."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""Backups of a cluster under load, to a folder and to S3: what they cost, and that they are whole.
+"""Backup and restore benchmark: cost and completeness under load, to a folder and to S3.
 
     python -m benchmarks.backup --entities 1000000
 
-For each target a full backup and an increment are made while clients write, and verified. Then the
-last one is restored into five nodes with twice as many partitions, and counted there.
+For each target, a full and an incremental backup are taken while clients write, and verified. The
+last one is then restored into five servers with twice as many partitions, and the entity counts are
+compared.
 """
 
 from __future__ import annotations

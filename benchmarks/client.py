@@ -1,4 +1,4 @@
-"""A load generator in Python, for machines without wrk; it sends and prints what load.lua does.
+"""Python load generator for machines without wrk, with the requests and output of load.lua.
 
 ``python -m benchmarks.client URL CONNECTIONS SECONDS MODE SEED [NAMES]``
 """
@@ -69,7 +69,7 @@ def _http(method: str, path: str, host: str, body: bytes) -> bytes:
 
 
 class _Load:
-    """Connections that each send the next request when the last one is answered."""
+    """Closed-loop load: each connection sends its next request after the previous response."""
 
     def __init__(self, host: str, port: int, make: Request, tls: ssl.SSLContext | None) -> None:
         self.host, self.port, self.make, self.tls = host, port, make, tls

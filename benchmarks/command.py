@@ -1,4 +1,4 @@
-"""What the programs of this folder have in common as commands."""
+"""Command-line entry point and progress output shared by the benchmarks."""
 
 from __future__ import annotations
 

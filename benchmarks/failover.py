@@ -1,4 +1,4 @@
-"""How long writes stand still when the leader is killed."""
+"""Failover benchmark: how long writes are unavailable after the leader is killed."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _AFTER_S: Final = 20.0
 
 @dataclass(slots=True)
 class Failover:
-    """Seconds from SIGKILL of the leader. ``None``: not within the time that we waited."""
+    """Failover times in seconds since SIGKILL of the leader; ``None`` if the wait timed out."""
 
     first: float | None = None
     """The first acknowledged write that was sent after the kill."""

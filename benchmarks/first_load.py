@@ -1,11 +1,11 @@
-"""What a first load costs, beside an import into a cluster at work; and a restore of its backup.
+"""Bulk load benchmark, compared with an online import and with a restore from backup.
 
     python -m benchmarks.first_load --vertices 200000 --edges 1000000
 
-Processor time is that of the command and of all nodes, from the first row until the cluster is
-open. It says what two cores could do, also on a machine that has other work. A virtual core is
-faster and slower with what its neighbours do: so beside each figure stands what a step of a short
-loop of Python took meanwhile.
+CPU time covers the command and all servers, from the first row until the cluster is open. It shows
+what two cores could do, even on a busy machine. The speed of a virtual core varies with its
+neighbours' load, so each figure is printed with the time that one step of a short Python loop took
+during the run.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _KOTOBA: Final = (sys.executable, "-c", "from kotoba_server.cli import client; c
 
 
 class Cost(NamedTuple):
-    """Of one command, in seconds."""
+    """Elapsed time and CPU time of one command, in seconds."""
 
     wall_s: float
     command_s: float

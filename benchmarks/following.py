@@ -1,9 +1,9 @@
-"""How far a cluster that follows is behind under load; how long a switch and a promotion take.
+"""Standby benchmark: replication lag under load, and the duration of switchover and promotion.
 
     python -m benchmarks.following --rate 1000 --seconds 20
 
-Both clusters run on this machine. Writes are new vertices, each under an Idempotency-Key of its
-own, or so many in one batch. A switch and a promotion last until a write is taken.
+Both clusters run locally. The writes create vertices, singly or in batches, with one
+Idempotency-Key per request. A switchover or promotion is timed until a write succeeds.
 """
 
 from __future__ import annotations

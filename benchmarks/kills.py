@@ -1,4 +1,4 @@
-"""kill -9 of one node after the other: when writes go on, and how many elections it takes."""
+"""Repeated failover benchmark: write outage and number of elections after each kill -9."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _HOME_S: Final = 30.0
 
 @dataclass(slots=True)
 class Kill:
-    """One kill. An election is a term that a partition went up."""
+    """The result of one kill. Each increment of a partition's term counts as one election."""
 
     failover: Failover
     elections_of_led: list[int]

@@ -1,5 +1,7 @@
-"""``python -m benchmarks.liveness``: what clients notice of nodes that die, of a rolling restart,
-and of nodes that come and go."""
+"""Availability benchmark: client impact of crashes, a rolling restart and membership changes.
+
+``python -m benchmarks.liveness``
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Load from processes of their own: wrk where it is installed, else a client in Python."""
+"""Runs load generators in separate processes: wrk if installed, otherwise the Python client."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _GRACE_S: Final = 30.0
 
 @dataclass(slots=True)
 class Measured:
-    """What one or several generators saw. Latencies in microseconds, as a histogram."""
+    """Results of one or more load generators. Latencies are a histogram in microseconds."""
 
     requests: int = 0
     per_second: float = 0.0

@@ -1,9 +1,9 @@
-"""What each loss of docs/disaster.md costs: time, and writes that were acknowledged.
+"""Disaster recovery benchmark: recovery time and lost writes for each case in docs/disaster.md.
 
     python -m benchmarks.losses --vertices 10000 --edges 40000 disk majority
 
-Each gets a cluster of three nodes with a graph, and a client that writes all the while. The
-commands are those of that page, and nobody hesitates: the times of people come on top.
+Each case gets a three-server cluster with a graph, and a client that writes continuously. The
+commands of that page run without delay, so the operator's reaction time is not included.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ ATTEMPT_S: Final = 0.25
 
 
 class Writer:
-    """One write after the other, at whichever of ``urls`` takes it."""
+    """A background client that writes serially, cycling through ``urls``."""
 
     def __init__(self, urls: list[str]) -> None:
         self.urls = urls

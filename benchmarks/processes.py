@@ -1,7 +1,7 @@
-"""What ``--processes`` gives: ``python -m benchmarks.processes``.
+"""Multi-process scaling benchmark for ``--processes``: ``python -m benchmarks.processes``.
 
-By default one machine with one copy of the data, so that a few cores are enough to see it. With
-``--machines 3`` there are three copies, and it takes three times the cores.
+The default is one machine with one replica, so a few cores suffice. ``--machines 3`` uses three
+replicas and needs three times as many cores.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The result as a table for people and as JSON for machines."""
+"""Report of the throughput and failover benchmark, as tables and as JSON."""
 
 from __future__ import annotations
 

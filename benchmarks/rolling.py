@@ -1,7 +1,7 @@
-"""A rolling restart under load: every node is stopped by SIGTERM and started again, in turn.
+"""Rolling restart benchmark: each server in turn gets SIGTERM and is restarted, under load.
 
-A client whose request fails asks the next node, under the same Idempotency-Key. A request is lost
-when each has failed it once. The gap is the longest time without any acknowledged write.
+A client retries a failed request on the next server with the same Idempotency-Key. A request is
+lost once it has failed on every server. The gap is the longest time without an acknowledged write.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _ATTEMPT_S: Final = 5.0
 
 @dataclass(slots=True)
 class Rolling:
-    """What the clients saw. Times in seconds."""
+    """Client-side results of a run. Times are in seconds."""
 
     peak_per_second: float = 0.0
     load_per_second: float = 0.0
@@ -48,7 +48,7 @@ class Rolling:
 
 
 class _Client:
-    """Creates vertices, one after the other, over a connection that it keeps."""
+    """Creates vertices serially over a persistent connection."""
 
     def __init__(self, clients: _Clients, number: int) -> None:
         self._clients = clients
@@ -130,7 +130,7 @@ def _reason(body: bytes) -> str:
 
 
 class _Clients:
-    """All clients; with a ``rate`` they share so many requests a second, else they do not wait."""
+    """All clients. They share ``rate`` requests per second; 0 means no limit."""
 
     def __init__(self, urls: list[str], rate: float = 0.0) -> None:
         self.urls = urls

@@ -1,4 +1,4 @@
-"""One run: rounds in which each system is started fresh, loaded, robbed of its leader, stopped."""
+"""Benchmark driver: each round starts every system fresh, applies load and kills its leader."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _WARM_UP_S: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How much is measured."""
+    """The duration, rounds, connection counts and kills of a run."""
 
     seconds: float = 5.0
     rounds: int = 3
@@ -40,7 +40,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One measurement: operations a second, request latencies in milliseconds, errors."""
+    """One measurement: operations per second, request latencies in milliseconds, and errors."""
 
     per_second: float
     p50_ms: float

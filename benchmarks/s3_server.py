@@ -1,4 +1,4 @@
-"""A server that speaks S3, on this machine: that of moto (``pip install --group s3``)."""
+"""A local S3 server, provided by moto (``pip install --group s3``)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""What a node and a request cost in clusters of several sizes: ``python -m benchmarks.scale``.
+"""Cluster size benchmark of idle and per-request cost: ``python -m benchmarks.scale``.
 
-Three real nodes on this machine tell what an idle one takes of a core, with all there and with one
-dead. Larger clusters are simulated, in one process and under virtual time: what counts there are
-frames between nodes, for the processor time has the simulator's own in it.
+Three real servers give the idle CPU use, with all alive and with one dead. Larger clusters are
+simulated in one process under virtual time. There the meaningful figure is the number of frames
+between servers, because CPU time includes the simulator's overhead.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _HEAD_BYTES: Final = 32
 
 @dataclass(frozen=True, slots=True)
 class Idle:
-    """Of a core, in percent: each node that runs."""
+    """Idle CPU use of each running server, in percent of a core."""
 
     all_there: list[float]
     one_dead: list[float]
@@ -63,8 +63,11 @@ class Idle:
 
 @dataclass(frozen=True, slots=True)
 class Costs:
-    """``idle_*``: a second of one node. The others: frames between all nodes for one request, the
-    mean of several at all of them."""
+    """Costs in a simulated cluster of one size.
+
+    The ``idle_*`` fields are per server and second. The others count the frames between all servers
+    for one request, averaged over requests that are sent to the servers in turn.
+    """
 
     nodes: int
     idle_frames: float
@@ -130,7 +133,7 @@ async def _found(world: World) -> None:
 
 
 class _Sent:
-    """What all nodes have sent."""
+    """Counts the frames and bytes that all servers send."""
 
     def __init__(self, world: World) -> None:
         self.frames = self.bytes = 0

@@ -1,7 +1,8 @@
-"""What a graph takes on the disk of a node, table by table: ``python -m benchmarks.space``.
+"""Disk usage benchmark, by table: ``python -m benchmarks.space``.
 
-RocksDB tells the size of its files, not of the tables in them. So each table is also written to a
-file of its own, compressed in the same way, and the files are shared out as those are.
+RocksDB reports the size of its files, but not of the logical tables in them. Each table is
+therefore also written to its own SST file with the same compression, and the real size is
+apportioned by the sizes of those files.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ _SAME_BYTES: Final = 2 * _MIB
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One table, or what else is in the folder; that has no entries."""
+    """Disk usage of one table, or of other files in the folder, for which ``entries`` is 0."""
 
     name: str
     disk_bytes: float
@@ -71,7 +72,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """A data folder without its reserve."""
+    """Disk usage of a data folder, excluding the reserve file."""
 
     parts: list[Part]
 

@@ -1,4 +1,4 @@
-"""The two systems under test, each three real processes on loopback, behind one small interface."""
+"""The systems under test, Kotoba and etcd: three local processes each, behind one interface."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ DYING_WITH_US: Final = (
 
 
 class Loaded(Protocol):
-    """A cluster of three that can be written and read."""
+    """A three-server cluster that accepts write and read load."""
 
     @property
     def name(self) -> str: ...
@@ -63,7 +63,7 @@ class Loaded(Protocol):
 
 @runtime_checkable
 class System(Loaded, Protocol):
-    """One that can be robbed of its leader too."""
+    """A cluster whose leader can also be killed, to measure failover."""
 
     def all_urls(self) -> list[str]: ...
 
@@ -89,7 +89,7 @@ class System(Loaded, Protocol):
 
 
 class Kotoba:
-    """This cluster, with its defaults; or with TLS for clients and between the nodes."""
+    """A Kotoba cluster with default settings, optionally with client and peer TLS."""
 
     name = "kotoba"
 
@@ -182,7 +182,7 @@ class _Member:
 
 
 class Etcd:
-    """Three members of etcd behind its JSON gateway, with its defaults."""
+    """A three-member etcd cluster with default settings, accessed through its JSON gateway."""
 
     name = "etcd"
 

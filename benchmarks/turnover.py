@@ -1,4 +1,4 @@
-"""A cluster grows from one node to three and to five, and shrinks to three, under load."""
+"""Membership change benchmark: from one server to three, to five and to three, under load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What running nodes take of their machine, as Linux tells it."""
+"""CPU and memory usage of running servers, read from Linux's ``/proc``."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""What the files for Compose say, and the processes that they describe, without an engine: each
-node as its container would run it, with ports and folders of this machine for its own."""
+"""Parses the Compose files and runs their services as local processes, without Docker.
+
+Each server runs as in its container, with local ports and folders substituted.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +33,10 @@ STOP_S: Final = 15
 
 
 class Composed:
-    """The services of some files, the later ones over the earlier ones, as Compose reads them where
-    none of its variables is set."""
+    """The merged services of Compose files, with every variable at its default.
+
+    Later files override earlier ones.
+    """
 
     def __init__(self, files: Sequence[str]) -> None:
         self.services: dict[str, dict[str, Any]] = {}
@@ -64,7 +68,7 @@ def _over(below: dict[str, Any], above: dict[str, Any]) -> dict[str, Any]:
 
 
 class Running:
-    """Services that run as processes; their volumes are folders in ``folder``."""
+    """Compose services run as local processes. Their volumes are subfolders of ``folder``."""
 
     def __init__(self, composed: Composed, folder: Path) -> None:
         self._composed = composed

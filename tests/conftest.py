@@ -1,4 +1,4 @@
-"""For all tests."""
+"""Pytest configuration and fixtures shared by all tests."""
 
 from __future__ import annotations
 

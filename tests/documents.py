@@ -1,11 +1,10 @@
-"""Documents as tests: their console sessions are typed into a shell, and what comes is compared.
+"""Executable documentation: runs a document's console sessions in a shell and compares the output.
 
-A session is all ``console`` blocks of a document, in order. A line that begins with ``$`` is a
-command, indented lines after it belong to it, and the rest is the output that the document shows.
-What differs from run to run (CIDs, times, counts) is made equal on both sides first.
+A session consists of all ``console`` blocks of a document, in order. A line that begins with ``$``
+is a command, indented lines continue it, and the rest is the expected output. Values that vary
+between runs (CIDs, times, counts) are normalized on both sides first.
 
-Blocks of ``sh`` show no output: each of their commands has to succeed, and its test looks at what
-came of it.
+``sh`` blocks show no output: each of their commands must succeed, and the test checks the effect.
 """
 
 from __future__ import annotations
@@ -143,8 +142,11 @@ def _comparable_line(line: str) -> str:
 
 
 class Shell:
-    """bash on a terminal of 80 columns; ``ports`` replaces those that the document names, and
-    ``settings`` are those of all nodes that do not say otherwise."""
+    """A bash session on an 80-column terminal.
+
+    ``ports`` maps the ports in the document to the real ones. ``settings`` are the defaults for
+    every server that the session starts.
+    """
 
     def __init__(self, folder: Path, ports: Mapping[int, int], **settings: object) -> None:
         self._folder = folder

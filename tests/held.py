@@ -1,4 +1,4 @@
-"""Methods that wait until a test lets them go on."""
+"""Blocks a coroutine method until the test releases it."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A shell as on a machine of its own, for documents that name its addresses and its folders.
+"""An isolated shell for testing documents that use fixed addresses and system folders.
 
-It has namespaces for the network and for mounts, which takes root. The addresses of the documents
-are its own, and what it changes in ``/etc``, ``/opt`` and ``/var/lib`` ends with it.
+It has its own network and mount namespaces, which requires root. The documented addresses are local
+to it, and its changes to ``/etc``, ``/opt`` and ``/var/lib`` are discarded at the end.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""What docs/alerts.md has people type works at a node with API keys. ``timedatectl`` is in
-``tests/installed/test_systemd.py``."""
+"""Tests the commands in docs/alerts.md against a server with API keys.
+
+``timedatectl`` is tested in ``tests/installed/test_systemd.py``.
+"""
 
 from __future__ import annotations
 

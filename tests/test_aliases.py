@@ -1,4 +1,4 @@
-"""Old names from the table of aliases behave like their successors."""
+"""Tests that the old names in the alias table behave like their successors."""
 
 import dataclasses
 import importlib

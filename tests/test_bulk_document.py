@@ -1,5 +1,7 @@
-"""What docs/bulk.md has people type does what it says, and so does the import of
-docs/modelling.md. *Refresh* is in ``tests/app/cli/test_update_processes.py``."""
+"""Tests the commands in docs/bulk.md and the import in docs/modelling.md.
+
+The section *Refresh* is tested in ``tests/app/cli/test_update_processes.py``.
+"""
 
 from __future__ import annotations
 

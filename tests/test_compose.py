@@ -1,5 +1,4 @@
-"""The files for Compose and the Dockerfile say what a node understands, and what they describe
-works. No engine is needed to see that."""
+"""Tests the Compose files and the Dockerfile without Docker: valid settings, working services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/from-the-rust-crate.md is true: its program prints what is shown, its names are there."""
+"""Tests docs/from-the-rust-crate.md: the output of its program, and the names that it mentions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What docs/cypher.md shows of the terminal and of drivers happens as it is written."""
+"""Tests the terminal and driver examples in docs/cypher.md."""
 
 from __future__ import annotations
 

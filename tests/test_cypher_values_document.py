@@ -1,4 +1,4 @@
-"""``docs/cypher-values.md`` names every function, and its examples are true."""
+"""Tests that ``docs/cypher-values.md`` lists every function and that its examples are correct."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What docs/disaster.md has people type does what it says."""
+"""Tests the commands in docs/disaster.md."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""No document has a command that nobody runs: each is claimed here, by the test that types it.
+"""Tests that every command in the documentation is claimed by a test that runs it.
 
-A test that types whatever its blocks have claims them whole. One that picks its commands says how
-many there are, so that one more fails here: have it typed, and then count it.
+A test that runs all commands of its blocks claims the blocks as a whole. A test that picks commands
+states their count, so that a new command fails here: add it to the test, then update the count.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ LANGUAGES: Final = {"", "csv", "cypher", "go", "java", "json", "python", "text",
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """``test`` types the commands of ``document`` that are in these blocks, and begin so."""
+    """States that ``test`` runs the commands of ``document`` that match these filters."""
 
     document: str
     test: str

@@ -1,5 +1,7 @@
-"""Every command of ours in the documents can be typed as it stands there. The tests of their
-documents run them too; this one says so in a second."""
+"""Tests that every ``kotoba`` and ``kotoba-cluster`` command in the documentation parses.
+
+The tests of each document also run the commands; this check takes only a second.
+"""
 
 from __future__ import annotations
 

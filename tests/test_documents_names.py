@@ -1,4 +1,4 @@
-"""The documents name files of this repository: each of them is there."""
+"""Tests that every repository file named in the documentation exists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What docs/http-api.md shows happens as it is written, and it leaves out no endpoint."""
+"""Tests the examples in docs/http-api.md, and that it covers every endpoint."""
 
 from __future__ import annotations
 

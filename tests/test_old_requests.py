@@ -1,4 +1,4 @@
-"""Requests that release 333d3b2 accepted get the same answers."""
+"""Tests that requests which release 333d3b2 accepted still get the same responses."""
 
 import httpx
 import pytest

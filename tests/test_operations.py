@@ -1,5 +1,7 @@
-"""What docs/operations.md has people type does what it says; its last section has a test of its own
-(``tests/process/test_recover.py``)."""
+"""Tests the commands in docs/operations.md.
+
+Its last section is tested in ``tests/process/test_recover.py``.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The supported systems and Python versions are stated alike everywhere."""
+"""Tests that the supported systems and Python versions are stated consistently."""
 
 import re
 import subprocess

@@ -1,5 +1,7 @@
-"""``systemd/`` runs a node; docs/production.md has the numbers of this version, and its command for
-many cores makes a cluster. What it installs is in ``tests/installed``."""
+"""Tests the unit in ``systemd/``, the documented version numbers, and docs/production.md.
+
+Of that page, only the multi-core commands run here. ``tests/installed`` covers the installation.
+"""
 
 from __future__ import annotations
 

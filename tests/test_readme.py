@@ -1,4 +1,4 @@
-"""What the README shows happens as it is written."""
+"""Tests the sessions and programs in the README."""
 
 from __future__ import annotations
 

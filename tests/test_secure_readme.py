@@ -1,4 +1,4 @@
-"""*Secure in two minutes*, as the README has it, on addresses of this machine."""
+"""Tests the README section *Secure in two minutes* on local addresses."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Two clusters of real processes: what docs/following.md has people type, and the way with TLS and
-API keys."""
+"""Tests the commands in docs/following.md on two real clusters, and a standby with TLS and keys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What docs/tls.md has people type does what it says, at the addresses that it names."""
+"""Tests the commands in docs/tls.md at the documented addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real nodes take their time: tests look again and again, and not for ever."""
+"""Polls a condition until it holds or a deadline passes."""
 
 from __future__ import annotations
 

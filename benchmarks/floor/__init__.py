@@ -1,1 +1,1 @@
-"""What this machine gives to three Python processes that do the least that can be done."""
+"""Baseline benchmark: the throughput of three Python processes that do the minimum work."""

@@ -1,4 +1,4 @@
-"""``python -m benchmarks.floor``: how near the nodes are to what this machine gives to Python."""
+"""``python -m benchmarks.floor``: compares real servers with minimal Python servers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Three skeletons, to be loaded as three nodes are."""
+"""A cluster of three skeleton servers that takes the same load as a real cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _CREATION: Final = b"POST / HTTP/1.1\r\n\r\n" + orjson.dumps(
 
 
 class Skeletons:
-    """Of ``skeleton.py``, which says what ``bare`` is."""
+    """Three processes of ``skeleton.py``, whose docstring explains ``bare``."""
 
     name = "kotoba"
     """Whose requests it is sent."""

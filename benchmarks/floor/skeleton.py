@@ -1,13 +1,13 @@
-"""A node of no database: what is left of a write and a strong read when all that can go is gone.
+"""Skeleton server: the minimum work of a replicated write and a strong read.
 
-It has the loop, the store and the syncs of a real node. It has no Raft, no partitions, no clock, no
-HTTP parser, no limits, keys or errors: it believes whatever comes, and nothing may ever fail.
+It has the event loop, storage engine and syncs of a real server. It has no Raft, partitions, clock,
+HTTP parser, limits, API keys or error handling: it trusts all input and tolerates no failure.
 
-    a write   goes to both others; all three store and sync it; the second who has makes the answer
-    a read    waits for a word of one other node, asked for after it came
+    write   sent to both peers; all three store and sync it; the second sync triggers the response
+    read    waits for one round trip to a peer that starts after the read arrived
 
-``bare`` stores a request as it comes and gives the same answer to all. Otherwise a write makes a
-vertex, with its block, hash and keys, and a read shows one.
+In ``bare`` mode a request is stored verbatim and the response is constant. Otherwise a write
+creates a vertex, with its block, hash and keys, and a read returns one.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _Answers = list[tuple[Any, bytes]]
 
 
 class Skeleton:
-    """See the module. What comes in one turn of the loop shares frames and a sync."""
+    """One skeleton server. Requests of the same event-loop iteration share frames and a sync."""
 
     def __init__(self, engine: RocksEngine, *, bare: bool) -> None:
         self.peers: list[Any] = []

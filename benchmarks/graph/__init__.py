@@ -1,4 +1,4 @@
-"""A graph of many vertices and edges: how fast it loads, how fast it answers, and whether rightly.
+"""Graph benchmark: import rate, query latency and correctness on a large graph.
 
 ``python -m benchmarks.graph``
 """

@@ -1,4 +1,4 @@
-"""``make bench-graph``."""
+"""Command line of the graph benchmark: ``make bench-graph``."""
 
 from __future__ import annotations
 

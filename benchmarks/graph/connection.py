@@ -1,4 +1,4 @@
-"""HTTP over a bare socket, so that the server is measured and no client."""
+"""Minimal HTTP client on a raw socket, which keeps client overhead out of the measurements."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Answer(NamedTuple):
 
 
 class Connection:
-    """To one node, for one request at a time."""
+    """A connection to one server, with one request in flight at a time."""
 
     def __init__(self, address: str) -> None:
         host, _, port = address.rpartition(":")

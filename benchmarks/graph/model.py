@@ -1,4 +1,4 @@
-"""The graph of the benchmark, the same for the same seed, and what is true of it."""
+"""Deterministic generator and in-memory reference model of the benchmark graph."""
 
 from __future__ import annotations
 
@@ -23,8 +23,10 @@ def name_of(vertex: int) -> str:
 
 @dataclass(slots=True)
 class Graph:
-    """Who follows whom, by preferential attachment (Barabási and Albert 1999): each vertex, as it
-    arrives, follows earlier ones, and who has many edges gets more."""
+    """A follower graph grown by preferential attachment (Barabási and Albert 1999).
+
+    Each new vertex follows earlier ones, and prefers those that already have many edges.
+    """
 
     vertices: int
     edges: list[tuple[int, int]] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""What the benchmark asks, with the right answers: all is made before anything is measured."""
+"""Benchmark queries and their expected results, all computed before the measurement starts."""
 
 from __future__ import annotations
 
@@ -28,8 +28,11 @@ class Question(NamedTuple):
 
 
 class Kind(NamedTuple):
-    """``told`` takes from an answer what has to be ``right``. ``statements`` ask the same as the
-    questions, in Cypher."""
+    """One kind of query.
+
+    ``told`` extracts the value from a response that must equal the question's ``right``.
+    ``statements`` are the Cypher equivalents of ``questions``.
+    """
 
     name: str
     questions: list[Question]
@@ -38,7 +41,7 @@ class Kind(NamedTuple):
 
 
 class Questions:
-    """``count`` of each kind, no two of them about the same vertex."""
+    """Generates ``count`` queries of each kind, each about a different vertex."""
 
     def __init__(self, graph: Graph, cids: Mapping[int, str], count: int) -> None:
         self._graph = graph

@@ -1,4 +1,4 @@
-"""The result as tables for people and as JSON for machines."""
+"""Report of the graph benchmark, as tables and as JSON."""
 
 from __future__ import annotations
 

@@ -1,10 +1,14 @@
-"""Load the graph with ``kotoba import``, then ask one question after the other, one at a time.
+"""Graph benchmark driver: loads the graph with ``kotoba import``, then runs queries serially.
 
-Each kind of question is asked three times. *Cold*: of nodes that were just started, so only what
-earlier questions of the pass have read is in their memory (and their files in the system's).
-*Warm*: the same questions again, of the same nodes. *Written*: once more, each after a write
-elsewhere in the graph, for a snapshot is cheaper while nobody writes. What can be asked in Cypher
-too is asked both ways in turn, warm, so that a slow moment of the machine meets both.
+Each kind of query runs in three passes:
+
+- *Cold*: on restarted servers, whose caches hold only what this pass has read. Their files are
+  still in the operating system's page cache.
+- *Warm*: the same queries again on the same servers.
+- *Written*: each query follows an unrelated write, because a snapshot is cheaper without writes.
+
+Queries with a Cypher equivalent also run warm in both forms, alternately, so that a slow period of
+the machine affects both.
 """
 
 from __future__ import annotations
@@ -47,7 +51,7 @@ _SETTLE_S: Final = 4.0
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How large, and for how long each question is asked."""
+    """The size of the graph, and the limits on each pass."""
 
     vertices: int = 100_000
     edges: int = 500_000
@@ -68,7 +72,7 @@ class Loaded:
 
 @dataclass(slots=True)
 class Pass:
-    """How long each answer took, how many were wrong, and what the nodes had in memory for them."""
+    """Latencies, wrong results, and record cache hits and misses of one pass."""
 
     latencies_ms: list[float] = field(default_factory=list)
     wrong: int = 0
@@ -82,7 +86,7 @@ class Pass:
 
 @dataclass(slots=True)
 class Asked:
-    """One kind of question; ``vertices`` is the median of its answers."""
+    """Results for one kind of query; ``vertices`` is the median result size."""
 
     name: str
     vertices: float

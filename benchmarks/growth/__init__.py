@@ -1,1 +1,1 @@
-"""What a write, a read and an idle second cost as a graph grows, and with more partitions."""
+"""Growth benchmark: write, read and idle CPU cost by graph size and partition count."""

@@ -1,4 +1,4 @@
-"""``python -m benchmarks.growth``: costs and memory by size and by partitions. Linux only."""
+"""``python -m benchmarks.growth``: CPU and memory by size and partition count. Linux only."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The figures as one picture. It needs matplotlib: ``pip install --group charts``."""
+"""Chart of the growth benchmark. Requires matplotlib: ``pip install --group charts``."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""A cluster of each size is filled with vertices; then they are measured in turns, so that a slow
-minute of the machine meets all of them."""
+"""Growth benchmark driver: fills one cluster per size with vertices, then measures them.
+
+The clusters are measured in turn, so that a slow period of the machine affects all of them.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,7 @@ class Size(NamedTuple):
 
 
 class Costs(NamedTuple):
-    """Processor time of all three nodes for a request, and of one node for doing nothing."""
+    """CPU time per request, summed over the three servers, and the CPU use of one idle server."""
 
     write_us: float
     read_us: float
@@ -48,7 +50,7 @@ class Costs(NamedTuple):
 
 
 class Growth(NamedTuple):
-    """``memory``: after so many creations, the MiB of the largest node."""
+    """Results for one size. ``memory`` holds (vertices created, MiB of the largest server)."""
 
     size: Size
     costs: Costs

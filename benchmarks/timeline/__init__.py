@@ -1,1 +1,1 @@
-"""The timeline of a write: which microseconds go where, on three real nodes."""
+"""Write latency breakdown: the time of each step of a write on three real servers."""

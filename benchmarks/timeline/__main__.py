@@ -1,4 +1,4 @@
-"""``python -m benchmarks.timeline``: where the time of a durable write goes."""
+"""``python -m benchmarks.timeline``: prints the latency breakdown of a durable write."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""``python -m benchmarks.timeline.node FILE OPTIONS``: a node that notes when each write comes to
-each step, and leaves that in FILE when it ends.
+"""Instrumented server that timestamps each step of each write and saves them to FILE on exit.
 
-Methods are wrapped from outside, so that nodes at work pay nothing for it.
+``python -m benchmarks.timeline.node FILE OPTIONS``
+
+The methods are wrapped from outside, so production servers have no instrumentation overhead.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _PROPOSED: ContextVar[tuple[int, int] | None] = ContextVar("proposed", default=N
 
 
 class _Notes:
-    """Each of the public methods takes the arguments of the one before which it is called."""
+    """Records timestamps. Each public method runs before a wrapped method, with its arguments."""
 
     def __init__(self) -> None:
         self.stamps: list[Stamp] = []

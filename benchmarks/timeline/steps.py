@@ -1,4 +1,4 @@
-"""The steps of a write, and how long each took, from what the nodes have noted."""
+"""The steps of a write, and their durations computed from the servers' timestamps."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ STEPS: Final = {
 
 
 class Stamp(NamedTuple):
-    """An entry of a log has come to ``step`` at some node. All nodes read one clock."""
+    """The time at which a log entry reached ``step`` on a server. All servers share one clock."""
 
     step: str
     group: int

@@ -1,4 +1,4 @@
-"""The skeletons answer what the load generator asks."""
+"""Tests that the skeleton servers of the baseline benchmark serve the generated load."""
 
 from __future__ import annotations
 

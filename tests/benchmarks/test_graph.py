@@ -1,3 +1,5 @@
+"""Tests the graph benchmark's generator, reference model, queries and report."""
+
 from __future__ import annotations
 
 import csv

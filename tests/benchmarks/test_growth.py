@@ -1,4 +1,4 @@
-"""Costs by size, on a very small graph."""
+"""Tests the growth benchmark on a very small graph."""
 
 from __future__ import annotations
 

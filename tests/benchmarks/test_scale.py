@@ -1,4 +1,4 @@
-"""The figures of clusters of several sizes, from a small one."""
+"""Tests the cluster size benchmark on small simulated clusters."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""Tests the per-table accounting of the disk usage benchmark."""
+
 from __future__ import annotations
 
 import io

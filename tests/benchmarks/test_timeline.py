@@ -1,4 +1,4 @@
-"""The timeline of a write."""
+"""Tests the write latency breakdown."""
 
 from __future__ import annotations
 

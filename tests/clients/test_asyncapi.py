@@ -1,4 +1,4 @@
-"""The AsyncAPI document is one: the schema of its makers says so, which npm has."""
+"""Validates the AsyncAPI document against the official schema from npm."""
 
 from __future__ import annotations
 

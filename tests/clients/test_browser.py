@@ -1,4 +1,4 @@
-"""The client for TypeScript in a real browser, where there is one: Debian calls it ``chromium``."""
+"""Tests the TypeScript client in a real browser. Skipped without ``chromium``."""
 
 from __future__ import annotations
 

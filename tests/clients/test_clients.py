@@ -1,4 +1,4 @@
-"""The clients do what their documents show at a real node, and are generated from what there is."""
+"""Tests the documented Python examples, the client packages, and that generated code is current."""
 
 from __future__ import annotations
 

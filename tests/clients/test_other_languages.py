@@ -1,4 +1,4 @@
-"""Any language: openapi-generator makes clients for Go and Java, and their examples work."""
+"""Tests the documented Go and Java examples with clients made by openapi-generator."""
 
 from __future__ import annotations
 

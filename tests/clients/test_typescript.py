@@ -1,5 +1,7 @@
-"""The client for TypeScript, packed and installed as its users do: its tests, its documents, and a
-program at work while the nodes that it talks to are killed."""
+"""Tests the TypeScript client as a packed and installed package.
+
+Covers its own test suite, its README, and exactly-once behaviour while servers are killed.
+"""
 
 from __future__ import annotations
 

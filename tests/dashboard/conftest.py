@@ -1,5 +1,7 @@
-"""A real browser that looks at real nodes. Debian calls it ``chromium``; without it, or without
-Playwright (``pip install --group browser``), the tests here are skipped."""
+"""Fixtures for the dashboard tests: a real browser and a real cluster.
+
+The tests are skipped without ``chromium`` or Playwright (``pip install --group browser``).
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Takes the pictures of the dashboard that stand in the documents: ``make screenshots``.
+"""Takes the dashboard screenshots for the documentation: ``make screenshots``.
 
-What they show is real: three nodes with the standard library of this Python as a graph, somebody
-who writes, and at the end a node that is killed. ``test_screenshots.py`` does it on a small scale.
+They show a real three-server cluster with Python's standard library as its graph, under write load;
+at the end one server is killed. ``test_screenshots.py`` runs this on a small scale.
 """
 
 from __future__ import annotations

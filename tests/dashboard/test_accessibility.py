@@ -1,4 +1,4 @@
-"""Both pages for people who see little, or have no mouse: what axe-core can tell of it."""
+"""Tests the accessibility of both dashboard pages with axe-core."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Backups are started, watched and stopped in the browser."""
+"""Tests starting, monitoring and stopping backups in the dashboard."""
 
 from __future__ import annotations
 

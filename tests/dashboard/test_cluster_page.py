@@ -1,4 +1,4 @@
-"""The second page: members, where partitions live, and what to do when something is wrong."""
+"""Tests the dashboard's cluster page: members, partition placement and advice on issues."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cypher in the box of the first page."""
+"""Tests Cypher statements in the dashboard's query box."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What somebody sees who has just started a cluster."""
+"""Tests the dashboard on a new, empty cluster."""
 
 from __future__ import annotations
 

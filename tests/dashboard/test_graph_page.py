@@ -1,4 +1,4 @@
-"""The first page: what is in the graph, questions, and changes."""
+"""Tests the dashboard's graph page: contents, queries, editing and live changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster that is closed in the browser, and who may do what in it then."""
+"""Tests API key management in the dashboard, and what each role can see."""
 
 from __future__ import annotations
 

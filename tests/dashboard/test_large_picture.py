@@ -1,4 +1,4 @@
-"""As many nodes as a picture may have."""
+"""Tests the dashboard's graph view with the maximum number of nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The page while members leave and die, the one that has served it among them."""
+"""Tests the dashboard while servers leave or fail, including the one that served the page."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Somebody's own files, loaded while the page is open."""
+"""Tests the dashboard with arbitrary user data, also written while the page is open."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every picture in the documents can be taken anew: here of a small graph, and in a hurry."""
+"""Tests that every screenshot in the documentation can be retaken, using a small graph."""
 
 from __future__ import annotations
 

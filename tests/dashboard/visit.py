@@ -1,4 +1,4 @@
-"""What a person does with the dashboard, and what the page must never do."""
+"""Browser driver for the dashboard tests, with checks that apply to every page."""
 
 from __future__ import annotations
 
@@ -30,8 +30,11 @@ CORE: Final = "document.querySelector('.canvas')?._cyreg?.cy"
 
 
 class Visitor:
-    """Opens pages of the nodes at ``urls``. At the end each of them must have had no error, broken
-    no rule of its Content-Security-Policy, and asked nobody but the nodes."""
+    """Opens dashboard pages of the servers at ``urls``.
+
+    On exit it asserts that no page raised an error, violated its Content-Security-Policy, or sent a
+    request to any other host.
+    """
 
     def __init__(self, browser: Any, urls: Sequence[str]) -> None:
         self._browser = browser

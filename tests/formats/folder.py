@@ -1,8 +1,8 @@
-"""A small data folder of this format, kept for all later versions of the program.
+"""Golden data folders: one small folder per storage format, which later versions must read.
 
-``python -m tests.formats.folder`` makes ``format-N.tar.gz`` where there is none, so once for each
-format, and writes down in ``format-N.txt`` all that is to be read from it. An answer that got a new
-field changes that text, and nothing else may.
+``python -m tests.formats.folder`` creates ``format-N.tar.gz`` if it is missing, so once per format,
+and writes everything that can be read from it to ``format-N.txt``. That text may change only when a
+response gains a field.
 """
 
 from __future__ import annotations

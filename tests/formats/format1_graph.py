@@ -1,5 +1,8 @@
-"""The graph in ``format-1.tar.gz``. Uses only what release 333d3b2 and the current version share,
-so that the release itself can write down the answers that are expected after the migration."""
+"""Writes and reads the graph in ``format-1.tar.gz``.
+
+It uses only the API that release 333d3b2 and the current version share, so that the release itself
+can record the responses that are expected after the migration.
+"""
 
 import asyncio
 import random

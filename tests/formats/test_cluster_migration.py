@@ -1,4 +1,7 @@
-"""The servers of a format-1 cluster that lost power under load migrate separately, and agree."""
+"""Tests that the servers of a format-1 cluster migrate independently and then converge.
+
+The clusters lost power under load.
+"""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""What an earlier version of the program has stored, this one reads."""
+"""Tests that data folders written by earlier versions can still be read."""
 
 from __future__ import annotations
 

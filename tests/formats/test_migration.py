@@ -1,4 +1,8 @@
-"""A format-1 folder opens whole, whenever the migration is interrupted, or is refused unchanged."""
+"""Tests the migration of a format-1 data folder.
+
+The folder either opens with all its data, wherever the migration is interrupted, or is refused and
+left unchanged.
+"""
 
 import errno
 import itertools

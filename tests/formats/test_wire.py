@@ -1,4 +1,4 @@
-"""Nobody changes by accident how things are written down."""
+"""Tests that the storage and wire encodings do not change by accident."""
 
 from __future__ import annotations
 

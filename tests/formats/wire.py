@@ -1,7 +1,7 @@
-"""How things are written down, on disks and between nodes: examples, and the order of all fields.
+"""Golden files for the storage and wire encodings: example bytes, and the order of all fields.
 
-``python -m tests.formats.wire`` writes ``bytes.txt`` and ``fields.txt``. What changes in them is
-what other versions of the program have to cope with (``docs/architecture.md``, *Formats*).
+``python -m tests.formats.wire`` writes ``bytes.txt`` and ``fields.txt``. Any change in them affects
+compatibility with other versions (``docs/architecture.md``, *Formats*).
 """
 
 from __future__ import annotations

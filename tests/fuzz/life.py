@@ -1,4 +1,4 @@
-"""The life of a small cluster, in which its nodes come to ask each other all that they can ask."""
+"""Simulated scenarios that make the servers of a small cluster use every peer RPC."""
 
 from __future__ import annotations
 

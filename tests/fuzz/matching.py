@@ -1,4 +1,4 @@
-"""Small graphs and patterns by chance, and what the patterns match, found by trying everything."""
+"""Random small graphs and Cypher patterns, with a brute-force matcher as the oracle."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _ORDERS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": o
 
 
 class Thing(NamedTuple):
-    """A node, or a relationship with its ends. ``i`` names it; ``k`` is any value."""
+    """A node, or a relationship with its endpoints. ``i`` is its id and ``k`` any value."""
 
     i: int
     labels: tuple[str, ...]
@@ -140,7 +140,7 @@ def _condition(chance: random.Random, names: list[str], depth: int = 2) -> Condi
 
 
 class _Filler(NamedTuple):
-    """What stands in the brackets of a node or a relationship."""
+    """The variable, labels and property inside a node or relationship pattern."""
 
     name: str
     labels: tuple[str, ...]

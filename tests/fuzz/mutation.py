@@ -1,4 +1,4 @@
-"""Bytes and values that are nearly those of honest senders."""
+"""Mutators for fuzzing: small random changes to valid bytes and values."""
 
 from __future__ import annotations
 

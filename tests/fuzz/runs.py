@@ -1,6 +1,6 @@
-"""Runs of a fuzzer, each by its seed, and the node that they are about.
+"""The seeded fuzzing loop, and the in-process server that it tests.
 
-``KOTOBA_FUZZ_SECONDS`` says for how long, ``KOTOBA_FUZZ_FIRST`` with which seed to begin.
+``KOTOBA_FUZZ_SECONDS`` sets the duration and ``KOTOBA_FUZZ_FIRST`` the first seed.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ KEY: Final = "k" * 64
 
 
 class _Faults(logging.Handler):
-    """The errors that a node logs, but that its mesh cannot read what a peer said."""
+    """Collects logged errors, except the mesh's reports of unreadable peer messages."""
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)

@@ -1,4 +1,4 @@
-"""What schemathesis has to be told of the API; its command loads this file."""
+"""Schemathesis hooks for API rules that the schema cannot express. Its command loads this file."""
 
 from __future__ import annotations
 

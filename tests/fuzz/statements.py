@@ -1,4 +1,4 @@
-"""Statements of Cypher by chance: mostly such as the checks let through, so that they run."""
+"""Random Cypher statement generator. Most statements pass semantic analysis and are executed."""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
-"""What clients may send to the port of Bolt: never a bug of ours, never silence after the end,
-nothing for who has no key, and the next honest client is served."""
+"""Fuzzes the Bolt port.
+
+No input may cause an internal error, leave the connection hanging, or return records without a
+valid key. The next valid client must be served.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cypher by chance: no statement ends in a fault of ours, and no plan changes an answer."""
+"""Fuzzes Cypher: no statement causes an internal error, and no plan changes a result."""
 
 from __future__ import annotations
 

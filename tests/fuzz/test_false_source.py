@@ -1,4 +1,4 @@
-"""What a follower is answered may be anything: it says so, and its operator can still empty it."""
+"""Fuzzes a primary's responses: the standby reports invalid ones and can still be emptied."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What whoever reaches a node's port for peers may send: streams, and calls of their own.
+"""Fuzzes the streams and calls of the peer port.
 
-Nothing may be raised but what says that it cannot be read, and the node goes on writing.
+The only permitted errors are those for unreadable input, and the server must still accept writes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What clients may send: never a 500, never silence, and the next honest request works."""
+"""Fuzzes the HTTP API: no status 500, no hang, and the next valid request succeeds."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What a member may send to another: mutants of all that they have said to each other.
+"""Fuzzes peer RPCs with mutations of the messages recorded between servers.
 
-Whatever it was, the node that got it goes on writing and reading, and no bug of ours is in its log.
+The receiving server must still serve writes and reads, and must log no internal error.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ SHUTTING: Final = ("restore.", "follow.")
 
 
 class Corpus:
-    """Some of what was said, by kind: frames, and of requests and calls the bodies."""
+    """Recorded peer traffic by kind: samples of frame bodies, and the bodies of calls."""
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         self.frames: dict[tuple[int, str], list[Any]] = {}

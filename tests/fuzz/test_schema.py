@@ -1,4 +1,4 @@
-"""A node with TLS and API keys does what the OpenAPI document says: schemathesis asks it."""
+"""Tests a server with TLS and API keys against the OpenAPI document, using Schemathesis."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A shell on a machine that systemd runs, as its first process. It takes root, and systemd-nspawn.
+"""A shell in a container that boots systemd as PID 1. Requires root and systemd-nspawn.
 
-The machine has the files of this one, and what it changes of them ends with it. It has none of
-this one's services, its network, or its clock to set; its control groups are below one of its own.
+The container sees the host's files through an overlay that is discarded at the end. It has none of
+the host's services or network and cannot set the clock. It runs under its own control group.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What docs/containers.md and the README say to do with Docker works: ``make test-containers``.
+"""Tests the Docker commands in docs/containers.md and the README: ``make test-containers``.
 
-The commands run in a copy of the repository, as a project of another name, so no container or
-volume of whoever runs them is touched. The image ``kotoba-db-cluster`` is built anew, and the ports
-are those of the documents: they have to be free.
+The commands run in a copy of the repository under another project name, so the user's containers
+and volumes are not touched. The image ``kotoba-db-cluster`` is rebuilt, and the documented ports
+must be free.
 """
 
 from __future__ import annotations

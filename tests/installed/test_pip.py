@@ -1,5 +1,7 @@
-"""What the READMEs say to install works: with the Python of the system, and all libraries from
-their registry. ``make test-install``."""
+"""Tests the installation commands in the READMEs: ``make test-install``.
+
+They run with the system's Python and fetch all libraries from their registries.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The service of docs/production.md, on a machine that systemd runs: ``make test-install``.
-The two other nodes are plain processes of that machine.
+"""Tests the systemd service of docs/production.md in a booted container: ``make test-install``.
 
-Each test finds the service running in a healthy cluster, and all but the last leave it so.
+The other two servers are plain processes in that container. Each test starts with the service
+running in a healthy cluster, and all but the last leave it that way.
 """
 
 from __future__ import annotations

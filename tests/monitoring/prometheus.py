@@ -1,5 +1,7 @@
-"""A real Prometheus for a test: with the configuration and the rules of ``monitoring/``, but in a
-hurry. It looks every second, and its alerts do not wait."""
+"""Runs a real Prometheus with the configuration and rules of ``monitoring/``.
+
+To keep tests short, it scrapes every second and its alerts fire without delay.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +40,11 @@ def promtool(*arguments: str | Path, given: str | None = None) -> None:
 
 
 class Prometheus:
-    """One that finds its targets through ``urls``, nodes of one cluster. ``tls`` is a folder as the
-    volume of that name in containers, where they want keys."""
+    """A Prometheus process that discovers its targets through ``urls``, servers of one cluster.
+
+    For a cluster with TLS and API keys, ``tls`` is a folder laid out like the Compose volume of
+    that name.
+    """
 
     def __init__(self, folder: Path, urls: Sequence[str], tls: Path | None = None) -> None:
         (port,) = free_ports(1)

@@ -1,4 +1,4 @@
-"""What ``monitoring/`` and its page say fits together, and what a node counts."""
+"""Tests that the files in ``monitoring/``, docs/alerts.md and the exported metrics agree."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""A real Prometheus looks at real nodes: alerts fire in what they are named for, and the dashboard
-has something to draw. Grafana itself is not needed: its queries are taken out of the file."""
+"""Tests alerts and Grafana panels with a real Prometheus that scrapes real servers.
+
+Grafana itself is not needed: its queries are read from the dashboard file.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Clients that write and read through the REST API of real nodes, and write down what they saw.
+"""REST clients that record a history of their operations for the linearizability checker.
 
-Each is sequential, asks its nodes in turn, and retries under one Idempotency-Key; its history is
-checked like those of the simulator.
+Each client is sequential, picks a random server for each attempt, and retries with the same
+Idempotency-Key. The history is checked like those of the simulator.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ class _Vertex:
 
 
 class _Unsure(Exception):
-    """Some attempt may have taken effect, or may yet."""
+    """The outcome is unknown: an attempt may have taken effect, or may do so later."""
 
 
 class _NotExecuted(Exception):
-    """Every attempt said for certain that it did nothing."""
+    """Every attempt definitely had no effect."""
 
 
 @dataclass(slots=True)
 class Recorder:
-    """All clients and their common history."""
+    """Runs the clients and holds their shared history."""
 
     urls: Sequence[str]
     seed: int

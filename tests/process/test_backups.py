@@ -1,4 +1,4 @@
-"""Real nodes write backups to a folder and to a server of S3; docs/backup.md is typed."""
+"""Tests backups of real servers to a folder and to S3, and the commands in docs/backup.md."""
 
 from __future__ import annotations
 

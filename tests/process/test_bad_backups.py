@@ -1,5 +1,7 @@
-"""What may go wrong with backups, restores and following gets one sentence from real nodes, and
-harms nothing."""
+"""Tests failures of backup, restore and standby on real servers.
+
+Each failure must produce a one-sentence error and do no harm.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ WITHIN_S: Final = 120.0
 
 
 class Site:
-    """A cluster, and its administrator."""
+    """A cluster, with a client and the ``kotoba`` command to administer it."""
 
     def __init__(self, cluster: LocalCluster, client: Client, said: pytest.CaptureFixture[str]):
         self.cluster = cluster

@@ -1,4 +1,4 @@
-"""Real servers with a damaged file: one of three repairs itself, a single one is recovered."""
+"""Tests file corruption on real servers: self-repair with three, manual recovery with one."""
 
 from __future__ import annotations
 

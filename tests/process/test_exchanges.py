@@ -1,4 +1,4 @@
-"""What nodes know each other by is exchanged while they run: the secret, a certificate."""
+"""Tests rotation of the cluster secret and of certificates on running servers."""
 
 from __future__ import annotations
 

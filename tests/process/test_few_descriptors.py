@@ -1,4 +1,4 @@
-"""A node that may open few files, and clients that hold as many connections as they get."""
+"""Tests a server with a low file descriptor limit under many idle connections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One real node on a disk that is really full: a small file system in memory."""
+"""Tests a real server on a full disk, using a small tmpfs."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def node(cluster: LocalCluster) -> Iterator[Node]:
 
 
 class Node:
-    """The node of the cluster, as a client sees it."""
+    """An HTTP client for the cluster's only server."""
 
     def __init__(self, url: str, http: httpx.Client) -> None:
         self.url = url

@@ -1,4 +1,4 @@
-"""Real processes come and go while clients write: from one node to three, to five, and to three."""
+"""Tests linearizability while a real cluster grows from one server to five and shrinks to three."""
 
 from __future__ import annotations
 

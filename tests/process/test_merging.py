@@ -1,4 +1,4 @@
-"""Two programs load the same nodes at the same time, and one leader after the other is killed."""
+"""Tests that concurrent imports of the same keys create no duplicates while leaders are killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster of the previous release is upgraded, and one server rolled back, under load."""
+"""Tests a rolling upgrade from the previous release under load, with one server rolled back."""
 
 import asyncio
 import io

@@ -1,4 +1,4 @@
-"""Real nodes in network namespaces of their own, and a network between them that is cut."""
+"""Tests linearizability under network partitions, with real servers in network namespaces."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def ip(*arguments: str) -> None:
 
 
 class Network:
-    """A bridge here, and one namespace for each node, connected to it."""
+    """A bridge on the host, connected to one network namespace per server."""
 
     def __init__(self, nodes: int) -> None:
         self.subnet = f"10.213.{os.getpid() % 250 + 1}"
@@ -90,7 +90,7 @@ class Network:
 
 
 class NamespaceCluster(LocalCluster):
-    """A cluster whose nodes live in the namespaces of ``network``."""
+    """A cluster whose servers run in the namespaces of ``network``."""
 
     def __init__(self, network: Network, folder: Path) -> None:
         super().__init__(0, folder=folder, options={"insecure": True})

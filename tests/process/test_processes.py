@@ -1,4 +1,4 @@
-"""``--processes``, with real ones."""
+"""Tests ``--processes``, which runs several servers on one machine, with real processes."""
 
 from __future__ import annotations
 

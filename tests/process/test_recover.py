@@ -1,5 +1,4 @@
-"""A cluster of real processes loses its majority for good, and the commands of
-docs/operations.md recover what is left, as they are written there."""
+"""Tests recovery from permanent quorum loss on real servers, as written in docs/operations.md."""
 
 from __future__ import annotations
 

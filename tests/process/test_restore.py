@@ -1,4 +1,4 @@
-"""Real processes: three nodes are backed up, and five with twice the partitions have that graph."""
+"""Tests restoring a backup of three real servers into five with twice as many partitions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""All nodes are restarted in turn while clients write."""
+"""Tests that a rolling restart under write load loses no request."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Real processes, killed and stopped at random, and the histories that their clients recorded.
+"""Soak test: checks linearizability while real servers are killed and paused at random.
 
-``KOTOBA_SOAK_SECONDS`` says for how long; ``make soak`` gives a minute.
+``KOTOBA_SOAK_SECONDS`` sets the duration; ``make soak`` runs for a minute.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 
 class Trouble:
-    """Kills, stops and restarts random nodes, sometimes two at once."""
+    """Fault injector: kills, pauses and restarts random servers, sometimes several at once."""
 
     def __init__(self, cluster: LocalCluster, seed: int) -> None:
         self.cluster = cluster

@@ -1,4 +1,4 @@
-"""Real nodes send their traces to the collector that the standard variables name."""
+"""Tests that real servers export traces to the collector set by the OpenTelemetry variables."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The public surface keeps everything that a recorded release offered.
+"""Tests that the public API still has everything that a recorded release offered.
 
 Additions pass. For a rename, add a row to ``cluster_core/compat/aliases.py``.
 """

@@ -1,9 +1,9 @@
-"""The openCypher TCK against a node in this process: ``make tck TCK=<folder> [ONLY=<pattern>]``.
+"""Runs the openCypher TCK on an in-process server: ``make tck TCK=<folder> [ONLY=<pattern>]``.
 
-A scenario passes only if columns, rows and side effects are as it says, or the type, phase and
-detail of its error. Time is virtual, so nothing waits, and nothing times out on a busy machine.
-Those that are known to fail are named in ``failing.txt``; any other that fails is a regression, and
-so is a name there that passes.
+A scenario passes only if its columns, rows and side effects match, or the type, phase and detail of
+its error. Time is virtual, so nothing waits or times out on a busy machine. Known failures are
+listed in ``failing.txt``. Any other failure fails the run, and so does a listed scenario that
+passes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Values as the TCK writes them, read without the help of what is tested.
+"""Parser for the TCK's value notation, independent of the code under test.
 
-What is expected and what came are both brought to one text, in which 1 is not 1.0, and the order of
-keys and labels does not count.
+Expected and actual values are converted to a canonical text, in which 1 differs from 1.0 and the
+order of keys and labels is ignored.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The procedures that scenarios declare: each answers from a table."""
+"""Registers the procedures that TCK scenarios declare. Each returns rows from a table."""
 
 from __future__ import annotations
 

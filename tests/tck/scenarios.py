@@ -1,4 +1,4 @@
-"""The scenarios in a folder of the TCK, outlines expanded."""
+"""Loads the scenarios from the TCK's feature files and expands scenario outlines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The runner fails a scenario that is off by anything."""
+"""Tests that the TCK runner fails a scenario on any deviation."""
 
 from __future__ import annotations
 

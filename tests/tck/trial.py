@@ -1,6 +1,7 @@
-"""One scenario, step by step, against a node.
+"""Executes the steps of one TCK scenario against a server.
 
-Side effects are counted by JSON queries before and after, not by what the statement says of itself.
+Side effects are counted with JSON queries before and after the statement, not taken from the
+statement's own counters.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _RAISED: Final = re.compile(r"an? (\w+) should be raised at (.+): (\S+)")
 
 
 class Trial:
-    """``node`` has an empty graph; ``folder`` is that of the TCK."""
+    """One run of a scenario. ``node`` must have an empty graph; ``folder`` holds the TCK."""
 
     def __init__(self, node: KotobaCluster, folder: Path) -> None:
         self._node = node

@@ -1,4 +1,4 @@
-"""What each call does at real nodes."""
+"""Tests the methods of the Python client against real servers."""
 
 from __future__ import annotations
 

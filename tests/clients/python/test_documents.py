@@ -1,4 +1,4 @@
-"""What is written by hand says the same as the OpenAPI document; what is generated is fresh."""
+"""Tests that the Python client matches the OpenAPI document and its generated code is current."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events are certain when they are given out, wherever the stream breaks."""
+"""Tests that the client's changefeed delivers only resolved changes, across reconnections."""
 
 from __future__ import annotations
 

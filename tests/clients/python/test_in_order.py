@@ -1,4 +1,4 @@
-"""Work that is done side by side, and whose results come in order."""
+"""Tests ``in_order``: bounded concurrent work whose results keep the input order."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ AT_ONCE = 4
 
 
 class Worked:
-    """How many were at work at the same time, at most."""
+    """Counts the items taken and the peak concurrency."""
 
     def __init__(self) -> None:
         self.taken = self.now = self.most = 0

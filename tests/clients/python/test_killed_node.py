@@ -1,5 +1,7 @@
-"""A program loads, merges, follows changes and pages while the node that it talks to is killed:
-nothing is missed, and nothing comes twice."""
+"""Tests exactly-once behaviour of the Python client when its server is killed.
+
+Loads, merges, changefeeds and pagination must neither miss nor duplicate anything.
+"""
 
 from __future__ import annotations
 

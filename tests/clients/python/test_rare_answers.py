@@ -1,4 +1,4 @@
-"""What real nodes say too seldom to wait for it."""
+"""Tests the Python client with mocks of responses that real servers rarely produce."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whom a client asks, and when again."""
+"""Tests request routing and the retry policy of the Python client."""
 
 from __future__ import annotations
 

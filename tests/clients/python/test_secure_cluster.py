@@ -1,4 +1,4 @@
-"""With TLS and API keys, also where a write has to go to another node."""
+"""Tests the Python client with TLS and API keys, including writes led by another server."""
 
 from __future__ import annotations
 

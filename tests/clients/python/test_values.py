@@ -1,4 +1,4 @@
-"""Values of Python there and back."""
+"""Tests the Python client's JSON encoding of values, operations and conditions."""
 
 from __future__ import annotations
 
