@@ -52,4 +52,4 @@ def _is_source_folder(spec: "ModuleSpec") -> bool:
     return spec.origin is None and bool(folders) and ours
 
 
-sys.meta_path.insert(0, _Hook())  # type: ignore[arg-type]
+sys.meta_path.insert(0, _Hook())

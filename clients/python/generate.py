@@ -214,7 +214,7 @@ SPOKEN: Final = (
     (r"\baclose\b", "close"),
     (r"\b_async\b", "_sync"),
 )
-BY_HAND: Final = ("__init__.py", "gateway/websockets.py", "world.py")
+BY_HAND: Final = ("__init__.py", "sockets.py", "world.py")
 """Modules that differ between threads and asyncio, and are therefore not generated."""
 
 

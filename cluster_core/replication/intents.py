@@ -140,8 +140,8 @@ class IntentIndex:
     ) -> Intent | None:
         """An intent on one of ``names`` that was prepared at or below ``timestamp``, if any.
 
-        If ``names`` is None, any intent counts except read-only ones and, with ``skip_detach_locks``,
-        those that only lock edges.
+        If ``names`` is None, any intent counts except read-only ones and, with
+        ``skip_detach_locks``, those that only lock edges.
         """
         if not self._intents:
             return None

@@ -4,8 +4,8 @@ No protocol can decide this, because a partitioned minority looks the same from 
 survivors. An operator asserts that the lost servers will not return, and stops all survivors:
 
 1. Each survivor's store is *inspected* (``inspection.py``).
-2. A pure function *plans* the new cluster once, from all inspections (``planning.py``). The plan says
-   which replicas continue and what may be lost.
+2. A pure function *plans* the new cluster once, from all inspections (``planning.py``). The plan
+   says which replicas continue and what may be lost.
 3. Each survivor's store is *rewritten* in one atomic write (``rewrite.py``), and starts normally.
 
 The result is an ordinary :class:`~cluster_core.topology.membership.bootstrap.InitialCluster` of the

@@ -95,8 +95,8 @@ def follower_silent(facts: Facts) -> Iterator[Issue]:
             yield Issue(
                 code="follower_silent",
                 severity="warning",
-                summary=f"the standby {pin.name.removeprefix(STANDBY_PIN_PREFIX)} has not confirmed the "
-                f"last {duration(pin.age_s)}",
+                summary=f"the standby {pin.name.removeprefix(STANDBY_PIN_PREFIX)} has not "
+                f"confirmed the last {duration(pin.age_s)}",
                 action="Check there whether it is still copying, is blocked, or was promoted",
                 command="kotoba standby status",
             )

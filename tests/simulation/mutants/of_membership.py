@@ -20,7 +20,7 @@ from cluster_core.topology.membership.gossip import Gossip
 from tests.cluster_core.topology.membership.forming_schedules import World
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.elections import fail_over
-from tests.simulation.schedules.restart_fence import HASTY, be_deaf_to_a_node
+from tests.simulation.schedules.failure_detection import HASTY, be_deaf_to_a_node
 from tests.simulation.schedules.stores import (
     come_back_with_a_new_disk,
     crash_while_others_agree,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.harness.world import play
-from tests.simulation.schedules.restart_fence import (
+from tests.simulation.schedules.failure_detection import (
     HASTY,
     be_deaf_to_a_node,
     cut_a_pair,

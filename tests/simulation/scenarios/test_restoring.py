@@ -21,7 +21,7 @@ from cluster_core.jobs.ingest import external_sort, sst_builder
 from tests.cluster_core.jobs.archive.examples import created
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.schedules import restoring, successors
-from tests.simulation.schedules.past_reads import shelve
+from tests.simulation.schedules.backup_history import shelve
 from tests.simulation.schedules.restoring import (
     FORGETFUL,
     backed_up,

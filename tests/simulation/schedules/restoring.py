@@ -47,7 +47,7 @@ from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
-from tests.simulation.schedules.past_reads import Past, shelve
+from tests.simulation.schedules.backup_history import Past, shelve
 from tests.simulation.schedules.steps import (
     AT_HOME_S,
     HeldUp,

@@ -50,5 +50,6 @@ class VotersRemember:
                         f"group {group}: {node.node} removed replica {voter}, which votes"
                     )
             assert not replica_record.here or replica_record.here > replica_record.removed, (
-                f"group {group}: {node.node} has replica {replica_record.here}, which it had removed"
+                f"group {group}: {node.node} has replica {replica_record.here}, "
+                "which it had removed"
             )
