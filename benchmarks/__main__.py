@@ -31,7 +31,7 @@ def main(
     tls: Annotated[bool, typer.Option(help="Measure the cluster with TLS as well.")] = False,
     json: Annotated[Path | None, typer.Option(help="Write all samples to this file.")] = None,
 ) -> None:
-    """Measure a cluster of three nodes on this machine."""
+    """Benchmark a local cluster of three servers."""
     plan = _QUICK if quick else Plan()
     plan = replace(
         plan,
@@ -56,7 +56,7 @@ def main(
 
 
 def _progress(console: Console) -> Callable[[str], None]:
-    """What is going on: one line that changes on a terminal, else nothing but new rounds."""
+    """Return a progress callback: a status line on a terminal, otherwise lines on stderr."""
     if not console.is_terminal:
         return lambda text: print(text, file=sys.stderr, flush=True)
     status = console.status("")

@@ -30,7 +30,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 READY_S: Final = 120.0
 LOAD_S: Final = 2.0
-"""Load comes in stretches of this length."""
+"""Load is applied in intervals of this length."""
 
 
 def _kotoba(cluster: LocalCluster, *arguments: str) -> str:
@@ -57,7 +57,7 @@ def _told(stretches: list[Measured]) -> str:
 
 
 def _under_load(cluster: LocalCluster, connections: int, *arguments: str) -> str:
-    """A backup, as a line."""
+    """Take a backup under write load and return a line of results."""
     with ThreadPoolExecutor(1) as beside:
         began = time.monotonic()
         backing_up = beside.submit(
@@ -88,7 +88,7 @@ def main(
     s3: Annotated[bool, typer.Option(help="Also to moto's server.")] = True,
     restore: Annotated[bool, typer.Option(help="Also restore the last one.")] = True,
 ) -> None:
-    """Load a graph into three nodes, and back it up while clients write."""
+    """Load a graph into three servers, and back it up while clients write."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (folder / "backups").mkdir()

@@ -25,7 +25,7 @@ Request = Callable[[], bytes]
 
 
 def make_requests(mode: str, seed: str, names: list[str], host: str) -> Request:
-    """The function that makes the next request of a mode."""
+    """Return a function that builds the next request for ``mode``."""
     unique = _unique(seed)
     choice = random.Random(int(seed, 16)).choice
 
@@ -79,7 +79,7 @@ class _Load:
         self.ends = 0.0
 
     async def run(self, connections: int, seconds: float) -> float:
-        """How long it took in fact."""
+        """Apply the load and return the elapsed seconds."""
         began = time.perf_counter()
         self.ends = began + seconds
         await asyncio.gather(*(self._connection() for _ in range(connections)))
@@ -109,7 +109,7 @@ class _Load:
 
 
 async def _read_answer(reader: asyncio.StreamReader) -> int:
-    """Read one answer to its end; its status."""
+    """Read one whole response and return its status."""
     head = await reader.readuntil(b"\r\n\r\n")
     lines = head.lower().split(b"\r\n")
     length = next((line[15:] for line in lines if line.startswith(b"content-length:")), None)
@@ -127,7 +127,7 @@ def main(arguments: list[str]) -> None:
         place.hostname or "127.0.0.1",
         place.port or 80,
         make_requests(mode, seed, names, place.netloc),
-        # As wrk does, it takes any certificate.
+        # Like wrk, accept any certificate.
         ssl._create_unverified_context() if place.scheme == "https" else None,
     )
     took = asyncio.run(load.run(int(connections), float(seconds)))

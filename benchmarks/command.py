@@ -11,7 +11,7 @@ __all__ = ["say", "start"]
 
 
 def say(text: str) -> None:
-    """What happens, beside the results on stdout."""
+    """Print progress to stderr; stdout is for results."""
     print(text, file=sys.stderr, flush=True)
 
 

@@ -17,9 +17,9 @@ from benchmarks.systems import System
 __all__ = ["Failover", "measure_failover"]
 
 _CONNECTIONS: Final = 48
-"""More than the partitions that one node leads, for each may hold one client back."""
+"""More than the partitions that one server leads, because each can block one client."""
 _ATTEMPT_S: Final = 0.25
-"""How long a client waits before it asks again; a hanging request costs at most this."""
+"""The timeout of one attempt, and so the most that a hanging request can cost."""
 _BEFORE_S: Final = 1.0
 _AFTER_S: Final = 20.0
 
@@ -31,9 +31,9 @@ class Failover:
     first: float | None = None
     """The first acknowledged write that was sent after the kill."""
     first_orphaned: float | None = None
-    """The first such write to what the dead node led. One leader for all: the same as ``first``."""
+    """The first such write to a partition that the victim led. With one leader, ``first``."""
     all_orphaned: float | None = None
-    """When all that the dead node led had acknowledged such a write."""
+    """The time by which every partition that the victim led had acknowledged such a write."""
 
 
 @dataclass(slots=True)
@@ -46,7 +46,7 @@ class _Clients:
 
     async def run(self, number: int) -> None:
         prefix = secrets.token_hex(4)
-        # A client of its own for each: httpx looks at all connections of one for each request.
+        # One httpx client per writer, because httpx scans its whole pool on every request.
         async with httpx.AsyncClient(timeout=_ATTEMPT_S, trust_env=False, verify=False) as http:
             count = 0
             while not self.stopping:
@@ -54,7 +54,7 @@ class _Clients:
                 count += 1
 
     async def _write(self, http: httpx.AsyncClient, prefix: str, count: int, turn: int) -> None:
-        """One write, tried at one node after the other until it is acknowledged."""
+        """Retry one write on each server in turn until it is acknowledged."""
         path, body = self.system.write_request(f"{prefix}{count:08x}")
         headers = {"Idempotency-Key": f"{prefix}-{count}"}
         sent = time.monotonic()
@@ -71,9 +71,9 @@ class _Clients:
 
 
 def measure_failover(system: System, while_dead: Callable[[], None] | None = None) -> Failover:
-    """Kill the leader under writes to the other nodes, see when they go on, and revive it.
+    """Kill the leader while clients write to the other servers, time the outage, and restart it.
 
-    ``while_dead`` is called when all is over but the revival.
+    ``while_dead`` is called after the measurement and before the restart.
     """
     victim = system.leader()
     result = asyncio.run(_measure(system, victim))

@@ -51,7 +51,7 @@ class Cost(NamedTuple):
 
 
 def write_files(folder: Path, vertices: int, edges: int) -> list[str]:
-    """People who know each other; the options that import them."""
+    """Write CSV files of people and their edges, and return the options that import them."""
     chance = random.Random(0)
     people, knows = folder / "people.csv", folder / "knows.csv"
     with people.open("w") as stream:
@@ -67,7 +67,7 @@ def write_files(folder: Path, vertices: int, edges: int) -> list[str]:
 
 
 def measure(cluster: LocalCluster, *arguments: str) -> Cost:
-    """Of ``kotoba`` with ``arguments``."""
+    """Run ``kotoba`` with ``arguments`` and return its cost."""
     began, command, nodes = time.monotonic(), _children_s(), sum(cpu_s(cluster))
     asked, steps = [*_KOTOBA, f"--url={cluster.urls[0]}", *arguments], []
     with subprocess.Popen(asked, env=node_environment(), stdout=subprocess.DEVNULL) as running:
@@ -100,7 +100,7 @@ def main(
     online: Annotated[bool, typer.Option(help="Also import without --bulk.")] = True,
     restore: Annotated[bool, typer.Option(help="Also back up, and restore elsewhere.")] = True,
 ) -> None:
-    """Load the same files into new clusters, in each way."""
+    """Load the same data into new clusters by bulk load, restore and online import."""
     rows = vertices + edges
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)

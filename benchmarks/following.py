@@ -49,7 +49,7 @@ def _seconds_until(is_so: Callable[[], bool], *, asking: str | None = None) -> f
 async def _under_load(
     source: list[str], follower: str, rate: int, batch: int, seconds: float
 ) -> tuple[int, list[float]]:
-    """How many were written, and the lag in seconds, five times a second."""
+    """Return the achieved write rate, and the lag in seconds sampled five times per second."""
     began, written, lags = time.monotonic(), 0, []
 
     async def write() -> None:
@@ -79,7 +79,7 @@ def main(
     seconds: Annotated[float, typer.Option(min=1)] = 20.0,
     nodes: Annotated[int, typer.Option(min=1, help="Of each cluster.")] = 3,
 ) -> None:
-    """Follow under load, switch, then kill the source and promote."""
+    """Replicate to a standby under load, switch over, then kill the primary and promote."""
     port = free_run(2 * nodes)
     east, west = (
         [f"http://{HOST}:{first + number}" for number in range(nodes)]

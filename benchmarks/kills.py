@@ -14,7 +14,7 @@ from kotoba_client import Client
 __all__ = ["Kill", "measure_kills"]
 
 _HOME_S: Final = 30.0
-"""In which leaderships have to be back at the first choice of their partitions."""
+"""The longest wait for leaders to return to their preferred servers."""
 
 
 @dataclass(slots=True)
@@ -23,12 +23,12 @@ class Kill:
 
     failover: Failover
     elections_of_led: list[int]
-    """Of each partition that the dead node led."""
+    """Elections in each partition that the killed server led."""
     elections_of_others: list[int]
 
 
 def measure_kills(count: int, say: Callable[[str], None]) -> list[Kill]:
-    """Kill the leader of the meta group ``count`` times, each time with everybody at home."""
+    """Kill the meta group's leader ``count`` times, each time after leaders have settled."""
     system = Kotoba()
     kills: list[Kill] = []
     try:
@@ -57,7 +57,7 @@ def _measure(system: Kotoba) -> Kill:
 
 
 def _partitions(url: str) -> list[dict[str, Any]]:
-    """As this very node sees them: no other is asked."""
+    """Return the partitions as this server sees them, without retrying on another."""
     with Client(url, timeout_s=0) as db:
         return list(db.request("GET", "/v1/partitions")["partitions"])
 
@@ -67,7 +67,7 @@ def _terms(url: str) -> dict[int, int]:
 
 
 def _wait_for_home(urls: Sequence[str]) -> None:
-    """Until every partition is led by the first of its preferred nodes."""
+    """Wait until every partition is led by its most preferred server."""
     deadline = time.monotonic() + _HOME_S
     while time.monotonic() < deadline:
         if all(one["leader"] == one["preferred"][0] for one in _partitions(urls[0])):

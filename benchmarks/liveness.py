@@ -31,7 +31,7 @@ def main(
     ] = True,
     json: Annotated[Path | None, typer.Option(help="Write all samples to this file.")] = None,
 ) -> None:
-    """Measure three nodes with 64 partitions on this machine."""
+    """Measure a local cluster of three servers with 64 partitions."""
     document: dict[str, Any] = {}
     if kills:
         killed = measure_kills(kills, say)
@@ -50,7 +50,7 @@ def main(
 
 
 def kill_lines(kills: Sequence[Kill]) -> list[str]:
-    """Medians and worst cases, in words."""
+    """Format the medians and worst cases."""
     of_led = Counter(count for kill in kills for count in kill.elections_of_led)
     of_others = Counter(count for kill in kills for count in kill.elections_of_others)
     in_one = of_led[1] / max(1, of_led.total())
@@ -76,7 +76,7 @@ def _spread(times: Sequence[float | None]) -> str:
 
 
 def load_lines(what: str, rolling: Rolling) -> list[str]:
-    """What clients saw of it."""
+    """Format the client-side results of a run."""
     return [
         f"{what} under {rolling.load_per_second:,.0f} writes/s, half of "
         f"{rolling.peak_per_second:,.0f}:",

@@ -16,7 +16,7 @@ from typing import Final
 __all__ = ["BATCH", "Measured", "generator_name", "parse_generator", "run_load", "split"]
 
 BATCH: Final = 32
-"""Operations in one request of the batch modes; load.lua and client.py say the same."""
+"""Operations per request in the batch modes. load.lua and client.py use the same number."""
 _SCRIPT: Final = Path(__file__).with_name("load.lua")
 _GRACE_S: Final = 30.0
 
@@ -28,9 +28,9 @@ class Measured:
     requests: int = 0
     per_second: float = 0.0
     refused: int = 0
-    """Answers with a status of 400 or more."""
+    """Responses with status 400 or higher."""
     broken: int = 0
-    """Requests without an answer."""
+    """Requests that got no response."""
     latencies: Counter[int] = field(default_factory=Counter)
 
     def __iadd__(self, other: Measured) -> Measured:
@@ -55,7 +55,7 @@ class Measured:
 
 
 def generator_name() -> str:
-    """What makes the load on this machine."""
+    """Return the name of the load generator that will be used."""
     return "wrk" if shutil.which("wrk") else "a Python client"
 
 
@@ -67,7 +67,7 @@ def run_load(
     seconds: float,
     names: Path | None = None,
 ) -> Measured:
-    """Drive ``mode`` with ``connections`` connections spread over ``urls``; what was measured."""
+    """Run ``mode`` on ``connections`` connections spread over ``urls`` and sum the results."""
     running = [
         subprocess.Popen(
             _command(mode, url, share, seconds, names), stdout=subprocess.PIPE, text=True
@@ -107,10 +107,10 @@ def _command(
 
 
 def parse_generator(output: str) -> Measured:
-    """What a generator wrote: one ``@total`` line, and one ``@latency`` line a value.
+    """Parse a generator's output: one ``@total`` line, and one ``@latency`` line per value.
 
-    ``@total requests microseconds refused broken``; ``@latency microseconds times``. Whatever else
-    wrk prints is for people.
+    The formats are ``@total requests microseconds refused broken`` and
+    ``@latency microseconds times``. Other output of wrk is ignored.
     """
     measured = Measured()
     found = False

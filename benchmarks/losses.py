@@ -29,7 +29,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 WRITE_EVERY_S: Final = 0.01
 ATTEMPT_S: Final = 0.25
-"""How long the client waits before it asks another node."""
+"""How long the client waits before it tries another server."""
 
 
 class Writer:
@@ -41,7 +41,7 @@ class Writer:
         self._stops = threading.Event()
         self._thread = threading.Thread(target=self._write, daemon=True)
         self._thread.start()
-        time.sleep(2)  # a loss is to meet writes that are in full flow
+        time.sleep(2)  # the failure should hit a steady stream of writes
 
     def _write(self) -> None:
         with httpx.Client(timeout=ATTEMPT_S, trust_env=False) as http:
@@ -56,7 +56,7 @@ class Writer:
                         self._acknowledged[number] = time.monotonic()
 
     def end(self) -> str:
-        """What it has suffered, once it gets on again."""
+        """Wait until writes resume, stop, and report the longest pause and the lost writes."""
         before = len(self._acknowledged)
         _seconds_until(lambda: len(self._acknowledged) > before)
         self._stops.set()
@@ -77,7 +77,7 @@ def _seconds_until(is_so: Callable[[], bool], began: float | None = None) -> flo
 
 
 def _whole_again(cluster: LocalCluster, began: float) -> str:
-    """Each node finds nothing wrong, and sees nothing move."""
+    """Wait until no server reports an issue, or a moving or under-replicated partition."""
 
     def is_whole(url: str) -> bool:
         issues, status = (httpx.get(f"{url}/v1/{path}").json() for path in ("issues", "status"))
@@ -99,7 +99,7 @@ def _beside(cluster: LocalCluster, **options: object) -> Iterator[LocalCluster]:
 def node(cluster: LocalCluster) -> str:
     writer = Writer(cluster.urls)
     cluster.kill("node3")
-    time.sleep(5)  # it is down for so long, and has writes to catch up with
+    time.sleep(5)  # downtime, so that it has writes to catch up on
     began = time.monotonic()
     cluster.start("node3")
     return f"{_whole_again(cluster, began)} from its start; {writer.end()}"
@@ -171,7 +171,7 @@ def main(
     vertices: Annotated[int, typer.Option(min=1)] = 10_000,
     edges: Annotated[int, typer.Option(min=0)] = 40_000,
 ) -> None:
-    """Lose each, and do what docs/disaster.md says."""
+    """Cause each failure, and recover as docs/disaster.md describes."""
     if unknown := set(losses or ()) - LOSSES.keys():
         raise typer.BadParameter(f"there is no loss {min(unknown)}")
     for loss in losses or LOSSES:

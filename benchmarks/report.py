@@ -21,7 +21,7 @@ from benchmarks.run import Plan, Sample, Series
 __all__ = ["as_json", "print_report"]
 
 _WIDE: Final = 100
-"""Columns of a terminal that has room for the ranges."""
+"""The terminal width from which the ranges are shown."""
 _TITLES: Final = {
     "write": "durable writes",
     "batch": f"same, {BATCH} a request",
@@ -154,7 +154,7 @@ def _errors(results: dict[str, Series]) -> list[str]:
 
 
 def as_json(results: dict[str, Series], plan: Plan, etcd: str | None) -> dict[str, Any]:
-    """Everything that was measured, each sample by itself."""
+    """Return all results, including every individual sample."""
     return {
         "plan": asdict(plan),
         "machine": {

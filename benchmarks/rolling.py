@@ -42,7 +42,7 @@ class Rolling:
     slowest: float = 0.0
     """The slowest request, its retry included."""
     gap_at: str = ""
-    """What was going on at the longest gap."""
+    """The phase in which the longest gap occurred."""
     reasons: dict[str, int] = field(default_factory=dict)
     """Why requests were retried, and why they were lost."""
 
@@ -82,7 +82,7 @@ class _Client:
         self._hang_up()
 
     async def _try(self, key: str) -> str:
-        """Empty when the write was acknowledged, else why not."""
+        """Return the reason for a failure, or an empty string if the write was acknowledged."""
         try:
             async with asyncio.timeout(_ATTEMPT_S):
                 status, body = await self._post(key)
@@ -122,7 +122,7 @@ class _Client:
 
 
 def _reason(body: bytes) -> str:
-    """What a problem document says; a server that is not ours may say something else."""
+    """Return the detail of a problem document, or the start of any other body."""
     try:
         return str(orjson.loads(body)["detail"])
     except (orjson.JSONDecodeError, KeyError):
@@ -155,12 +155,14 @@ class _Clients:
         finally:
             self.stopping = True
             await asyncio.gather(*tasks)
-            await asyncio.sleep(0)  # in which the connections close
+            await asyncio.sleep(0)  # let the connections close
 
 
 def measure_rolling(say: Callable[[str], None], *, settle_s: float = 3.0) -> Rolling:
-    """Restart all nodes of a new cluster under half of the load that it takes at most, each
-    ``settle_s`` after the one before is back: by then leaderships go home to it."""
+    """Restart each server of a new cluster under half of its peak load.
+
+    After each restart, wait ``settle_s`` so that leadership can return to that server.
+    """
     with LocalCluster(3) as cluster:
         cluster.wait_ready(_READY_S)
         return asyncio.run(_measure(cluster, say, settle_s))
@@ -188,8 +190,10 @@ Mark = Callable[[str], None]
 async def under_half_load(
     cluster: LocalCluster, say: Callable[[str], None]
 ) -> AsyncIterator[tuple[Mark, Rolling]]:
-    """Clients write at half of the rate that ``cluster`` takes at most. What they saw is there when
-    the block has ended; ``mark`` says what goes on in it."""
+    """Write to ``cluster`` at half of its peak rate for the duration of the block.
+
+    Yields ``mark``, which labels the current phase, and the result, which is filled in on exit.
+    """
     say("finding the peak")
     peak = _Clients(cluster.urls)
     async with peak.at_work():

@@ -32,7 +32,7 @@ class Plan:
     kills: int = 2
 
     def loads(self) -> Iterator[tuple[Kind, int]]:
-        """What is driven in each round, reads first: they ask for what was loaded just before."""
+        """Yield the loads of a round. Reads come first, right after their data is preloaded."""
         yield from (("read", count) for count in self.connections)
         yield from (("write", count) for count in self.connections)
         yield from (("batch", count) for count in self.batch_connections)
@@ -60,7 +60,7 @@ class Series:
 def run_rounds(
     systems: Mapping[str, Callable[[], Loaded]], plan: Plan, say: Callable[[str], None]
 ) -> dict[str, Series]:
-    """Measure each system in each round, in turn, so that a slow minute meets all of them."""
+    """Measure the systems in turn in each round, so that a slow period affects all of them."""
     results = {name: Series() for name in systems}
     for number in range(1, plan.rounds + 1):
         for name, make in systems.items():
@@ -95,7 +95,7 @@ def _load(system: Loaded, kind: Kind, connections: int, seconds: float, names: P
         seconds=seconds,
         names=names if kind == "read" else None,
     )
-    # A pause, so that what one load leaves in queues is not counted to the next.
+    # Let queues drain, so that one load's backlog is not charged to the next.
     time.sleep(0.3)
     return _sample(measured, BATCH if kind == "batch" else 1)
 

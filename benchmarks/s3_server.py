@@ -21,7 +21,7 @@ START_S: Final = 60.0
 
 @contextmanager
 def s3_server() -> Iterator[dict[str, str]]:
-    """It has ``BUCKET``, in memory. Yields the environment of those who are to use it."""
+    """Run an in-memory server with ``BUCKET``, and yield the environment for its clients."""
     (port,) = free_ports(1)
     endpoint = f"http://127.0.0.1:{port}"
     command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]

@@ -41,16 +41,16 @@ REQUESTS: Final = 20
 
 _READY_S: Final = 300.0
 _SETTLE_S: Final = 4.0
+"""Time for leaders to reach their preferred servers and for groups to become quiescent."""
 _BOOTSTRAP_S: Final = 15.0
-"""Until a new node is idle: it makes a first pass over the history of each partition."""
-"""By then leaderships are at home, and groups at rest."""
+"""Time until a new server is idle: it first scans the history of each partition."""
 _REST_S: Final = 2.0
 _PAUSE_S: Final = 0.05
-"""What a request leaves to be said after its answer is said by then."""
+"""Long enough for the messages that follow a response to be sent."""
 
 _BEAT: Final = b"beat"
 _HEAD_BYTES: Final = 32
-"""Of a frame: the name of what is asked is in them."""
+"""The length of the frame prefix that contains the method name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,13 +74,13 @@ class Costs:
     idle_kb: float
     idle_cpu: float
     read: float
-    """Of one vertex, strong."""
+    """A strong read of one vertex."""
     snapshot: float
-    """Of all partitions, strong."""
+    """A strong read of all partitions."""
     write: float
 
 
-# Real nodes.
+# Real servers.
 
 
 def measure_idle(seconds: float, say: Callable[[str], None]) -> Idle:
@@ -96,7 +96,7 @@ def measure_idle(seconds: float, say: Callable[[str], None]) -> Idle:
         return Idle(all_there, core_percent(cluster, seconds))
 
 
-# Simulated ones.
+# Simulated servers.
 
 
 def simulate(nodes: int, partitions: int = PARTITIONS) -> Costs:
@@ -114,8 +114,10 @@ def simulate(nodes: int, partitions: int = PARTITIONS) -> Costs:
 
 
 async def _found(world: World) -> None:
-    """Let the disks remember a cluster: a hundred nodes that ask each other who they are would take
-    most of the time."""
+    """Write a bootstrapped cluster to the disks.
+
+    A real bootstrap of a hundred servers would take most of the run time.
+    """
     engines = [MemoryEngine(node.disk) for node in world.nodes]
     identities = [
         await Identity.load(engine, node.name, world.random)
@@ -138,7 +140,7 @@ class _Sent:
     def __init__(self, world: World) -> None:
         self.frames = self.bytes = 0
         self.for_requests = 0
-        """Frames that are no beats: at rest there are hardly any others."""
+        """Frames other than heartbeats. An idle cluster sends almost none."""
         world.network.on_frame = self._note
 
     def _note(self, frame: bytes) -> None:
@@ -179,7 +181,7 @@ async def _measure(world: World) -> Costs:
 
 
 async def _frames_of(world: World, request: Callable[[SimNode], Awaitable[None]]) -> float:
-    """Until it is answered."""
+    """Return the mean number of frames sent between a request and its response."""
     taken = []
     for number in range(REQUESTS):
         await asyncio.sleep(_PAUSE_S)
@@ -189,7 +191,7 @@ async def _frames_of(world: World, request: Callable[[SimNode], Awaitable[None]]
     return mean(taken)
 
 
-# What it says.
+# Output.
 
 
 def idle_lines(idle: Idle) -> list[str]:
@@ -213,7 +215,7 @@ def main(
     seconds: Annotated[float, typer.Option(help="Of real idling; 0: none.")] = 20.0,
     json: Annotated[Path | None, typer.Option(help="Write the figures to this file.")] = None,
 ) -> None:
-    """Idle nodes, and frames for each request. A hundred nodes take some minutes and 2 GB."""
+    """Measure idle cost and frames per request. 100 servers take some minutes and 2 GB."""
     document: dict[str, Any] = {}
     if seconds:
         idle = measure_idle(seconds, say)

@@ -49,15 +49,16 @@ _KINDS: Final = {True: "vertices", False: "edges"}
 _READY_S: Final = 60.0
 _LOAD_S_MAX: Final = 1_800.0
 _RETENTION_MS: Final = 60_000
-"""Instead of a day. Each sixteenth of it costs every partition an entry of its log."""
+"""Replaces the default of a day. Every sixteenth of it costs each partition one log entry."""
 _REST_S: Final = 300.0
-"""A folder that has stayed the same for so long is at rest. The engine tidies up every two minutes,
-or later where that takes it seconds (``storage/compaction.py``)."""
+"""A folder whose size is stable for this long has settled. The engine compacts every two minutes,
+or less often if that takes seconds (``storage/compaction.py``).
+"""
 _REST_S_MAX: Final = 900.0
 _LOOK_S: Final = 5.0
 _MIB: Final = 1 << 20
 _SAME_BYTES: Final = 2 * _MIB
-"""Two sizes that differ by less are the same: a node at rest still writes a little."""
+"""Smaller size changes are ignored, because an idle server still writes a little."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +83,11 @@ class Space:
 
 
 def weigh(folder: Path) -> Space:
-    """What is in the data folder of a node that does not run. Opening it moves its write-ahead log
-    to tables, so the files are measured before; the reserve comes back with the node."""
+    """Measure the data folder of a stopped server.
+
+    Opening the store flushes its write-ahead log to SST files, so file sizes are taken first. The
+    server recreates the reserve file when it starts.
+    """
     files = _files(folder)
     log_bytes = sum(size for name, size in files.items() if name.endswith(".log"))
     table_bytes = sum(size for name, size in files.items() if name.endswith(".sst"))
@@ -101,7 +105,7 @@ def weigh(folder: Path) -> Space:
 
 
 def _files(folder: Path) -> dict[str, int]:
-    """Names and bytes, without the reserve."""
+    """Return the allocated bytes by file name, excluding the reserve file."""
     found = {}
     for path in folder.iterdir():
         try:
@@ -118,7 +122,7 @@ def _share(tables: list[Part], disk_bytes: float) -> list[Part]:
 
 
 def _tables(engine: RocksEngine, family: int) -> list[Part]:
-    """The tables of ``family`` as if each had its own files."""
+    """Measure each table of ``family`` by writing it to its own SST file."""
     counted: dict[str, list[int]] = {}
     with tempfile.TemporaryDirectory(prefix="kotoba-space-") as folder:
         files = {}
@@ -152,7 +156,7 @@ def _table_of(family: int, key: bytes, value: bytes) -> str:
 def _measure(
     vertices: int, edges: int, folder: Path, say: Callable[[str], None]
 ) -> list[tuple[str, Space]]:
-    """Of the first node, before and after the history was collected."""
+    """Measure the first server before and after MVCC garbage collection."""
     graph = Graph.grow(vertices, edges)
     with LocalCluster(3, folder=folder / "cluster") as cluster:
         cluster.wait_ready(_READY_S)
@@ -167,8 +171,10 @@ def _measure(
 
 
 def _at_rest(cluster: LocalCluster, say: Callable[[str], None]) -> Space:
-    """The first node's folder, once it stays as it is. All nodes are stopped then, at once, so that
-    they leave everything as it lies."""
+    """Measure the first server's folder once the sizes are stable.
+
+    All servers are killed first, so that no shutdown work changes the files.
+    """
     say("waiting until the disks are at rest")
     folders = [node.data_dir for node in cluster.nodes.values()]
     now = time.monotonic()
@@ -186,7 +192,7 @@ def _at_rest(cluster: LocalCluster, say: Callable[[str], None]) -> Space:
 
 
 def print_space(console: Console, title: str, space: Space, edges: int) -> None:
-    """A row for each part, the largest first; bytes an entry and, of everything, an edge."""
+    """Print one row per part, largest first, with bytes per entry and per edge of the graph."""
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
     table.add_column(title)
     for column in ("entries", "raw MiB", "disk MiB", "disk B an entry", "disk B an edge"):
@@ -210,7 +216,7 @@ def main(
     vertices: Annotated[int, typer.Option(min=10, help="How many.")] = 100_000,
     edges: Annotated[int, typer.Option(min=1, help="How many.")] = 500_000,
 ) -> None:
-    """Load a graph into a cluster of three nodes on this machine, and weigh the disk of one."""
+    """Load a graph into three local servers, and measure the disk usage of one."""
     console = Console(highlight=False, width=100)
     with tempfile.TemporaryDirectory(prefix="kotoba-space-") as folder:
         for title, space in _measure(vertices, edges, Path(folder), say):

@@ -33,7 +33,7 @@ DYING_WITH_US: Final = (
     "    ctypes.CDLL(None).prctl(1, 9)  # PR_SET_PDEATHSIG, SIGKILL\n"
     "os.execvp(sys.argv[1], sys.argv[1:])",
 )
-"""Starts a program that ends when we end, in any way."""
+"""Command prefix. On Linux, the program is killed when this process ends for any reason."""
 
 
 class Loaded(Protocol):
@@ -43,7 +43,7 @@ class Loaded(Protocol):
     def name(self) -> str: ...
 
     def start(self) -> None:
-        """Start it and wait until it is whole."""
+        """Start the cluster and wait until all its servers are ready."""
         ...
 
     def close(self) -> None:
@@ -51,13 +51,13 @@ class Loaded(Protocol):
         ...
 
     def write_urls(self) -> list[str]:
-        """Where single and batch writes go in the best case for this system."""
+        """Return the URLs that give this system its best write performance."""
         ...
 
     def read_urls(self) -> list[str]: ...
 
     def preload(self) -> list[str]:
-        """Write what the reads will ask for; the names to ask with."""
+        """Write the data for the read load and return its keys."""
         ...
 
 
@@ -68,7 +68,7 @@ class System(Loaded, Protocol):
     def all_urls(self) -> list[str]: ...
 
     def leader(self) -> str:
-        """The name of the node to kill."""
+        """Return the name of the server to kill."""
         ...
 
     def url_of(self, node: str) -> str: ...
@@ -76,7 +76,7 @@ class System(Loaded, Protocol):
     def kill(self, node: str) -> None: ...
 
     def revive(self, node: str) -> None:
-        """Start a killed node again and wait until the cluster is whole."""
+        """Restart a killed server and wait until it has rejoined."""
         ...
 
     def write_request(self, number: str) -> tuple[str, Any]:
@@ -84,7 +84,7 @@ class System(Loaded, Protocol):
         ...
 
     def orphans_of(self, node: str, url: str) -> list[int] | None:
-        """The partitions that a node leads, None where there is only one leader for all."""
+        """Return the partitions that a server leads, or None if the system has one leader."""
         ...
 
 
@@ -153,7 +153,7 @@ class Kotoba:
         return Client(url or self._cluster.urls[0], tls=self._cluster.tls or None)
 
     def _wait_settled(self) -> None:
-        """Until the leaderships are spread as they are meant to be, or some seconds have passed."""
+        """Wait up to ten seconds for leaders to be balanced across the servers."""
         deadline = time.monotonic() + 10.0
         with self._client() as db:
             while time.monotonic() < deadline:

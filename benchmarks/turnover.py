@@ -18,7 +18,7 @@ _REST_S: Final = 300.0
 
 
 def measure_turnover(say: Callable[[str], None]) -> Rolling:
-    """Two nodes join, then two more; then the first two leave."""
+    """Two servers join, then two more; then the first two leave."""
     with LocalCluster(1) as cluster:
         cluster.wait_ready(_READY_S)
         return asyncio.run(_measure(cluster, say))
@@ -42,7 +42,7 @@ async def _measure(cluster: LocalCluster, say: Callable[[str], None]) -> Rolling
 
 
 def let_go(cluster: LocalCluster, name: str) -> None:
-    """Ask another node to let ``name`` go, and switch it off when it has nothing left."""
+    """Decommission ``name`` through another server, and stop it once it has been removed."""
     other = next(node for node in cluster.nodes.values() if node.node_id != name)
     with Client(other.url, timeout_s=0) as db:
         db.request("DELETE", f"/v1/members/{name}")
@@ -53,13 +53,13 @@ def let_go(cluster: LocalCluster, name: str) -> None:
 
 
 def until_at_rest(cluster: LocalCluster) -> None:
-    """Until nobody comes or goes, and every replica is where it is wanted."""
+    """Wait until all members are active and no replica remains to be moved."""
     with Client(cluster.urls[0], timeout_s=0) as db:
         _until(lambda: set(_members(db).values()) == {"active"} and _is_at_rest(db))
 
 
 def _members(db: Client) -> dict[str, str]:
-    """Their states, by name."""
+    """Return the state of each member by name."""
     found = db.request("GET", "/v1/members")["members"]
     return {member["node_id"]: member["state"] for member in found}
 

@@ -15,13 +15,13 @@ PROC: Final = Path("/proc")
 
 
 def cpu_s(cluster: LocalCluster) -> list[float]:
-    """Processor time of all threads of each node: fields 14 and 15 of its ``stat``."""
+    """Return each server's CPU time over all threads: fields 14 and 15 of its ``stat``."""
     fields = (text.rsplit(")", 1)[1].split() for text in _read(cluster, "stat"))
     return [(int(one[11]) + int(one[12])) / os.sysconf("SC_CLK_TCK") for one in fields]
 
 
 def core_percent(cluster: LocalCluster, seconds: float) -> list[float]:
-    """How much of a core each node takes in the next ``seconds``."""
+    """Return each server's CPU use over the next ``seconds``, in percent of a core."""
     before, began = cpu_s(cluster), time.monotonic()
     time.sleep(seconds)
     passed = time.monotonic() - began
@@ -29,7 +29,7 @@ def core_percent(cluster: LocalCluster, seconds: float) -> list[float]:
 
 
 def resident_mib(cluster: LocalCluster) -> list[float]:
-    """The memory of each node."""
+    """Return the resident memory of each server."""
     pages = (int(text.split()[1]) for text in _read(cluster, "statm"))
     return [count * os.sysconf("SC_PAGE_SIZE") / (1 << 20) for count in pages]
 

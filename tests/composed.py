@@ -29,7 +29,7 @@ FILES: Final[dict[str, tuple[str, ...]]] = {
     "secure": ("compose.yaml", "compose.secure.yaml"),
 }
 STOP_S: Final = 15
-"""As ``stop_grace_period``."""
+"""The same as ``stop_grace_period``."""
 
 
 class Composed:
@@ -50,12 +50,12 @@ class Composed:
         self.nodes = [name for name in self.services if re.fullmatch("node[0-9]", name)]
 
     def variables_of(self, service: str) -> dict[str, str]:
-        """The environment of a container: the image's, and over it the service's."""
+        """Return a container's environment: the image's, overridden by the service's."""
         of_image = re.findall(rf"\b({PREFIX}\w+)=(\S+)", DOCKERFILE)
         return {**dict(of_image), **self.services[service].get("environment", {})}
 
     def volumes_of(self, service: str) -> dict[str, str]:
-        """Where which volume or folder is mounted."""
+        """Return the volume or folder for each mount point."""
         mounts = [volume.split(":") for volume in self.services[service]["volumes"]]
         return {mount[1]: mount[0] for mount in mounts}
 
@@ -73,7 +73,7 @@ class Running:
     def __init__(self, composed: Composed, folder: Path) -> None:
         self._composed = composed
         self._folder = folder
-        ports = free_ports(3 * len(composed.nodes))  # at one go, or one may be drawn twice
+        ports = free_ports(3 * len(composed.nodes))  # in one call, to avoid duplicates
         self._ports, self._peer_ports, self._bolt_ports = (
             dict(zip(composed.nodes, ports[first::3], strict=True)) for first in range(3)
         )
@@ -92,7 +92,7 @@ class Running:
         return {**kept, **here, "PATH": f"{commands}{os.pathsep}{os.environ['PATH']}"}
 
     def _here(self, text: str, service: str) -> str:
-        """``text`` with the addresses and folders of this machine."""
+        """Replace the container's addresses and folders in ``text`` with local ones."""
         here = {"{}:8080": self._ports, "{}:7080": self._peer_ports, "{}:7687": self._bolt_ports}
         for host, ports in here.items():
             for node, port in ports.items():
@@ -105,7 +105,7 @@ class Running:
         return text
 
     def do(self, service: str) -> None:
-        """Run a service that comes to an end. Its files stay with whoever runs the test."""
+        """Run a one-shot service. ``chown`` is disabled, so the test's user keeps the files."""
         (script,) = self._composed.services[service]["command"]
         subprocess.run(
             ["sh", "-euc", "chown() { :; }\n" + script.replace("$$", "$")],
@@ -119,14 +119,14 @@ class Running:
         self._nodes[node] = subprocess.Popen(["kotoba-cluster"], env=self.environment(node))
 
     def run(self, node: str, *command: str) -> str:
-        """What ``docker compose exec`` prints."""
+        """Emulate ``docker compose exec`` and return the output."""
         environment = self.environment(node)
         return subprocess.run(
             command, env=environment, capture_output=True, text=True, check=True, timeout=60
         ).stdout
 
     def stop(self) -> Mapping[str, int]:
-        """Stop all nodes as an engine does; their exit codes."""
+        """Stop all servers as Docker does and return their exit codes."""
         for process in self._nodes.values():
             process.send_signal(signal.SIGTERM)
         try:

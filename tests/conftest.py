@@ -14,16 +14,16 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from kotoba_server.daemon import dev_cluster
 
-# How long an example takes says something of the machine, and nothing of a law.
+# Hypothesis deadlines would measure the machine, not the property under test.
 settings.register_profile("untimed", settings(), deadline=None)
 settings.load_profile("untimed")
 
-# They fetch from registries, and take minutes: only who names them gets them.
+# These tests download from registries and take minutes, so they run only when named.
 collect_ignore = ["installed"]
 
 
 def pytest_configure() -> None:
-    """Two workers that draw the same port at the same time would be in each other's way."""
+    """Give each xdist worker its own port range, so that no two pick the same port."""
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
     first, end = dev_cluster.PORTS
     share = (end - first) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
@@ -33,11 +33,11 @@ def pytest_configure() -> None:
 
 @pytest.fixture
 def spans(monkeypatch: pytest.MonkeyPatch) -> Iterator[InMemorySpanExporter]:
-    """What is traced by whatever a test makes from now on."""
+    """Collect the spans of everything that the test creates from now on."""
     exporter = InMemorySpanExporter()
     provider = TracerProvider(shutdown_on_exit=False)
     provider.add_span_processor(SimpleSpanProcessor(exporter))
-    # A program may say once where its traces go; this one forgets it again.
+    # OpenTelemetry's provider can be set only once per process; a patch can be undone.
     monkeypatch.setattr(trace, "_TRACER_PROVIDER", provider)
     yield exporter
     provider.shutdown()

@@ -49,7 +49,7 @@ DOCUMENTS: Final = sorted(
     for document in ROOT.glob(f"{place}*.md")
 )
 COMMAND_S: Final = 120.0
-"""Only what hangs takes so long: on a busy machine a command may need half a minute."""
+"""Only a hung command takes this long. On a busy machine a command can take half a minute."""
 
 DEFAULT_URL: Final = "http://127.0.0.1:8080"
 
@@ -119,13 +119,13 @@ def lines_typed(block: str) -> list[str]:
 
 
 def copy_of_the_project(folder: Path) -> Path:
-    """``folder``, with what a reader has after cloning."""
+    """Copy the repository to ``folder`` without ignored files, like a fresh clone."""
     ignored = [Path(line).name for line in (ROOT / ".gitignore").read_text().split()]
     return shutil.copytree(ROOT, folder, ignore=shutil.ignore_patterns(".git", *ignored))
 
 
 def comparable(output: str) -> str:
-    """``output`` without what is another in every run, and with single blanks."""
+    """Normalize whitespace and the values that vary between runs."""
     output = _KILLED.sub("", output)
     for pattern, replacement in _EQUAL_EVERYWHERE:
         output = pattern.sub(replacement, output)
@@ -134,8 +134,7 @@ def comparable(output: str) -> str:
 
 
 def _comparable_line(line: str) -> str:
-    """In JSON only the counts are made equal; in a table every number is, and how long ago a node
-    was heard."""
+    """Mask the counts in JSON. In a table, mask every number, and equate failed with suspected."""
     if line.startswith("{"):
         return _COUNTED.sub(r"\1<N>", line)
     return _NUMBER.sub("<N>", line).replace("failed", "suspected")
@@ -185,7 +184,7 @@ class Shell:
         os.close(self._output)
 
     def run(self, command: str, within_s: float = COMMAND_S) -> str:
-        """What ``command`` prints; in the background it prints into ``background.log``."""
+        """Return the output of ``command``. Background commands write to ``background.log``."""
         command = _with_ports(command, self._ports)
         if command.endswith("&"):
             command = f"{command[:-1]} >>background.log 2>&1 &"
@@ -196,7 +195,7 @@ class Shell:
         return _with_ports(output, {theirs: shown for shown, theirs in self._ports.items()})
 
     def run_until(self, command: str, expected: str, timeout_s: float = COMMAND_S) -> str:
-        """As :meth:`run`, again and again until that is the output: the cluster is on its way."""
+        """Repeat :meth:`run` until the output is ``expected``, while the cluster converges."""
         deadline = time.monotonic() + timeout_s
         while True:
             output = self.run(command)
@@ -205,14 +204,16 @@ class Shell:
             time.sleep(0.2)
 
     def do(self, command: str, within_s: float = COMMAND_S) -> str:
-        """What ``command`` prints, which has to succeed. Its input is the terminal too, and where
-        it asks whether to go on, it is told yes."""
+        """Run ``command``, assert success, and return its output.
+
+        Its input is the terminal, and a confirmation prompt is answered with yes.
+        """
         output, exit_code = self._attempt(command, within_s)
         assert exit_code == 0, f"{command}\n{output}"
         return output
 
     def do_until(self, command: str, expected: str = "") -> str:
-        """As :meth:`do`, again and again until it succeeds, and has ``expected`` in its output."""
+        """Repeat :meth:`do` until the command succeeds and its output contains ``expected``."""
         deadline = time.monotonic() + COMMAND_S
         while True:
             output, exit_code = self._attempt(command, COMMAND_S)
@@ -222,7 +223,7 @@ class Shell:
             time.sleep(0.5)
 
     def background(self) -> str:
-        """What the commands in the background have printed."""
+        """Return the output of the background commands."""
         log = self._folder / "background.log"
         return log.read_text() if log.exists() else ""
 
@@ -267,7 +268,7 @@ def programs_of(document: Path) -> list[tuple[str, str]]:
 
 
 def run_program(program: str, folder: Path, ports: Mapping[int, int]) -> str:
-    """What ``program`` prints, run in ``folder`` as a reader would; warnings are errors."""
+    """Run ``program`` in ``folder`` with warnings as errors, and return its output."""
     path = folder / "example.py"
     path.write_text(_with_ports(program, ports))
     ended = subprocess.run(

@@ -11,7 +11,7 @@ __all__ = ["hold_back"]
 
 
 def hold_back(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> asyncio.Event:
-    """Each call of ``owner.name``, a coroutine function, begins when the event is set."""
+    """Make each call of the coroutine function ``owner.name`` wait for the returned event."""
     go_on = asyncio.Event()
     held = getattr(owner, name)
 

@@ -23,7 +23,7 @@ __all__ = ["ADD_HOSTS", "HOSTS", "KEEP_NETWORK", "machine", "online", "wait_unti
 HOSTS: Final = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
 ADD_HOSTS: Final = " && ".join(f"ip address add {host} dev lo" for host in HOSTS)
 KEEP_NETWORK: Final = "exec 9</proc/self/ns/net"
-"""Typed before a shell leaves the network of the test, for :func:`online`."""
+"""Run before a shell leaves the test's network namespace, so that :func:`online` can use it."""
 _UNSHARE: Final = ("unshare", "--net", "--mount")
 _SET_UP: Final = """set -e
 ip link set lo up
@@ -36,12 +36,12 @@ for folder in /opt /var/lib; do
   mount -t overlay changes $folder \
     -o lowerdir=$folder,upperdir={changes}/upper$folder,workdir={changes}/work$folder
 done"""
-"""``/etc`` is copied, for an overlay would hide the files that containers have mounted there."""
+"""``/etc`` is copied, because an overlay would hide the files that containers mount there."""
 
 
 @contextmanager
 def machine(folder: Path, **settings: object) -> Iterator[Shell]:
-    """``settings`` are those of all its nodes. Skips the test where there cannot be one."""
+    """Yield an isolated shell whose servers use ``settings``. Skip the test without namespaces."""
     with TemporaryDirectory() as changes:
         set_up = ["sh", "-c", _SET_UP.format(add_hosts=ADD_HOSTS, changes=changes)]
         tried = subprocess.run(
@@ -57,11 +57,11 @@ def machine(folder: Path, **settings: object) -> Iterator[Shell]:
 
 
 def online(command: str) -> str:
-    """``command`` with the network of the test: on such a machine, pip reaches no registry."""
+    """Wrap ``command`` to use the test's network, since the isolated one reaches no registry."""
     return f"nsenter --net=/proc/self/fd/9 bash -c {shlex.quote(command)}"
 
 
 def wait_until_ready(shell: Shell, *addresses: str) -> None:
-    """Of nodes whose authority is ``certs/ca.crt``."""
+    """Wait for servers whose certificates are signed by ``certs/ca.crt``."""
     for address in addresses:
         shell.do_until(f"curl --silent --fail --cacert certs/ca.crt https://{address}/readyz")

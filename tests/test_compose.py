@@ -33,12 +33,12 @@ def composed(request: pytest.FixtureRequest) -> Composed:
 
 @pytest.fixture
 def nodes(composed: Composed, monkeypatch: pytest.MonkeyPatch) -> dict[str, NodeSettings]:
-    """The settings of each node, read as it reads them."""
+    """The settings of each server, loaded from its container's environment."""
     found = {}
     for service in composed.nodes:
         with monkeypatch.context() as container:
             for name, value in composed.variables_of(service).items():
-                if name != f"{PREFIX}ADMIN_KEY_FILE":  # it is read at once
+                if name != f"{PREFIX}ADMIN_KEY_FILE":  # loading would read this file
                     container.setenv(name, value)
             found[service] = load_settings(NodeSettings, {})
     return found
@@ -126,7 +126,7 @@ def test_the_services_work_as_they_are_written(composed: Composed, tmp_path: Pat
 
 
 def wait_for(services: Running, node: str, expected: str) -> None:
-    """Until ``kotoba members`` in the container of ``node`` says so."""
+    """Wait until ``kotoba members`` in the container of ``node`` prints ``expected``."""
     deadline = time.monotonic() + START_S
     seen = ""
     while expected not in seen:
@@ -140,7 +140,7 @@ def wait_for(services: Running, node: str, expected: str) -> None:
 
 @pytest.fixture
 def server() -> Iterator[HTTPServer]:
-    """Ready by default; ``server.status`` is what it answers."""
+    """A stub of ``/readyz`` that responds with ``_Readiness.status``, 200 by default."""
     with HTTPServer(("127.0.0.1", 0), _Readiness) as running:
         thread = Thread(target=running.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()

@@ -18,7 +18,7 @@ DOCUMENT: Final = ROOT / "docs" / "cypher.md"
 
 @pytest.fixture(scope="module")
 def ports() -> Iterator[dict[int, int]]:
-    """Of a node, for those that the document names."""
+    """Start a server and map the documented ports to its real ones."""
     http, bolt = free_ports(2)
     with LocalCluster(1, port=http, bolt_port=bolt) as cluster:
         cluster.wait_ready(60)

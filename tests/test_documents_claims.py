@@ -23,7 +23,7 @@ _PART: Final = re.compile(r"^## ([^\n]+)|^ *```(\w*)\n(.*?)^ *```$", re.MULTILIN
 PYTHON: Final = ".venv/bin/python "
 MAKE: Final = "make "
 LANGUAGES: Final = {"", "csv", "cypher", "go", "java", "json", "python", "text", "ts"}
-"""Of the blocks that are not for a shell."""
+"""Languages of the code blocks that are not shell commands."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ CLAIMS: Final = (
     Claim("docs/production.md", _SYSTEMD, count=17),
     Claim("docs/tls.md", "test_tls_document.py", count=6),
 )
-"""A command belongs to the first that fits."""
+"""A command belongs to the first claim that matches."""
 
 TOO_LONG: Final = {
     "test-fast": "make test includes its tests",
@@ -101,7 +101,7 @@ TOO_LONG: Final = {
     "bench": "a measurement; tests/benchmarks has its load and its report",
     "bench-graph": "a measurement; tests/benchmarks has its graph and its report",
 }
-"""The targets that neither a test nor ``.ci/run`` makes, and what is run in their place."""
+"""Make targets that neither a test nor ``.ci/run`` runs, and what covers them instead."""
 
 
 def all_typed() -> Iterator[Typed]:
@@ -145,7 +145,7 @@ def test_a_claim_is_of_what_the_document_has(claim: Claim) -> None:
 def test_what_developers_make_is_made_by_ci_or_takes_too_long() -> None:
     targets = {word for text in unclaimed(MAKE) for word in text.split()[1:] if "=" not in word}
     by_ci = re.findall(r"^ *make ([\w-]+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
-    set_up = ".venv/.ready"  # by each of the others
+    set_up = ".venv/.ready"  # a prerequisite of all the others
     assert targets - {*by_ci, set_up} == TOO_LONG.keys()
     makefile = (ROOT / "Makefile").read_text()
     assert TOO_LONG.keys() <= set(re.findall(r"^([\w-]+):", makefile, re.MULTILINE))

@@ -27,7 +27,7 @@ _OURS: Final = re.compile(
 
 
 def lines_of(document: Path) -> Iterator[str]:
-    """What is typed in a shell, each command on one line."""
+    """Yield the lines of the shell blocks, with continuation lines joined."""
     for language in ("sh", "bash", "console"):
         for block in blocks_of(document, language):
             typed = re.sub(r"\\\n *|\n {4}(?=')", " ", block)
@@ -41,7 +41,7 @@ def commands() -> list[str]:
 
 
 def disarm(command: Any) -> None:
-    """``command`` and those below it only look at what was typed."""
+    """Make ``command`` and its subcommands parse their arguments without running."""
     for below in getattr(command, "commands", {}).values():
         disarm(below)
     command.callback = None
@@ -53,7 +53,7 @@ def test_our_commands_are_understood(
 ) -> None:
     name, *arguments = shlex.split(re.split(r" [|>&]", text)[0], comments=True)
     monkeypatch.chdir(tmp_path)
-    for word in arguments:  # files have to be there
+    for word in arguments:  # file arguments must exist
         if re.fullmatch(r"[\w/]+\.(json|key|crt)", file := word.rpartition("=")[2]):
             Path(file).parent.mkdir(parents=True, exist_ok=True)
             Path(file).touch()
@@ -63,7 +63,7 @@ def test_our_commands_are_understood(
 
 
 def named_in_sentences(program: str) -> list[list[str]]:
-    """The words after ``program``. Sentences leave out arguments, or name them: TARGET."""
+    """Return the words after ``program`` in inline code, where arguments may be placeholders."""
     texts = (re.sub(r"(?ms)^```.*?^```", "", document.read_text()) for document in DOCUMENTS)
     quoted = (words.split() for text in texts for words in re.findall(r"`([^`]+)`", text))
     return [rest for first, *rest in filter(None, quoted) if rest and Path(first).name == program]

@@ -42,7 +42,7 @@ def test_the_session_gives_what_is_shown(cluster: LocalCluster, tmp_path: Path) 
 
 
 def check(command: Command, shell: Shell) -> None:
-    """The state of a cluster comes to what is shown; all else is so at once."""
+    """Compare a command's output with the document. Cluster state is polled until it matches."""
     if _OF_THE_CLUSTER.search(command.text):
         output = shell.run_until(command.text, command.shown)
     else:

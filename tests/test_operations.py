@@ -19,9 +19,9 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 SHOWN_PORTS: Final = (8080, 8081, 8082, 8083)
 LOOKS: Final = ("kotoba members", "kotoba rebalance", "kotoba issues")
-"""The cluster is on its way to what they show."""
+"""Commands that are polled until the cluster reaches the documented state."""
 PARTITIONS: Final = 16
-"""Enough to see them move."""
+"""Enough partitions to see them move."""
 
 
 def test_every_command_does_what_is_shown(tmp_path: Path) -> None:

@@ -30,8 +30,9 @@ README: Final = ROOT / "README.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 NODE: Final = "kotoba-cluster --node-id"
 NOT_TYPED: Final = ("make ", ". .venv", ".venv/", "kotoba-cluster dev", "docker ")
-"""What sets up, takes minutes, or runs until Ctrl-C: tests of its own look at it, most of
-them in ``tests/installed``."""
+"""Commands that install, take minutes, or run until Ctrl-C. They have their own tests, mostly in
+``tests/installed``.
+"""
 READY_S: Final = COMMAND_S
 
 
@@ -110,7 +111,7 @@ def port_of(command: Command) -> int:
 
 
 def check(command: Command, shell: Shell) -> None:
-    """The status of a cluster comes to what is shown; all else is so at once."""
+    """Compare a command's output with the README. The status is polled until it matches."""
     if command.text.endswith(" status"):
         output = shell.run_until(command.text, command.shown)
     else:

@@ -42,7 +42,7 @@ def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
 
 
 def lose_a_data_centre(shell: Shell) -> None:
-    """East is cut off; what only it has is saved when it is back."""
+    """Cut off the primary, and save its unreplicated writes once it is back."""
     (save,) = typed_in(ROOT / "docs/following.md")
     shell.do("OLD=http://127.0.0.1:8080; mkdir lost")
     shell.do("kill -STOP %2")
@@ -58,7 +58,7 @@ def lose_a_data_centre(shell: Shell) -> None:
 
 
 def _until(is_so: Callable[[], Any]) -> None:
-    """The test's own time-out ends it."""
+    """Poll without a deadline; the test's timeout bounds the wait."""
     while not is_so():
         time.sleep(0.1)
 

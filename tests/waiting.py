@@ -12,7 +12,7 @@ PAUSE_S: Final = 0.05
 
 
 def eventually(holds: Callable[[], Any], within_s: float, what: str = "it") -> Any:
-    """What ``holds`` returns, once that is true."""
+    """Wait until ``holds`` returns a true value, and return it."""
     deadline = time.monotonic() + within_s
     while not (found := holds()):
         assert time.monotonic() < deadline, f"not within {within_s} s: {what}"

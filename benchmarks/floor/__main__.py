@@ -16,7 +16,7 @@ from benchmarks.systems import Etcd, Kotoba, Loaded, etcd_version
 
 
 def table(plan: Plan, results: dict[str, Series]) -> str:
-    """Each system as a multiple of the first: the median of the rounds' ratios."""
+    """Format each system's throughput relative to the first, as the median ratio per round."""
     name, *others = results
     lines = [
         ["", "connections", f"{name}, a second", *others],
@@ -34,8 +34,9 @@ def main(
     seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 2,
     rounds: Annotated[int, typer.Option(min=1, help="How often all is measured.")] = 3,
 ) -> None:
-    """Measure three nodes beside skeletons, which have their loop, store and syncs and nothing
-    else; and beside etcd where it is installed."""
+    """Compare three servers with skeletons that have only their event loop, storage engine and
+    syncs, and with etcd if it is installed.
+    """
     plan = Plan(seconds, rounds, batch_connections=(), kills=0)
     systems: dict[str, Callable[[], Loaded]] = {"etcd": Etcd} if etcd_version() else {}
     systems["kotoba"] = Kotoba

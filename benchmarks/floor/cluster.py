@@ -26,7 +26,7 @@ class Skeletons:
     """Three processes of ``skeleton.py``, whose docstring explains ``bare``."""
 
     name = "kotoba"
-    """Whose requests it is sent."""
+    """Selects the request format of the load generator."""
 
     def __init__(self, *, bare: bool) -> None:
         self._kind = "bare" if bare else "vertices"
@@ -56,7 +56,7 @@ class Skeletons:
     read_urls = write_urls
 
     def preload(self) -> list[str]:
-        """One at a time: a request must come in one piece."""
+        """Create the vertices one at a time, because a skeleton needs each request in one piece."""
         with _connect(self._public[0]) as connection:
             return [_create(connection) for _ in range(READ_NAMES)]
 

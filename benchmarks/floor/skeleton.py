@@ -36,7 +36,7 @@ from kotoba_server.daemon.dev_cluster import HOST
 
 _APPEND, _STORED, _ASK, _THERE = range(4)
 _HEAD: Final = Struct(">BQI")
-"""Of a frame: its kind, its number, the length of what follows."""
+"""Frame header: kind, sequence number, body length."""
 _ANSWER: Final = b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n%b"
 _GROUP: Final = 1
 
@@ -181,7 +181,7 @@ class _Peer(_Client):
 
 
 async def _serve(kind: str, folder: str, public: str, own: str, *others: str) -> None:
-    """Clients are let in when both others answer."""
+    """Connect to both peers, then accept clients."""
     loop, node = asyncio.get_running_loop(), Skeleton(RocksEngine(folder), bare=kind == "bare")
     await loop.create_server(partial(_Peer, node), HOST, int(own))
     while len(node.peers) < len(others):

@@ -29,7 +29,7 @@ def main(
     ] = None,
     json: Annotated[Path | None, typer.Option(help="Write all samples to this file.")] = None,
 ) -> None:
-    """Load a graph into a cluster of three nodes on this machine, and ask it questions."""
+    """Load a graph into a local cluster of three servers, and query it."""
     plan = _QUICK if quick else Plan()
     plan = replace(
         plan,

@@ -18,7 +18,7 @@ class Answer(NamedTuple):
     status: int
     body: bytes
     took_ms: float
-    """From before the first byte was sent until the last one has come."""
+    """From just before the first byte is sent until the last byte is received."""
 
 
 class Connection:
@@ -31,7 +31,7 @@ class Connection:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def ask(self, path: str, body: bytes = b"") -> Answer:
-        """A GET, or with a body a POST of JSON."""
+        """Send a GET, or a JSON POST if there is a body."""
         lines = f"{'POST' if body else 'GET'} {path} HTTP/1.1\r\nHost: {self._address}\r\n"
         if body:
             lines += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"

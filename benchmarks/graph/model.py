@@ -14,7 +14,7 @@ __all__ = ["CITIES", "Graph", "name_of"]
 SEED: Final = 20_260_101
 CITIES: Final = 100
 _UNIFORM_SHARE: Final = 0.1
-"""So many of the ends are drawn from all vertices alike, so that none stays without edges."""
+"""The share of edge targets that are drawn uniformly, so that every vertex can gain edges."""
 
 
 def name_of(vertex: int) -> str:
@@ -31,12 +31,12 @@ class Graph:
     vertices: int
     edges: list[tuple[int, int]] = field(default_factory=list)
     followed: list[list[int]] = field(default_factory=list)
-    """Whom each vertex follows."""
+    """For each vertex, the vertices that it follows."""
     followers: list[list[int]] = field(default_factory=list)
 
     @classmethod
     def grow(cls, vertices: int, edges: int, seed: int = SEED) -> Graph:
-        """A graph of exactly so many vertices and edges, no two of them alike."""
+        """Generate a graph with exactly these counts and no duplicate edges."""
         graph = cls(vertices, [], [[] for _ in range(vertices)], [[] for _ in range(vertices)])
         draw = random.Random(seed)
         ends = [0]
@@ -58,7 +58,7 @@ class Graph:
         self.followers[target].append(source)
 
     def write(self, folder: Path) -> tuple[Path, Path]:
-        """As two files that ``kotoba import`` reads."""
+        """Write the graph as two CSV files for ``kotoba import``."""
         nodes, edges = folder / "people.csv", folder / "follows.csv"
         _write(
             nodes,
@@ -73,14 +73,14 @@ class Graph:
         return nodes, edges
 
     def reached(self, start: int, depth: int) -> int:
-        """How many others are within ``depth`` edges of ``start``, followed in either direction."""
+        """Count the other vertices within ``depth`` hops of ``start``, ignoring direction."""
         near = {start}
         for _ in range(depth):
             near = self._around(near)
         return len(near) - 1
 
     def distance(self, source: int, target: int) -> int | None:
-        """Edges between two vertices, followed in either direction; None without a path."""
+        """Return the length of the shortest undirected path, or None if there is none."""
         near, far, length = {source}, {target}, 0
         while near.isdisjoint(far):
             grown = self._around(near)
@@ -90,7 +90,7 @@ class Graph:
         return length
 
     def _around(self, vertices: set[int]) -> set[int]:
-        """These and their neighbours."""
+        """Return ``vertices`` together with their neighbours."""
         return vertices.union(*(self.followed[one] + self.followers[one] for one in vertices))
 
 

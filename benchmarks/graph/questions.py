@@ -13,10 +13,11 @@ from benchmarks.graph.model import SEED, Graph, name_of
 __all__ = ["Kind", "Question", "Questions"]
 
 SIZES: Final = {1: 5, 2: 76, 3: 1_087}
-"""Vertices within so many hops. A neighbourhood costs by its size, which differs a hundredfold from
-start to start: so those starts are taken that come nearest, in a graph of any size."""
+"""Target neighbourhood size by depth. The cost of a traversal depends on that size, which varies a
+hundredfold between start vertices, so the starts closest to the target are used in every graph.
+"""
 _CANDIDATES: Final = 20
-"""For each start that is taken."""
+"""Candidates examined per chosen start vertex."""
 
 
 class Question(NamedTuple):
@@ -24,7 +25,7 @@ class Question(NamedTuple):
     body: bytes
     right: object
     vertices: int
-    """In the answer, or counted by it."""
+    """The number of vertices that the response contains or counts."""
 
 
 class Kind(NamedTuple):
@@ -82,7 +83,7 @@ class Questions:
         return Kind("point read", questions, lambda answer: answer["properties"]["name"])
 
     def _nothing(self) -> Kind:
-        """The floor under all queries: HTTP, the rounds of a snapshot, and a look at the start."""
+        """The fixed cost of any query: HTTP, the snapshot's round trips, and reading the start."""
         questions = [
             self._traversal(one, 0, {"max_depth": 1, "edge_labels": ["NONE"], "return": "count"})
             for one in self._some()
@@ -104,7 +105,7 @@ class Questions:
         return Kind(f"{depth}-hop rows", questions, lambda answer: len(answer["rows"]))
 
     def _neighbourhoods(self, depth: int) -> dict[int, int]:
-        """Their sizes, by their starts."""
+        """Choose start vertices and map each to the size of its neighbourhood."""
         sizes = {one: self._graph.reached(one, depth) for one in self._some(_CANDIDATES)}
         starts = sorted(sizes, key=lambda one: abs(sizes[one] - SIZES[depth]))[: self._count]
         return {one: sizes[one] for one in starts}

@@ -18,7 +18,7 @@ __all__ = ["as_json", "print_report"]
 
 
 def print_report(console: Console, results: Results, plan: Plan) -> None:
-    """What loading and each kind of question cost."""
+    """Print the cost of the import and of each kind of query."""
     if results.loading is not None:
         _print_loading(console, results.loading)
     passes = ("cold p50", "p99", "hits", "warm p50", "p99", "hits", "written p50", "p99")
@@ -78,7 +78,7 @@ def _print_loading(console: Console, loading: Loading) -> None:
 
 
 def as_json(results: Results, plan: Plan) -> dict[str, Any]:
-    """Everything that was measured, each latency by itself."""
+    """Return all results, including every individual latency."""
     return {
         "plan": asdict(plan),
         "machine": {

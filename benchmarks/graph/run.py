@@ -41,12 +41,12 @@ __all__ = ["Asked", "Loaded", "Loading", "Pass", "Plan", "Results", "load", "run
 _READY_S: Final = 60.0
 _INDEX_S: Final = 60.0
 _STATE: Final = "state"
-"""What the import remembers, in the folder of its files."""
+"""The import's saved state, in the folder of its input files."""
 _LOADED: Final = "loaded"
-"""Says that a folder has a whole graph."""
+"""Marker file: the folder holds a completely loaded graph."""
 _WRITE: Final = orjson.dumps({"op": "create_node", "labels": ["Bystander"]})
 _SETTLE_S: Final = 4.0
-"""After a start, leaderships go to their places."""
+"""Time for leaders to move to their preferred servers after a start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class Asked:
     warm: Pass
     written: Pass
     in_turn: Pass
-    """Warm: each question, then its statement. Empty where there are none."""
+    """Warm pass that alternates each query with its Cypher form. Empty if there is none."""
 
     @property
     def passes(self) -> tuple[Pass, ...]:
@@ -106,7 +106,7 @@ class Asked:
 
     @property
     def cypher_ratio(self) -> float | None:
-        """How many times as long a statement takes as its query, by their medians."""
+        """The median latency of the Cypher form divided by that of the JSON query."""
         took = self.in_turn.latencies_ms
         return statistics.median(took[1::2]) / statistics.median(took[::2]) if took[1:] else None
 
@@ -123,12 +123,12 @@ class Loading:
 @dataclass(slots=True)
 class Results:
     loading: Loading | None
-    """None where the graph was there already."""
+    """None if the graph was already loaded."""
     asked: list[Asked]
 
 
 def run(plan: Plan, folder: Path, say: Callable[[str], None]) -> Results:
-    """Measure, with the graph that an earlier run of this size has left in ``folder``, if any."""
+    """Run the benchmark, reusing a graph of this size in ``folder`` if there is one."""
     say(f"growing {plan.vertices:,} vertices and {plan.edges:,} edges")
     graph = Graph.grow(plan.vertices, plan.edges)
     folder /= f"{plan.vertices}-{plan.edges}"
@@ -192,7 +192,7 @@ def _load(
 
 
 def _peaks_mib(cluster: LocalCluster) -> list[float]:
-    """The largest resident memory of each node, where the system tells it."""
+    """Return the peak resident memory of each server, if the system reports it."""
     peaks = []
     for node in cluster.nodes.values():
         assert node.process is not None
@@ -227,7 +227,7 @@ def _ask(cluster: LocalCluster, kind: Kind, seconds: float, say: Callable[[str],
 def _pass(
     connections: list[Connection], kind: Kind, seconds: float, *, writes: bool = False
 ) -> Pass:
-    """Each question to the next node."""
+    """Run one pass, sending the queries to the servers in turn."""
     done = Pass()
     hits, misses = _hits_and_misses(connections)
     ends = time.monotonic() + seconds
@@ -259,7 +259,7 @@ def _hits_and_misses(connections: list[Connection]) -> list[int]:
 
 @contextmanager
 def _index(url: str) -> Iterator[None]:
-    """Of the names of persons, ready; and dropped again, for the next run in this folder."""
+    """Build an index on Person.name, and drop it afterwards so that the folder can be reused."""
     with Client(url) as db:
         deadline = time.monotonic() + _INDEX_S
         try:

@@ -31,8 +31,9 @@ def main(
     rounds: Annotated[int, typer.Option(min=1, help="How often each is measured.")] = 5,
     picture: Annotated[Path | None, typer.Option(help="Draw it into this file.")] = None,
 ) -> None:
-    """Three nodes with 64 partitions are measured at all sizes, the others at the smallest. It
-    takes half an hour and 8 GB of disk."""
+    """Measure three servers with 64 partitions at all sizes, and other partition counts at the
+    smallest. This takes half an hour and 8 GB of disk.
+    """
     if picture is not None and find_spec("matplotlib") is None:
         raise typer.BadParameter("a picture needs matplotlib: pip install --group charts")
     counts = sorted(entities or (10**5, 10**6, 10**7))

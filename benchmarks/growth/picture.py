@@ -20,7 +20,7 @@ _COLOUR: Final = "#3b6ea5"
 
 
 def draw(runs: list[Growth], path: Path) -> None:
-    """A row by the size of the graph, one by partitions, and the memory of the longest run."""
+    """Draw three rows: cost by graph size, cost by partitions, and memory of the longest run."""
     longest = max(runs, key=lambda run: len(run.memory))
     figure = Figure(figsize=(10, 7.5), layout="constrained")
     rows: Any = figure.subfigures(3)

@@ -24,9 +24,9 @@ __all__ = ["Costs", "Growth", "Size", "grow"]
 
 BATCH: Final = 1_000
 LOOK_EVERY: Final = 100_000
-"""Creations between two looks at the memory."""
+"""Vertices created between two memory samples."""
 READ_ONE_IN: Final = 20
-"""Reads go to so small a part of the vertices, which lies all over the store."""
+"""Reads target one vertex in this many, spread over the whole store."""
 CONNECTIONS: Final = 64
 READY_S: Final = 120.0
 
@@ -58,7 +58,7 @@ class Growth(NamedTuple):
 
 
 def grow(sizes: Sequence[Size], seconds: int, rounds: int) -> list[Growth]:
-    """Medians. The writes that are measured add some ten thousand vertices to each size."""
+    """Return median costs per size. The measured writes add tens of thousands of vertices."""
     with ExitStack() as stack:
         clusters, memories = [], []
         for size in sizes:
@@ -74,7 +74,7 @@ def grow(sizes: Sequence[Size], seconds: int, rounds: int) -> list[Growth]:
 
 @contextmanager
 def _alone(cluster: LocalCluster) -> Iterator[None]:
-    """A cluster runs only in here, so that it takes nothing from the others."""
+    """Run the cluster only inside this block, so that it takes no CPU from the others."""
     _resume(cluster)
     cluster.wait_ready(READY_S)
     yield
@@ -97,14 +97,14 @@ def _fill(cluster: LocalCluster, size: Size) -> Iterator[tuple[int, float]]:
 
 
 def _create(cluster: LocalCluster, count: int) -> int:
-    """About ``count`` vertices; how many. The file ``names`` gets those that will be read."""
+    """Create about ``count`` vertices and return how many. Add read targets to ``names``."""
     body, urls = orjson.dumps({"operations": _OPERATIONS}), cluster.urls
     batch = Request(method="POST", path="/v1/operations/batch", body=body, once_s=30.0)
 
     def post(_number: int) -> list[str]:
         try:
             results = orjson.loads(db.ask(batch).content).get("results", ())
-        except Unreachable:  # the machine stood still: half an hour is not lost for that
+        except Unreachable:  # a stall of the machine must not abort a half-hour run
             return []
         return [result["cid"] for result in results if "cid" in result]
 
@@ -119,7 +119,7 @@ def _create(cluster: LocalCluster, count: int) -> int:
 
 def _costs(cluster: LocalCluster, seconds: int) -> Costs:
     with _alone(cluster):
-        time.sleep(2 * seconds)  # what was put off while it stood still is done first
+        time.sleep(2 * seconds)  # let work that was deferred during the pause finish
         idle = mean(core_percent(cluster, seconds))
         costs = Costs(_cost_us(cluster, "write", seconds), _cost_us(cluster, "read", seconds), idle)
     say(str(costs))

@@ -47,7 +47,7 @@ def main(
     connections: Annotated[list[int] | None, typer.Option(min=1, help="[1 16 64]")] = None,
     seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 4,
 ) -> None:
-    """Follow each write through three nodes, from its first byte to its answer."""
+    """Trace each write through three servers, from its first byte to its response."""
     print(table(measure(connections or (1, 16, 64), seconds)))
 
 

@@ -20,7 +20,7 @@ STEPS: Final = {
     "applied": "leader's own sync ends; applied",
     "answered": "answer made and sent",
 }
-"""In their order, each with what happens between the one before and it."""
+"""The steps in order, each with the work done since the previous step."""
 
 
 class Stamp(NamedTuple):
@@ -33,8 +33,10 @@ class Stamp(NamedTuple):
 
 
 def durations_us(stamps: Iterable[Stamp]) -> list[list[float]]:
-    """Of each write that was seen at every step, the times between them. Where both followers take
-    a step the first one counts, for one is enough."""
+    """Return the intervals between steps for each write that was seen at every step.
+
+    If both followers take a step, the earlier one counts, because one suffices for a quorum.
+    """
     entries: dict[tuple[int, int], dict[str, int]] = {}
     for step, group, entry, at_ns in stamps:
         times = entries.setdefault((group, entry), {})
@@ -47,7 +49,7 @@ def durations_us(stamps: Iterable[Stamp]) -> list[list[float]]:
 
 
 def table(by_connections: dict[int, list[list[float]]]) -> str:
-    """Means, since they add up, and medians beside them."""
+    """Format the means, which add up to the total, with the medians beside them."""
     lines = [_line("µs, mean (median); connections:", map(str, by_connections))]
     for place, what in enumerate(list(STEPS.values())[1:]):
         columns = ([write[place] for write in writes] for writes in by_connections.values())

@@ -17,7 +17,7 @@ from tests.cluster_core.single_node import execute
 
 @pytest.fixture
 async def folder(tmp_path: Path) -> Path:
-    """Of a node with three people, of whom two follow the first, that has stopped."""
+    """The data folder of a stopped server with three people, two of whom follow the first."""
     config = ClusterConfig(partition_count=2, replication_factor=1)
     node = KotobaCluster("node1", config, data_dir=tmp_path / "node1")
     await node.start("node1:1")

@@ -63,7 +63,7 @@ class _Files(SimpleHTTPRequestHandler):
 
 @pytest.fixture
 def package(tmp_path: Path) -> Iterator[str]:
-    """Where the compiled modules are served."""
+    """Serve the compiled modules and yield their URL."""
     compiler = SOURCE / "node_modules" / "typescript" / "bin" / "tsc"
     subprocess.run([NODE, compiler, "-p", SOURCE, "--outDir", tmp_path / "dist"], check=True)
     handler = partial(_Files, directory=str(tmp_path / "dist"))
@@ -87,7 +87,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 def test_a_page_writes_reads_and_follows(
     package: str, cluster: LocalCluster, tmp_path: Path
 ) -> None:
-    page = f"{cluster.urls[0]}/livez"  # any of the node's own origin
+    page = f"{cluster.urls[0]}/livez"  # any page of the server's origin
     said = run_in(page, PROGRAM % (package, KEY), tmp_path / "profile")
     assert len(said["written"]) == 20
     assert said["changed"] == said["written"]
@@ -95,7 +95,7 @@ def test_a_page_writes_reads_and_follows(
 
 
 def run_in(page: str, program: str, profile: Path) -> Any:
-    """What ``program`` evaluates to in ``page``."""
+    """Evaluate ``program`` in ``page`` and return the result."""
     assert BROWSER is not None
     options = ("--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage")
     with subprocess.Popen(
@@ -131,7 +131,7 @@ def _evaluate(socket: ClientConnection, program: str) -> Any:
     parameters = {"expression": program, "awaitPromise": True, "returnByValue": True}
     socket.send(json.dumps({"id": 1, "method": "Runtime.evaluate", "params": parameters}))
     answer = json.loads(socket.recv(PAGE_S))
-    if "error" in answer:  # the page was not there yet
+    if "error" in answer:  # the page has not loaded yet
         return None
     assert "exceptionDetails" not in answer["result"], answer
     return answer["result"]["result"]["value"]

@@ -78,7 +78,7 @@ def test_the_versions_are_those_of_the_database() -> None:
 
 
 def run(command: str, *arguments: str | Path, folder: Path | None = None) -> str:
-    """What one of the clients' commands prints; it must succeed."""
+    """Run a command of the clients' environment, assert success, and return its output."""
     environment = {**os.environ, "PATH": f"{COMMANDS}{os.pathsep}{os.environ['PATH']}"}
     done = subprocess.run(
         [COMMANDS / command, *arguments],

@@ -23,14 +23,14 @@ GENERATE_S: Final = 500.0
 
 GO_LIBRARIES: Final = Path("/usr/share/gocode")
 JAVA_ANNOTATIONS: Final = Path("/usr/share/java/jakarta-annotation-api.jar")
-"""Where Debian has them."""
+"""The paths of Debian's packages."""
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module")
 def generator() -> Path:
-    """It has all that the generated Java wants but the annotations."""
+    """The generator's jar. It has every dependency of the Java client except the annotations."""
     found = find_spec("openapi_generator_cli")
     if found is None or found.origin is None or shutil.which("java") is None:
         pytest.skip("needs java and openapi-generator: pip install --group languages")
@@ -69,7 +69,7 @@ def test_java_prints_what_is_shown(generator: Path, port: str, tmp_path: Path) -
 
 
 def generate(language: str, folder: Path) -> None:
-    """By the command of the document, in ``folder`` as if that were the repository."""
+    """Run the documented command in ``folder``, which stands in for the repository."""
     folder.mkdir(exist_ok=True)
     for name in ("clients", "openapi"):
         (folder / name).symlink_to(ROOT / name)
@@ -80,7 +80,7 @@ def generate(language: str, folder: Path) -> None:
 
 
 def example(language: str, place: int, port: str, path: Path) -> str:
-    """Write the program for ``language`` to ``path``, and return what the document says of it."""
+    """Write the example for ``language`` to ``path`` and return its documented output."""
     [program] = blocks_of(DOCUMENT, language)
     path.write_text(program.replace(SHOWN_PORT, port))
     return blocks_of(DOCUMENT, "text")[place]

@@ -31,7 +31,7 @@ pytestmark = pytest.mark.process
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A program that has the package, with all examples and tests, compiled into ``out``."""
+    """A project with the package installed, and all examples and tests compiled into ``out``."""
     assert (COMMANDS.parent / ".ready").exists(), "run: make clients"
     folder = tmp_path_factory.mktemp("project")
     (folder / "package.json").write_text('{"type": "module"}')
@@ -46,7 +46,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def pack(folder: Path) -> Path:
-    """What is published, built in ``folder``."""
+    """Build the npm archive in ``folder``."""
     for name in ("package.json", "tsconfig.json", "README.md"):
         shutil.copy(SOURCE / name, folder)
     shutil.copytree(SOURCE / "src", folder / "src")
@@ -120,7 +120,7 @@ def test_nothing_is_missed_or_doubled_while_nodes_are_killed(
     ) as program:
         assert program.stdout is not None
         assert program.stdout.readline(), "it is at work before the first node is killed"
-        for node_id in cluster.nodes:  # whichever it talks to is among them
+        for node_id in cluster.nodes:  # includes whichever server the program uses
             cluster.kill(node_id)
             cluster.start(node_id)
             cluster.wait_ready(START_S, node_id)
@@ -143,7 +143,7 @@ def test_a_backup_is_made_and_restored(project: Path, tmp_path: Path) -> None:
 
 
 def run(command: str, *arguments: str | Path, cwd: Path) -> str:
-    """What a command prints; it must succeed."""
+    """Run a command, assert success, and return its output."""
     done = subprocess.run(
         [COMMANDS / command, *arguments],
         cwd=cwd,

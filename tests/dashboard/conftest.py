@@ -19,7 +19,7 @@ START_S: Final = 60.0
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Any]:
-    """Ends with its module: while it runs, no other test of this process can have an event loop."""
+    """Module-scoped, because no other test in the process can run an event loop while it lives."""
     playwright = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed")
     if BROWSER is None:
         pytest.skip("there is no chromium here")
@@ -39,6 +39,6 @@ def cluster(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 @pytest.fixture
 def visitor(browser: Any, cluster: LocalCluster, tmp_path: Path) -> Iterator[Visitor]:
-    """Opens pages, and finds out at the end whether they did what a page must not."""
+    """Opens pages, and checks them for errors and policy violations at teardown."""
     with Visitor(browser, cluster.urls) as made:
         yield made

@@ -46,9 +46,9 @@ def main() -> None:
 def photograph(
     page: Any, cluster: LocalCluster, library: Path, folder: Path, written_s: float
 ) -> None:
-    """The pictures go to ``folder``; their charts show ``written_s`` of writes."""
+    """Save the screenshots in ``folder``. Their charts show ``written_s`` seconds of writes."""
     in_background(lambda: asyncio.run(load(cluster.urls, library)), page)
-    page.reload()  # the first picture is of all there is
+    page.reload()  # the first screenshot shows the fully loaded graph
     page.get_by_text("Try", exact=True).wait_for()
     with somebody_writing(cluster.urls):
         box = page.get_by_role("textbox", name="Query")
@@ -66,14 +66,14 @@ def photograph(
 
 
 def is_chosen(page: Any) -> bool:
-    """After a click on the module, which misses while an answer still changes the picture."""
+    """Click the module and report if it is selected. A click can miss while the layout moves."""
     page.mouse.click(*place_of(page, MODULE))
     page.wait_for_timeout(2_000)
     return bool(page.get_by_text("Where it lives").count())
 
 
 def in_background(act: Any, page: Any) -> None:
-    """Playwright's own event loop runs in this thread."""
+    """Run ``act`` in another thread, because Playwright's event loop occupies this one."""
     thread = threading.Thread(target=act)
     thread.start()
     while thread.is_alive():
@@ -90,7 +90,7 @@ async def load(urls: Sequence[str], library: Path) -> None:
 
 @contextmanager
 def somebody_writing(urls: Sequence[str]) -> Iterator[None]:
-    """So that there is something to see: how often functions were run."""
+    """Update run counters of functions in the background, so that the charts show activity."""
     is_over = threading.Event()
 
     def write() -> None:
@@ -111,7 +111,7 @@ def somebody_writing(urls: Sequence[str]) -> Iterator[None]:
 
 
 def take(page: Any, folder: Path, name: str) -> None:
-    """For readers by day and by night."""
+    """Take a screenshot in the light and in the dark colour scheme."""
     for scheme in ("light", "dark"):
         page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
         page.mouse.move(0, 0)

@@ -33,7 +33,7 @@ def test_nothing_is_in_the_way_of_anybody(
     look(page, "what is selected")
     page.get_by_role("button", name="Table", exact=True).click()
     look(page, "the table")
-    if width > 1_000:  # on a phone the box is folded
+    if width > 1_000:  # the query box is collapsed on a phone
         page.get_by_role("textbox", name="Query").fill("PROFILE MATCH (n:Person) RETURN n, 1")
         page.get_by_role("button", name="Run", exact=True).click()
         expect(page.get_by_role("region", name="The plan")).to_be_visible()

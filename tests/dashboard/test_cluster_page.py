@@ -16,7 +16,7 @@ expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not in
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SOON_MS = 5_000
-"""It takes a fraction of a second; but nodes are busy. By silence alone it would take fifteen."""
+"""Detection takes under a second; this allows for load. A timeout alone would take 15 s."""
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ def page(visitor: Visitor, cluster: LocalCluster) -> Any:
 
 
 def member(page: Any, name: str) -> Any:
-    """Its row in the map."""
+    """Return the member's row in the partition map."""
     return page.get_by_role("row").filter(has=page.get_by_role("rowheader", name=name))
 
 

@@ -44,18 +44,18 @@ def page(db: Client, visitor: Visitor) -> Any:
 
 
 def label(page: Any, name: str) -> Any:
-    """Its button among what is in the graph."""
+    """Return the label's button in the list of the graph's contents."""
     contents = page.get_by_role("navigation", name="What is in the graph")
     return contents.get_by_role("button", name=name)
 
 
 def find(db: Client, name: str) -> Any:
-    """The node that is called so, or None."""
+    """Return the node with this name, or None."""
     return db.find_nodes(where={"property": "name", "op": "eq", "value": name}).first()
 
 
 def select(page: Any, name: str, **how: Any) -> Any:
-    """Click a node; its panel."""
+    """Click a node and return its panel."""
     page.mouse.click(*place_of(page, name), **how)
     panel = page.get_by_label("Selected")
     expect(panel.get_by_role("heading", level=2)).to_have_text(name)
@@ -207,7 +207,7 @@ def test_it_fits_a_phone(db: Client, visitor: Visitor) -> None:
 
 
 def edit(page: Any, name: str) -> Any:
-    """The panel of the node whose name is its label too, with the editor open."""
+    """Open the editor of the node whose name and label are ``name``, and return its panel."""
     label(page, name).click()
     eventually(lambda: set(drawn(page)["nodes"]) == {name})
     panel = select(page, name)

@@ -21,7 +21,7 @@ def test_the_first_key_closes_the_cluster_and_each_role_sees_what_it_may(
     admin = visitor.open(url)
     expect(admin.get_by_text("None: everybody who reaches this cluster")).to_be_visible()
     make_key(admin, "Ada", "admin")
-    # It stays until its key is kept, though the cluster is closed to it by now.
+    # The page must keep showing the new key, although the cluster now requires one.
     admin.wait_for_timeout(2_500)
     admin.get_by_role("button", name="I have kept it").click()
     expect(keys(admin)).to_contain_text("Ada")
@@ -38,7 +38,7 @@ def test_the_first_key_closes_the_cluster_and_each_role_sees_what_it_may(
     expect(reader.get_by_role("heading", name="Backups")).to_have_count(0)
     expect(reader.get_by_role("button", name="Pause moves")).to_have_count(0)
 
-    # What somebody has asked with a key is nothing for who comes without it.
+    # Queries made with a key must not be visible to a later visitor without it.
     reader.goto(f"{cluster.urls[0]}/#graph")
     reader.get_by_role("textbox", name="Query").fill('{"kind": "count", "of": "nodes"}')
     reader.get_by_role("button", name="Run", exact=True).click()
@@ -58,7 +58,7 @@ def keys(page: Any) -> Any:
 
 
 def make_key(page: Any, name: str, role: str) -> str:
-    """The key, as it is shown this once."""
+    """Create an API key and return its secret, which is shown only once."""
     section = keys(page)
     section.get_by_label("Name of the new key").fill(name)
     section.get_by_label("Its role").select_option(role)

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 NODES: Final = 2_000
 GROUP: Final = 100
-"""Nodes around one of them, written together."""
+"""Nodes per star; each star is written in one transaction."""
 
 HELD_WORKER: Final = """() => {
   const post = Worker.prototype.postMessage;
@@ -27,7 +27,7 @@ HELD_WORKER: Final = """() => {
     for (const [worker, message] of held.splice(0)) worker.postMessage(...message);
   };
 }"""
-"""As if it took very long to find places for the nodes, until somebody calls ``release()``."""
+"""Blocks the layout worker until ``release()`` is called, to simulate a slow layout."""
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
 
 @pytest.fixture
 def cluster(browser: Any, tmp_path: Path) -> Iterator[LocalCluster]:
-    """For one test, which leaves little of it; one member may go."""
+    """A cluster per test, since each destroys most of it. Four servers allow one removal."""
     with LocalCluster(4, folder=tmp_path) as nodes:
         nodes.wait_ready(90)
         yield nodes
@@ -55,7 +55,7 @@ def test_a_member_is_let_go_taken_back_and_replaced(
     page = visitor.open(f"{cluster.urls[0]}/#cluster")
     page.get_by_role("button", name="Pause moves").click()
     expect(page.get_by_role("button", name="Resume moves")).to_be_visible()
-    for name in ("node3", "node4"):  # what was asked about one is not asked about the next
+    for name in ("node3", "node4"):  # a confirmation must not carry over to the next server
         page.get_by_role("rowheader", name=name).get_by_role("button").click()
         page.get_by_role("button", name=f"Remove {name}").click()
     panel = page.get_by_role("region", name="node4")

@@ -35,7 +35,7 @@ def db(cluster: LocalCluster) -> Iterator[Client]:
 
 @pytest.fixture
 def page(db: Client, visitor: Visitor) -> Any:
-    """On a small laptop."""
+    """A page with the viewport of a small laptop."""
     opened = visitor.open(viewport={"width": 1280, "height": 720})
     eventually(lambda: drawn(opened)["nodes"])
     return opened

@@ -13,20 +13,20 @@ __all__ = ["BROWSER", "OPTIONS", "PATIENCE_MS", "Visitor", "drawn", "eventually"
 
 BROWSER: Final = shutil.which("chromium")
 OPTIONS: Final = (
-    # It would look for its makers.
+    # Keep Chromium from contacting its vendor.
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
     "--no-first-run",
 )
 PATIENCE_MS: Final = 20_000
-"""Machines that run tests are busy."""
+"""Generous, because test machines are busy."""
 
 STILL_MS: Final = 150
-"""Longer than Cytoscape waits when its room has changed."""
+"""Longer than Cytoscape's delay after a resize."""
 
 CORE: Final = "document.querySelector('.canvas')?._cyreg?.cy"
-"""Where Cytoscape keeps what it has drawn: on a canvas there is nothing else to ask."""
+"""The Cytoscape instance. A canvas offers no other way to inspect what is drawn."""
 
 
 class Visitor:
@@ -54,7 +54,7 @@ class Visitor:
             assert not self.wrong, "\n".join(self.wrong)
 
     def open(self, url: str | None = None, **options: Any) -> Any:
-        """A page in a browser of its own, which ``options`` describe."""
+        """Open a page in a new browser context created with ``options``."""
         options.setdefault("viewport", {"width": 1440, "height": 900})
         context = self._browser.new_context(reduced_motion="reduce", **options)
         context.set_default_timeout(PATIENCE_MS)
@@ -77,12 +77,12 @@ class Visitor:
 
 
 def eventually(holds: Callable[[], Any], within_s: float = PATIENCE_MS / 1_000) -> Any:
-    """What ``holds`` returns, once that is true."""
+    """Wait until ``holds`` returns a true value, and return it."""
     return waiting.eventually(holds, within_s)
 
 
 def drawn(page: Any) -> dict[str, Any]:
-    """The picture: the places of its nodes on the page by their names, and the number of edges."""
+    """Return the page coordinates of the drawn nodes by name, and the number of edges."""
     found: dict[str, Any] = page.evaluate(
         f"""() => {{
           const core = {CORE}, box = core?.container().getBoundingClientRect();
@@ -98,7 +98,7 @@ def drawn(page: Any) -> dict[str, Any]:
 
 
 def place_of(page: Any, name: str) -> tuple[float, float]:
-    """Where a node is on the page, once the picture stands still."""
+    """Return a node's page coordinates once the layout has stopped moving."""
     places: list[Any] = [None]
 
     def is_still() -> bool:

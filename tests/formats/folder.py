@@ -49,7 +49,7 @@ __all__ = ["KEPT", "as_text", "opened", "read_all", "unpack"]
 
 KEPT: Final = Path(__file__).parent
 BEGAN_MS: Final = 1_800_000_000_000
-"""What the clock showed. Much is forgotten after a time, so whoever opens it goes on from here."""
+"""The clock at creation. Much state expires, so every reader continues from this time."""
 
 CONFIG: Final = ClusterConfig(partition_count=2)
 ADMIN_KEY: Final = sha256(b"an API key").digest()
@@ -63,7 +63,7 @@ TIMES: Final = {
     "duration": "P36Y11M17DT-0.5S",
 }
 NOT_OF_THE_STORE: Final = ("LOG", "LOCK", "OPTIONS", "RESERVE")
-"""How their names begin. RocksDB makes them anew."""
+"""Prefixes of files that are not archived, because they are recreated on opening."""
 
 
 class _Clock:
@@ -79,7 +79,7 @@ class _Clock:
 
 @asynccontextmanager
 async def opened(folder: Path, later_ms: int = 60_000) -> AsyncIterator[KotobaCluster]:
-    """The node of ``folder``, so much later than it was made."""
+    """Run a server on ``folder`` with its clock ``later_ms`` after the folder's creation."""
     node = KotobaCluster(
         "node1",
         CONFIG,
@@ -96,7 +96,7 @@ async def opened(folder: Path, later_ms: int = 60_000) -> AsyncIterator[KotobaCl
 
 
 async def write_all(node: KotobaCluster) -> None:
-    """Something of everything that a store may hold."""
+    """Write an example of everything that a store can hold."""
     await node.create_key("ops", "admin", ADMIN_KEY)
     await node.declare_index("Person", "name")
     await node.declare_index("Person", "name", unique=True)
@@ -137,7 +137,7 @@ async def write_all(node: KotobaCluster) -> None:
 
 
 async def ask_again(node: KotobaCluster) -> list[Any]:
-    """Requests under Idempotency-Keys, which are executed once, whoever asks how often."""
+    """Send requests with Idempotency-Keys. They execute once, however often this is called."""
     ann, ben = CreateNode(("Guest",), {"name": "Ann"}), CreateNode(("Guest",), {"name": "Ben"})
     seated = UpdateNode(b"", {"seat": 7})
     batch = [
@@ -153,7 +153,7 @@ async def ask_again(node: KotobaCluster) -> list[Any]:
 
 
 async def read_all(node: KotobaCluster) -> dict[str, Any]:
-    """All that a client can be told, in an order that is always the same."""
+    """Read everything that is visible to a client, in a deterministic order."""
     changes = await _changes(node)
     entities = list(dict.fromkeys(parse_cid(change.cid) for change in changes))
     vertices = [row.digest for row in await _rows(node, FindNodes())]
@@ -178,7 +178,7 @@ async def read_all(node: KotobaCluster) -> dict[str, Any]:
 
 
 async def _by_key(node: KotobaCluster) -> list[Any]:
-    """Whom the unique keys name, where there are any."""
+    """Look up nodes by their unique keys, if the folder has unique indexes."""
     unique = {index.label for index in await node.indexes() if index.unique}
     sought = [key for key in (NodeKey("Person", {"name": "Ada"}), SEAT) if key.label in unique]
     named = {sha256(key.label.encode()).digest(): key for key in sought}
@@ -186,7 +186,7 @@ async def _by_key(node: KotobaCluster) -> list[Any]:
 
 
 async def _changes(node: KotobaCluster) -> list[Change]:
-    """From the beginning up to now."""
+    """Return all changes from the folder's creation until now."""
     now, changes = node.now(), []
     events = node.subscribe_events(("Change",), since=first_of_ms(BEGAN_MS))
     async for event in events:
@@ -203,7 +203,7 @@ async def _rows(node: KotobaCluster, query: Any) -> list[Any]:
 
 
 def as_text(found: dict[str, Any]) -> str:
-    """A line for each row."""
+    """Format the results with one line per row."""
     encode = msgspec.json.Encoder(enc_hook=repr).encode
     return "".join(f"{of}: {encode(row).decode()}\n" for of, rows in found.items() for row in rows)
 

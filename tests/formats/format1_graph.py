@@ -119,7 +119,7 @@ async def keyed_requests(server):
 
 
 async def read_graph(server):
-    """All that a client can read, a line for each answer."""
+    """Read everything that is visible to a client, and return one line per result."""
 
     async def rows(query, as_of=None):
         return list((await server.execute_query(query, as_of=as_of)).rows)

@@ -12,7 +12,7 @@ from cluster_core.storage import RocksEngine, keys
 from tests.formats.folder import KEPT, as_text, opened, read_all, unpack
 
 FORMATS = ["format-2", "format-3", "format-4", "format-5", "format-6"]
-"""Those that this version can open. One that goes from here needs a way out: export and import."""
+"""The formats that this version opens. Dropping one requires a way out: export and import."""
 
 TABLES = (
     keys.ENTITY + keys.OUT + keys.IN + keys.VERSION + keys.LABEL + keys.PROPERTY + keys.INDEX

@@ -161,7 +161,7 @@ def test_a_kill_at_any_step_is_survived(folder, migrated, tmp_path, monkeypatch,
             shutil.copy(source, target)
 
     def take_image():
-        """One for each state of the folder; files in temporary subfolders do not count."""
+        """Copy the folder once per distinct state, ignoring files in temporary subfolders."""
         listed = ("*", "migration/*", "migration/built/*", "migration/moving/*")
         state = frozenset(path for pattern in listed for path in folder.glob(pattern))
         state |= {(folder / "CURRENT").read_bytes()}
@@ -206,7 +206,7 @@ def test_a_full_disk_at_any_step_is_survived(migrated, tmp_path, monkeypatch, sh
 @pytest.mark.parametrize("pattern", ["*.log", "*.sst", "MANIFEST-*"])
 def test_a_flipped_bit_is_refused(folder, pattern):
     path = max(folder.glob(pattern), key=lambda path: path.stat().st_size)
-    if pattern == "*.sst":  # of the data; the applied part of the log is not needed
+    if pattern == "*.sst":  # pick a data SST file; the applied log is not needed
         path = next(path for path in folder.glob(pattern) if b"FixedPrefix" in path.read_bytes())
     content = bytearray(path.read_bytes())
     content[len(content) // 4] ^= 1

@@ -92,7 +92,7 @@ def _later(first: bytes, digest: bytes) -> bytes:
 
 
 def _rest() -> Iterator[tuple[str, bytes]]:
-    """On the disks of nodes."""
+    """Yield examples of the on-disk encodings."""
     yield "vertex", first_record(VERTEX, ADA, NODE)
     yield "edge", first_record(EDGE, KNOWS, LINK)
     for kind, name, digest, first in ((VERTEX, "vertex", ADA, NODE), (EDGE, "edge", KNOWS, LINK)):
@@ -116,7 +116,7 @@ def _rest() -> Iterator[tuple[str, bytes]]:
 
 
 def _travel() -> Iterator[tuple[str, bytes]]:
-    """Between nodes."""
+    """Yield examples of the messages between servers."""
     encode = msgspec.msgpack.encode
     hello = Hello(Protocols(3, 4), "cluster", "node1", "its store")
     yield "hello", encode(hello)
@@ -136,12 +136,12 @@ def _travel() -> Iterator[tuple[str, bytes]]:
 
 
 def examples() -> str:
-    """A line for each, in hexadecimal."""
+    """Return one line per example, in hexadecimal."""
     return "".join(f"{name}: {data.hex()}\n" for name, data in (*_rest(), *_travel()))
 
 
 def fields() -> str:
-    """All structs that are read by position: their tag, and their fields; ``=``: has a default."""
+    """List the tag and fields of every positional struct; ``=`` marks a field with a default."""
     return "".join(sorted(_line(one) for one in _structs(msgspec.Struct) if _is_ours(one)))
 
 

@@ -57,7 +57,7 @@ LIFE: Final = replace(
 
 
 async def live(world: World) -> None:
-    """Of four nodes, so that each has replicas of some partitions only."""
+    """The main scenario. It needs four servers, so that each holds only some partitions."""
     vertices = list((await at_home(world)).values())
     for node in world.nodes:
         await _use_the_graph(node, vertices)
@@ -77,10 +77,10 @@ async def live(world: World) -> None:
 
 
 async def be_restored_and_followed(world: World) -> World:
-    """Another life, of a cluster that begins empty. Returns the one that it follows in the end."""
+    """Restore into an empty cluster, attach a standby and switch over. Return the new primary."""
     await restoring.backed_up(world)
     for node in world.nodes:
-        with suppress(KotobaError):  # the first one begins, and it is too early to insist
+        with suppress(KotobaError):  # only the first call starts it; too early to insist
             await restoring.begin(node)
             await node.ask(KotobaCluster.restoring)
             await node.ask(lambda cluster: cluster.insist_on_restore("differs"))
@@ -93,7 +93,7 @@ async def be_restored_and_followed(world: World) -> World:
     await other.ask(lambda cluster: cluster.follow(source))
     await other.ask(KotobaCluster.following)
     await caught_up(world, pair.second)
-    await world.nodes[2].crash()  # it asks the others what they have heard of the follower
+    await world.nodes[2].crash()  # on restart it asks its peers about the standby
     await settle(world, 0.5)
     await world.nodes[0].ask(lambda cluster: cluster.declare_index("Thing", "n"))
     for node in world.nodes:
@@ -106,7 +106,7 @@ async def be_restored_and_followed(world: World) -> World:
 
 
 def _not_leading(world: World) -> SimNode:
-    """It has to ask the leader of the meta group."""
+    """Return a server that must forward requests to the meta group's leader."""
     leader, _ = leading(world, META_GROUP)
     return next(node for node in world.nodes if node is not leader)
 
@@ -127,7 +127,7 @@ async def _pin_and_back_up(cluster: KotobaCluster, *, target: str) -> None:
 
 
 async def _lose_sight_of_the_leader(world: World) -> None:
-    """Of the meta group, for longer than what was known of it is new: then others are asked."""
+    """Cut a server off from the meta leader until its view is stale and it asks other servers."""
     await settle(world)
     leader, _ = leading(world, META_GROUP)
     other = next(node for node in world.nodes if node is not leader)
@@ -165,7 +165,7 @@ async def _call_members(cluster: KotobaCluster, *, name: NodeName) -> None:
 
 
 async def _mend(world: World, vertices: Sequence[Digest]) -> None:
-    """As after a recovery."""
+    """Run the edge repair that follows a recovery."""
     for source, target in pairwise(vertices):
         await execute(world.nodes[0], CreateEdge("KNOWS", source, target))
     for node in world.nodes:
@@ -203,7 +203,7 @@ async def _administer(node: SimNode) -> None:
 
 
 async def _use_unique_keys(world: World) -> None:
-    """Whether there are twins in the way of an index is asked of all."""
+    """Build a unique index, which asks all servers about duplicates, and merge by its key."""
     first = world.nodes[0]
     await first.ask(lambda cluster: cluster.declare_index("Person", "email", unique=True))
     await until_index_is(first, "ready")
@@ -214,7 +214,7 @@ async def _use_unique_keys(world: World) -> None:
 
 
 async def _follow_piece_by_piece(world: World) -> None:
-    """With bounds that a few changes at one timestamp pass."""
+    """Read the changefeed with limits so low that the changes of one timestamp exceed them."""
     first = await create(world.nodes[0], n=0)
     things = [await create(world.nodes[0], n=0) for _ in range(9)]
     await write(world.nodes[0], *(thing.digest for thing in things))
@@ -234,7 +234,7 @@ async def _move_replicas(world: World) -> None:
 
 
 async def _lose_a_coordinator(world: World, vertices: Sequence[Digest]) -> None:
-    """Others find what it has left undecided."""
+    """Crash a transaction coordinator, so that other servers must resolve its intents."""
     with pytest.MonkeyPatch.context() as patch:
         told = hold_back(patch, IntentResolver, "_finish")
         home, _ = leading(world, group_of(partition_of(vertices[0], LIFE.partition_count)))
@@ -246,7 +246,7 @@ async def _lose_a_coordinator(world: World, vertices: Sequence[Digest]) -> None:
 
 
 async def _differ(world: World) -> None:
-    """A follower is found out, and made anew."""
+    """Corrupt a follower, so that the consistency check finds it and it is rebuilt."""
     leader, _ = leading(world, GROUP)
     names = set(table_of(leader, GROUP).nodes) - {leader.name}
     other = next(node for node in world.nodes if node.name in names)

@@ -14,7 +14,7 @@ __all__ = ["Graph", "Match", "graph_by_chance", "match_by_chance", "rank_of"]
 _VALUES: Final = (
     *([1], Date(-1), Date(1), Duration(days=1), "1", "a", "ab", True, 0, 1, 1.0, 2, None, None),
 )
-"""In the order of ``ORDER BY``. Python writes them as Cypher does."""
+"""Sorted as by ``ORDER BY``. Their ``repr`` is valid Cypher."""
 _ORDERS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 
 
@@ -98,7 +98,7 @@ def rank_of(value: Any) -> int:
 
 
 def _either(truths: list[bool | None], decisive: bool) -> bool | None:
-    """OR where true decides, AND where false does."""
+    """Three-valued OR if ``decisive`` is true, AND if it is false."""
     return decisive if decisive in truths else None if None in truths else not decisive
 
 
@@ -172,7 +172,7 @@ class _Step(NamedTuple):
     def walks(
         self, graph: Graph, at: int, used: list[Thing], done: int = 0
     ) -> Iterator[tuple[int, list[Thing]]]:
-        """Where each ends, and all relationships that are used by then."""
+        """Yield the end node of each walk, and all relationships used up to there."""
         lengths = self.lengths or range(1, 2)
         if done in lengths:
             yield at, used
@@ -189,7 +189,7 @@ class Match(NamedTuple):
     patterns: list[tuple[_Filler, list[_Step]]]
     where: Condition | None
     names: list[str]
-    """All that are bound after it."""
+    """All variables that are bound after this clause."""
 
     def text(self) -> str:
         patterns = ", ".join(

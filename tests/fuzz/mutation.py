@@ -23,7 +23,7 @@ def mutated_message(chance: random.Random, data: bytes) -> bytes:
 
 
 def mutated_bytes(chance: random.Random, data: bytes) -> bytes:
-    """``data`` with a few changes: bits, bytes, pieces that are lost, doubled, moved or foreign."""
+    """Return ``data`` with a few bits flipped, or pieces dropped, repeated or replaced."""
     changed = bytearray(data)
     for _ in range(chance.choice((1, 1, 2, 5))):
         begin = chance.randrange(len(changed) + 1)
@@ -45,7 +45,7 @@ def mutated_bytes(chance: random.Random, data: bytes) -> bytes:
 
 
 def mutated_value(chance: random.Random, value: Any) -> Any:
-    """``value``, of JSON or msgpack, with another value somewhere inside, or one more, or less."""
+    """Return a copy of a JSON or msgpack value with nested values replaced, added or removed."""
     root = [copy.deepcopy(value)]
     for _ in range(chance.choice((1, 1, 2, 4))):
         holder, key = chance.choice(_places(root))
@@ -63,7 +63,7 @@ def mutated_value(chance: random.Random, value: Any) -> Any:
 
 
 def _places(root: list[Any]) -> list[tuple[Any, Any]]:
-    """Every holder in ``root``, with each of its keys."""
+    """Return (container, key) pairs for the values nested in ``root``."""
     found: list[tuple[Any, Any]] = []
     left: list[Any] = [root]
     while left and len(found) < 3_000:

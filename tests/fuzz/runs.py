@@ -44,7 +44,7 @@ class _Faults(logging.Handler):
 
 
 async def fuzz(run: Callable[[random.Random], Awaitable[None]]) -> None:
-    """``run`` with one seed after the other, until the time is over or one fails."""
+    """Call ``run`` with consecutive seeds until the time is up or a run fails."""
     faults, root = _Faults(), logging.getLogger()
     others, root.handlers = root.handlers, [faults]  # pytest's would keep every line
     first = seed = time.time_ns() // 1_000_000 if FIRST == "now" else int(FIRST)
@@ -65,7 +65,7 @@ async def fuzz(run: Callable[[random.Random], Awaitable[None]]) -> None:
 
 @asynccontextmanager
 async def serving(*, keys: bool) -> AsyncIterator[tuple[KotobaCluster, str]]:
-    """A cluster of one node in this process, and its address. It serves Bolt too."""
+    """Yield an in-process one-server cluster and its HTTP address. It also serves Bolt."""
     address, bolt_address = (f"127.0.0.1:{port}" for port in free_ports(2))
     transport = HttpTransport(random=random.Random(0))
     config = ClusterConfig(

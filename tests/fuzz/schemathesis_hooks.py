@@ -21,7 +21,7 @@ STATE: Final = {
     "overloaded",
     "too_large",  # names are bounded in bytes, and schemas count characters
 }
-"""Codes of problems that valid requests have, for what the graph or the node is like."""
+"""Problem codes that a valid request can get, depending on the state of the graph or server."""
 
 BEYOND_SCHEMAS: Final = (
     # Fields that do not go together.
@@ -46,11 +46,11 @@ BEYOND_SCHEMAS: Final = (
     "cannot be combined with full or every_s",
     "must not be above upto",
     "sent with the same upto",  # a cursor of pages
-    # What there is.
+    # Conditions on the current state.
     "a pin only moves forward",
     "is the last admin key that does not expire",
     "has no vote in this partition",
-    " would be left: start ",  # a node leaves, and there are too few others
+    " would be left: start ",  # a server leaves, and too few others remain
     "there is no unique index on ",
     "can only be read as of ",  # such an index, by a key of the past
     "is healthy: remove it without force",
@@ -71,14 +71,14 @@ BEYOND_SCHEMAS: Final = (
     "an object must be ",
     "half a surrogate pair",
     'must be "<milliseconds>.',  # years before 1970, leap seconds
-    # What schemathesis takes for valid, and is not.
-    "must be one version in quotes",  # it puts letters and digits into headers, whatever they want
+    # Invalid input that Schemathesis considers valid.
+    "must be one version in quotes",  # it fills headers with arbitrary letters and digits
     "Input should be a valid integer",  # 1.0
 )
-"""Parts of the reasons for which requests are refused that no schema can call invalid."""
+"""Fragments of the refusal reasons for requests that a schema cannot mark as invalid."""
 
 OF_FOLLOWING: Final = ("this cluster is open: ", "this is not a valid request from a standby")
-"""It follows nobody; and of a follower's question the schema says only that it is bytes."""
+"""The cluster is not a standby, and the schema describes a standby's request only as bytes."""
 
 
 @schemathesis.serializer("application/x-ndjson", "application/zstd", "application/msgpack")
@@ -90,7 +90,7 @@ def lines(_context: schemathesis.SerializationContext, value: Any) -> Any:
 def before_call(
     _context: schemathesis.HookContext, case: schemathesis.Case[Any], _kwargs: dict[str, Any]
 ) -> None:
-    """It finds its own key in the list of them, and would revoke it."""
+    """Keep Schemathesis from revoking its own API key, which it finds in the key list."""
     if case.path_parameters.get("id") == OWN_KEY_ID:
         case.path_parameters["id"] = "0" * 16
 
@@ -102,8 +102,8 @@ def filter_failure(
     case: schemathesis.Case[Any],
     response: Response,
 ) -> bool:
-    """Whether it is one."""
-    if failure.code == "ST201":  # a wrong request was not refused: 413 does that, too
+    """Return True if the reported failure is a real one."""
+    if failure.code == "ST201":  # "invalid request not refused", but 413 is a refusal too
         return response.status_code < 400 and not _is_refused_in_a_batch(case, response)
     if failure.code not in ("ST101", "ST202"):
         return True
@@ -119,7 +119,7 @@ def filter_failure(
 
 
 def _is_refused_in_a_batch(case: schemathesis.Case[Any], response: Response) -> bool:
-    """There a malformed operation fails alone, within an answer of 200."""
+    """In a batch, a malformed operation fails on its own inside a 200 response."""
     return case.path == "/v1/operations/batch" and any(
         result.get("error", {}).get("code") == "invalid_request"
         for result in response.json()["results"]

@@ -39,7 +39,7 @@ def statement(chance: random.Random) -> str:
 
 
 def garbled(chance: random.Random, text: str) -> str:
-    """With a piece left out, repeated, or put in."""
+    """Return ``text`` with a piece removed, repeated or inserted."""
     begin = chance.randrange(len(text))
     end = begin + chance.choice((0, 1, 3, 20))
     piece = chance.choice(("", text[begin:end] * chance.choice((2, 300)), chance.choice(_PIECES)))

@@ -47,7 +47,7 @@ OTHERS: Final[tuple[Message, ...]] = (
 
 
 def _talk(chance: random.Random) -> list[Message]:
-    """What a driver might say, with another message here and there."""
+    """Return a plausible driver conversation, sometimes with a stray message."""
     tag, fields = chance.choice(list(TEMPORAL.items()))
     odd = [mutated_value(chance, field) if chance.random() < 0.3 else field for field in fields]
     value = chance.choice((1, "é", [1.5, None], {"b": b"\0"}, Structure(ord(tag), odd)))
@@ -61,9 +61,9 @@ def _talk(chance: random.Random) -> list[Message]:
 
 
 def _bytes_of(chance: random.Random, message: Message) -> bytes:
-    """Mostly as it is; else with other values, other bytes in its chunk, or around it."""
+    """Encode a message, occasionally with mutated values, payload bytes or framing."""
     tag, *fields = message
-    with suppress(OverflowError, TypeError, ValueError):  # it may be nothing that can be written
+    with suppress(OverflowError, TypeError, ValueError):  # a mutant may not be encodable
         match chance.randrange(20):
             case 0 | 1:
                 return framed((tag, *mutated_value(chance, fields)))
@@ -96,10 +96,10 @@ async def test_messages_like_those_of_a_driver(key: str) -> None:
 
 
 async def _answers(address: str, sent: bytes) -> list[str]:
-    """Their kinds, until the node hangs up, as it is asked to at the end."""
+    """Send ``sent`` and GOODBYE, and return the kinds of the responses until the server closes."""
     client = Wire(*await asyncio.open_connection(*address.split(":")))
     client.writer.write(sent + framed((wire.GOODBYE,)))
-    # It may be waiting for the rest of a message.
+    # The server may be waiting for the rest of a message.
     later = asyncio.get_running_loop().call_later(0.1, _pad, client)
     kinds: list[str] = []
     with suppress(asyncio.IncompleteReadError, ConnectionError):
@@ -112,6 +112,6 @@ async def _answers(address: str, sent: bytes) -> list[str]:
 
 
 def _pad(client: Wire) -> None:
-    """Enough to end any chunk, and then a flood of empty ones, which ends any connection."""
+    """Send enough zeros to finish any chunk, then so many empty chunks that the server closes."""
     if not client.writer.is_closing():
         client.writer.write(bytes(1 << 17))

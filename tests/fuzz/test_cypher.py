@@ -15,7 +15,7 @@ from tests.fuzz.runs import fuzz, serving
 from tests.fuzz.statements import PARAMETERS, garbled, statement
 
 STATEMENTS: Final = 20
-"""On each graph."""
+"""Statements per graph."""
 
 
 async def _fill(cluster: KotobaCluster, graph: Graph) -> None:
@@ -46,7 +46,7 @@ async def test_any_statement_is_answered_or_refused() -> None:
 
 
 def _question(chance: random.Random, graph: Graph) -> tuple[str, list[tuple[Any, ...]]]:
-    """A statement that reads, and its rows in some order."""
+    """Return a read-only statement and its expected rows, in any order."""
     if chance.random() < 0.1:
         return _about_shortest_paths(chance, graph)
     rows: list[Row] = [{}]
@@ -91,7 +91,7 @@ def _about_shortest_paths(chance: random.Random, graph: Graph) -> tuple[str, lis
 
 @pytest.mark.slow
 async def test_patterns_match_what_trying_everything_finds() -> None:
-    """In the store, where indexes and the optimizer have a say; and among a statement's changes."""
+    """Match stored data, where indexes and the optimizer apply, and a statement's own writes."""
     async with serving(keys=False) as (cluster, _):
         for label, name in (("A", "k"), ("R", "k"), ("B", "i")):
             await cluster.declare_index(label, name)

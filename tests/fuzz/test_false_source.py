@@ -40,7 +40,7 @@ LIES: Final[list[dict[str, Any]]] = [
     {"tie": StandbyState(fenced_at=-(1 << 63))},
     {"tie": StandbyState(refusal="no" * (1 << 20))},
 ]
-"""They can be read, and no cluster says them."""
+"""Responses that decode, but that no real primary sends."""
 
 
 def _telling(lie: dict[str, Any]) -> Callable[[bytes], bytes]:

@@ -37,7 +37,7 @@ MORE: Final = {
     "/v1/operations/batch": {"operations": [{"op": "create_node", "ref": "a", "labels": ["A"]}]},
     "/v1/blocks": {"cids": [CID_EXAMPLE]},
 }
-"""Bodies of which the document has no examples."""
+"""Bodies for the routes that have no example in the OpenAPI document."""
 
 both = pytest.mark.parametrize("keys", [True, False], ids=["keys", "open"])
 
@@ -94,7 +94,7 @@ async def _echo(scope: Scope, receive: Receive, send: Send) -> None:
 
 
 async def _answer_to(port: int, pieces: list[bytes]) -> bytes | None:
-    """On a connection that had an answer before. None where the server hung up on the rest."""
+    """Return the response on a connection that was used before, or None if it broke."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:
         for piece in (PLAIN[0], *pieces):
@@ -117,7 +117,7 @@ async def test_whole_requests_and_those_in_pieces_get_the_same_answers() -> None
         sent = mutated_bytes(chance, chance.choice(PLAIN))
         cut = chance.randrange(len(sent) + 1)
         if read_whole(sent) is None:
-            return  # to the parser, either way
+            return  # the general parser handles it either way
         whole = await _answer_to(port, [sent])
         parted = await _answer_to(port, [sent[:cut], sent[cut:]])
         assert whole == parted or None in (whole, parted), (sent, cut, whole, parted)
@@ -129,7 +129,7 @@ async def test_whole_requests_and_those_in_pieces_get_the_same_answers() -> None
 
 
 def _examples() -> Iterator[tuple[str, str, list[str], Any]]:
-    """Of each route: method, path, names of parameters, and an honest body."""
+    """Yield the method, path, query parameter names and a valid body for each route."""
     for path, operations in DOCUMENT["paths"].items():
         for method, operation in operations.items():
             names = [one["name"] for one in operation.get("parameters", ()) if one["in"] == "query"]
@@ -143,7 +143,7 @@ def _examples() -> Iterator[tuple[str, str, list[str], Any]]:
 @pytest.mark.slow
 @both
 async def test_requests_like_those_of_the_document(keys: bool) -> None:
-    examples = [one for one in _examples() if keys or one[1] != "/v1/keys"]  # it would ask for them
+    examples = [one for one in _examples() if keys or one[1] != "/v1/keys"]  # keep it keyless
     async with serving(keys=keys) as (_, address), httpx.AsyncClient(trust_env=False) as client:
 
         async def run(chance: random.Random) -> None:
@@ -164,6 +164,6 @@ async def test_requests_like_those_of_the_document(keys: bool) -> None:
             if answer.status_code >= 400 and path not in ("/readyz", "/v1/health"):
                 assert answer.json()["code"], said
 
-        await _is_well(address)  # from now on it has data, and no first load shuts it
+        await _is_well(address)  # with data in it, no bulk load can close the cluster
         await fuzz(run)
         await _is_well(address)

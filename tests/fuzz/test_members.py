@@ -38,9 +38,9 @@ ORIGINS: Final[tuple[dict[str, str] | None, ...]] = (
     {"x-request-id": "a\nb\0"},
     {"traceparent": "00-", "baggage": ",;="},
 )
-"""On whose behalf something is asked."""
+"""Request origin headers, valid and malformed."""
 SHUTTING: Final = ("restore.", "follow.")
-"""By these a member may shut the cluster to writes, so after them a node only has to answer."""
+"""These RPCs can close the cluster to writes, so afterwards a server only has to respond."""
 
 
 class Corpus:
@@ -67,7 +67,7 @@ class Corpus:
 
 
 async def _is_well(node: SimNode) -> None:
-    """It may ask for another try, but not for long: a run has its time."""
+    """Check that the server writes and reads. The timeout of the run bounds the retries."""
     while True:
         with suppress(RetryError):
             made = await create(node, n=0)
@@ -89,10 +89,10 @@ def _methods_of(world: World) -> set[str]:
 async def _hear_mutants(
     world: World, corpus: Corpus, methods: set[str], is_well: Callable[[SimNode], Awaitable[None]]
 ) -> None:
-    """Of the requests ``methods``, of answers, and of calls."""
+    """Deliver mutated requests of ``methods``, mutated responses and mutated calls."""
     unheard = methods - {method for _, method in corpus.frames}
     assert not unheard, f"let the life make the nodes ask for {sorted(unheard)}"
-    # Who belongs to the cluster is decided for any member that asks.
+    # Membership requests are skipped, because they are granted to any member.
     kinds = sorted(
         (kind, method)
         for kind, method in corpus.frames
@@ -128,7 +128,7 @@ async def _hear_mutants(
         assert not world.loop.failures, world.loop.failures
 
     with pytest.MonkeyPatch.context() as patch:
-        # Who belongs to the cluster, and where, is believed of a member: here it is read only.
+        # Members are trusted about membership and addresses, so here updates are only decoded.
         patch.setattr(MemberDirectory, "_take", lambda self, told: None)
         await fuzz(run)
 
@@ -161,8 +161,10 @@ def test_members_that_restore_and_follow() -> None:
 
 @pytest.mark.slow
 def test_streams_of_raft_messages() -> None:
-    """Frames that are broken, or come twice, between those that are well. What can be read and was
-    never said is a lie, and members are believed."""
+    """Inject corrupt and duplicate frames between valid ones.
+
+    Mutants that decode to a different message are left out, because members trust each other.
+    """
 
     async def scenario(world: World) -> None:
         await settle(world)

@@ -31,7 +31,7 @@ include-path = [
 ]
 phases.coverage.enabled = false
 """
-"""The phase tries each bound of each schema: for these 6,000 requests of 7,000."""
+"""The coverage phase tries every schema bound. These routes cause 6,000 of its 7,000 requests."""
 
 
 @pytest.fixture(scope="module")
@@ -52,7 +52,7 @@ def node(certs: Path) -> Iterator[LocalCluster]:
     }
     with LocalCluster(1, options=options, certs=certs) as cluster:
         cluster.wait_ready()
-        # A cluster without data would take a first load, and answer nothing else until its end.
+        # An empty cluster would accept a bulk load and serve nothing else until it ends.
         httpx.post(
             f"{cluster.urls[0]}/v1/operations",
             json={"op": "create_node"},
@@ -72,7 +72,7 @@ def test_the_node_does_what_the_document_says(
     if not IS_LONG:
         (tmp_path / "schemathesis.toml").write_text(QUICK)
     phases = ["examples", "coverage"]
-    if IS_LONG or role == "admin":  # who may do less is refused before his body is read
+    if IS_LONG or role == "admin":  # other roles are refused before the body is read
         phases += ["fuzzing", "stateful"]
     options = {
         "--url": node.urls[0],

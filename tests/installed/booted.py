@@ -25,7 +25,7 @@ from tests.waiting import PAUSE_S, eventually
 __all__ = ["booted"]
 
 _BOOT_S: Final = 60.0
-"""It takes two seconds."""
+"""A boot normally takes two seconds."""
 
 _FOLDER: Final = "/srv/here"
 _BOOT: Final = """set -e
@@ -42,7 +42,7 @@ systemd-id128 new > etc/machine-id
 mount --bind etc root/etc
 exec systemd-nspawn --boot --directory=root --bind="$2" --private-network --register=no \
   --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=read-only"""
-"""``/etc`` is copied, for an overlay would hide the files that containers have mounted there."""
+"""``/etc`` is copied, because an overlay would hide the files that containers mount there."""
 
 _CONFINED: Final = (
     "systemd-run --quiet --wait -p User=nobody -p PrivateDevices=yes -p ProtectProc=invisible true"
@@ -52,7 +52,7 @@ _CONFINED: Final = (
 
 @contextmanager
 def booted(folder: Path) -> Iterator[Shell]:
-    """In ``folder``, which both machines have. Skips the test where there cannot be one."""
+    """Yield a shell in the shared ``folder``. Skip the test if the container cannot boot."""
     if shutil.which("systemd-nspawn") is None:
         _skip("there is no systemd-nspawn (Debian: systemd-container)")
     with _control_group() as group, _systemd(group, folder) as first, Shell(folder, {}) as shell:
@@ -69,7 +69,7 @@ def booted(folder: Path) -> Iterator[Shell]:
 
 @contextmanager
 def _control_group() -> Iterator[Path]:
-    """A new one below that of the test; all that is in it ends with it."""
+    """Create a child of the test's control group, and kill all its processes on exit."""
     try:
         group = _own_group() / f"kotoba-test-{os.getpid()}"
         group.mkdir()
@@ -90,7 +90,7 @@ def _control_group() -> Iterator[Path]:
 
 
 def _own_group() -> Path:
-    """Of version 2, which some machines have beside version 1."""
+    """Return this process's cgroup v2 folder. Some systems mount v2 beside v1."""
     path = Path("/proc/self/cgroup").read_text().partition("0::/")[2].strip()
     for top in (Path("/sys/fs/cgroup"), Path("/sys/fs/cgroup/unified")):
         if (top / "cgroup.controllers").exists():
@@ -100,9 +100,9 @@ def _own_group() -> Path:
 
 @contextmanager
 def _systemd(group: Path, folder: Path) -> Iterator[int]:
-    """The id of its process."""
+    """Boot systemd and yield its process id."""
     join = ("sh", "-c", 'echo $$ > "$0"/cgroup.procs && exec "$@"', group)
-    # Who kills this first process, or the test, ends the machine.
+    # Killing this first process, or the test, stops the container.
     apart = ("setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--cgroup", "--pid")
     boot = ("--mount-proc", "--kill-child", "sh", "-c", _BOOT, "sh")
     with TemporaryDirectory() as scratch:

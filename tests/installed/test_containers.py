@@ -48,7 +48,7 @@ WEIGHTS: Final = "MATCH (a:Stone)-[:ON]->(b) RETURN a.weight, b.weight"
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A copy of the repository, of which the image is: ``up`` would take an older one."""
+    """Copy the repository and build its image, because ``up`` would reuse an older one."""
     for question in (("docker", "version"), ("docker", "compose", "version")):
         asked = subprocess.run(["env", *question], capture_output=True, text=True, check=False)
         if asked.returncode != 0:
@@ -69,14 +69,14 @@ def shell(project: Path) -> Iterator[Shell]:
 
 
 def do(shell: Shell, section: str) -> list[str]:
-    """What the commands of a section of the document print."""
+    """Run the commands of a section of the document and return their outputs."""
     commands = typed_in(DOCUMENT, under=section)
     assert commands
     return [shell.do(command, BUILD_S) for command in commands]
 
 
 def get(url: str) -> Any:
-    """None while it does not answer."""
+    """Return the JSON response, or None if the request fails."""
     try:
         return httpx.get(url, trust_env=False, timeout=COMMAND_S).raise_for_status().json()
     except httpx.HTTPError:
@@ -184,7 +184,7 @@ def test_with_keys_and_tls_all_need_a_key_and_prometheus_has_one(
 
 
 def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
-    """The three machines are addresses of this one."""
+    """Three loopback addresses stand in for the three machines."""
     if os.geteuid() != 0:
         pytest.skip("only root gives files to the user of the image")
     make_key, certs, *_ = typed_in(README, under="Secure in two minutes")

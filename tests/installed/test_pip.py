@@ -25,7 +25,7 @@ _FETCHES: Final = re.compile(r"pip install|^npm |^make ")
 
 @pytest.fixture
 def shell(tmp_path: Path) -> Iterator[Shell]:
-    """In a copy of the repository, on a machine that has nothing of it."""
+    """A shell in a copy of the repository, in an environment where nothing of it is installed."""
     with machine(copy_of_the_project(tmp_path / "kotoba-db-cluster"), partition_count=4) as opened:
         use_the_python_of_the_system(opened)
         yield opened

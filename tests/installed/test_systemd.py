@@ -49,7 +49,7 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
 
 
 def start_the_others(shell: Shell) -> None:
-    """With the settings of the service, in which name and addresses are changed."""
+    """Start the other servers with the service's settings, changing the name and addresses."""
     for number, host in enumerate(HOSTS[1:], start=2):
         own = (
             f"s/node1/node{number}/; /_ADDRESS/s/{HOSTS[0]}/{host}/; s,/etc/kotoba/node,certs/node,"

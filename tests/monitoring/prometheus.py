@@ -32,7 +32,7 @@ needs_prometheus: Final = pytest.mark.skipif(
 
 
 def promtool(*arguments: str | Path, given: str | None = None) -> None:
-    """``promtool`` with these arguments has nothing to say against it."""
+    """Assert that ``promtool`` succeeds with these arguments."""
     done = subprocess.run(
         ["promtool", *arguments], input=given, capture_output=True, text=True, check=False
     )
@@ -72,7 +72,7 @@ class Prometheus:
         self._process.wait(STOP_S)
 
     def ask(self, query: str) -> list[dict[str, Any]]:
-        """What ``query`` gives now; nothing while Prometheus starts."""
+        """Return the current result of ``query``, which is empty while Prometheus starts."""
         assert self._process.poll() is None, self._log.read_text()
         try:
             answer = httpx.get(

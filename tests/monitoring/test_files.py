@@ -28,7 +28,7 @@ METRIC: Final = re.compile(r"\b(?:kotoba|process)_[a-z_]+")
 
 @pytest.fixture
 async def metrics() -> str:
-    """The page of a node that has been asked something."""
+    """The ``/metrics`` output of a server that has handled one request."""
     app = create_app(FakeDatabase(), certificate_expires_at=time.time)
     transport = httpx.ASGITransport(app)
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:

@@ -29,7 +29,7 @@ pytestmark = [
 
 START_S: Final = 40.0
 NOTICE_S: Final = 40.0
-"""Fifteen seconds of silence, and some looks."""
+"""Covers the failure timeout of fifteen seconds and a few scrapes."""
 
 PANELS: Final[list[dict[str, Any]]] = [
     panel
@@ -41,7 +41,7 @@ PANELS: Final[list[dict[str, Any]]] = [
 
 
 def work(url: str) -> None:
-    """A little of everything."""
+    """Send a few writes and reads."""
     with httpx.Client(base_url=url, follow_redirects=True, trust_env=False) as client:
         for number in range(20):
             body = {"op": "create_node", "labels": ["Thing"], "properties": {"number": number}}

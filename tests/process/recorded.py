@@ -24,7 +24,7 @@ __all__ = ["Recorder"]
 _ATTEMPT_S: Final = 1.5
 _ATTEMPTS: Final = 6
 _CROWD: Final = 8
-"""Everybody works on the newest few vertices, so that operations meet."""
+"""All clients work on this many of the newest vertices, so that operations conflict."""
 
 
 @dataclass(slots=True, eq=False)
@@ -52,17 +52,17 @@ class Recorder:
     vertices: list[_Vertex] = field(default_factory=list)
     acknowledged: int = 0
     complaints: list[str] = field(default_factory=list)
-    """Answers that no fault explains."""
+    """Responses that no injected fault explains."""
     stopping: bool = False
     _positions: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
     _values: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
 
     async def run(self, clients: int) -> None:
-        """Until ``stopping`` is set."""
+        """Run the clients until ``stopping`` is set."""
         await asyncio.gather(*(_Client(self, f"client{n}").run() for n in range(clients)))
 
     async def read_all(self, url: str) -> None:
-        """Read every vertex once more, at one node, which must answer."""
+        """Read every vertex once more from one server, which must respond."""
         auditor = _Client(self, "auditor", urls=[url])
         async with auditor.http:
             for vertex in self.vertices:
@@ -129,7 +129,7 @@ class _Client:
                 {"op": "create_node", "labels": ["Thing"], "properties": {"value": value}}
             )
         except _Unsure:
-            return  # it has no CID that anybody could ask for
+            return  # its CID is unknown, so no operation can refer to it
         document = answer.json()
         vertex = _Vertex(document["cid"], [document["version"]])
         self._done(vertex, models.Create(value), document["version"], call)

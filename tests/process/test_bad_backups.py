@@ -43,7 +43,7 @@ class Site:
         return printed
 
     def refuses(self, *arguments: object) -> str:
-        """The sentence; before it, a command that takes long tells how far it is."""
+        """Assert that the command fails with one line, after any progress output. Return it."""
         code, _, complaint = self._run(arguments)
         sentence = complaint.partition("kotoba: ")[2]
         assert (code, sentence.count("\n")) == (1, 1), complaint
@@ -53,7 +53,7 @@ class Site:
         self.client.create_node("Thing", {"data": os.urandom(size)})
 
     def await_backup(self, target: Path, told: str) -> None:
-        """Until its state, or what it waits for, has these words."""
+        """Wait until the backup's state or detail contains ``told``."""
 
         def is_told() -> bool:
             (job,) = (one for one in self.client.backup_jobs() if one.target == str(target))
@@ -64,7 +64,7 @@ class Site:
 
 @pytest.fixture
 def sites(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[tuple[Site, Site]]:
-    """Each may follow the other; the first has a node of the graph."""
+    """Two clusters, each allowed to be the other's standby. The first holds one node."""
     ports = free_ports(2)
     first, second = (
         LocalCluster(
@@ -148,7 +148,7 @@ def test_what_cannot_be_restored_is_named(sites: tuple[Site, Site], tmp_path: Pa
 def test_a_follower_is_not_followed_and_its_backup_outlasts_its_target(
     sites: tuple[Site, Site], tmp_path: Path
 ) -> None:
-    """Its backups wait for its source: so one is under way for as long as that stands still."""
+    """A standby's backup waits for the primary, so pausing the primary keeps it in progress."""
     (source, follower), target = sites, tmp_path / "backups"
     follower.does("standby", source.cluster.urls[0])
     eventually(lambda: follower.does("standby", "status").startswith("following"), WITHIN_S, "it")

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -> None:
-    """As half-way through the second round of docs/security.md; neither can write alone."""
+    """The state midway through the second round in docs/security.md. A write needs both servers."""
     cluster = LocalCluster(2, folder=tmp_path, options={"partition_count": 2})
     old, new = cluster.secret_file, "the new secret, the new secret"
     cluster.nodes["node1"].command += [f"--accepted-secret={new}"]
@@ -38,7 +38,7 @@ def test_a_bad_certificate_is_an_event_and_the_old_one_serves_on(tmp_path: Path)
             for event in db.events("Change", "CertificateRefused"):
                 if isinstance(event, ClusterEvent):
                     break
-                if (certs / "node2.key").exists():  # at the first Resolved: now we are told
+                if (certs / "node2.key").exists():  # first Resolved: the subscription is live
                     shutil.move(certs / "node2.key", certs / "node1.key")
         with Client(*cluster.urls, tls=certs / "ca.crt") as db:
             assert "is not the key of" in " ".join(db.request("GET", "/v1/status")["cautions"])

@@ -33,7 +33,7 @@ def node(tmp_path: Path) -> Iterator[LocalNode]:
 
 @pytest.mark.slow
 def test_idle_connections_leave_the_store_its_descriptors(node: LocalNode) -> None:
-    """Its memory goes to files, which it opens for it; and who is new gets in."""
+    """The store can still open files to flush its memtable, and new clients can connect."""
     with contextlib.ExitStack() as held:
         for _ in range(IDLE):
             held.enter_context(socket.create_connection(parse_address(node.address)))

@@ -72,10 +72,10 @@ class Node:
         return self.http.get(f"{self.url}/v1/nodes/{cid}").status_code
 
     def fill(self) -> list[str]:
-        """Write until there is no room for good; the CIDs of all that was acknowledged.
+        """Write until the disk stays full, and return the CIDs of all acknowledged writes.
 
-        On a disk this small a compaction can take all of it for a moment; then the node opens its
-        store anew, and may have room again.
+        On a disk this small, a compaction can briefly use all the space. The server then reopens
+        its store and may have room again.
         """
         cids, refused = [], 0
         deadline = time.monotonic() + FILL_S
@@ -93,7 +93,7 @@ class Node:
         return cids
 
     def reasons(self) -> object:
-        """Why the cluster is not healthy."""
+        """Return the reasons why the cluster is unhealthy."""
         return self.http.get(f"{self.url}/v1/health").json()["reasons"]
 
     def is_ready(self) -> bool:
@@ -128,7 +128,7 @@ def test_a_full_disk_refuses_writes_keeps_reads_and_clears_itself(
     assert node.read(cids[-1]) == httpx.codes.OK
 
     fill_to_the_last_byte(disk)
-    time.sleep(5)  # the clock, above all, is written down meanwhile
+    time.sleep(5)  # background writes, above all of the clock, happen meanwhile
     assert node.read(cids[-1]) == httpx.codes.OK
     until(lambda: refuses(disk, node), 10, "the node refuses writes")
 
@@ -146,8 +146,7 @@ def test_a_full_disk_refuses_writes_keeps_reads_and_clears_itself(
 
 
 def refuses(disk: Path, node: Node) -> bool:
-    """Whether ``node`` takes no write. A compaction that ends behind the filler makes room: fill
-    that as well."""
+    """Return True if ``node`` refuses a write. Otherwise fill the space that a compaction freed."""
     if node.create(10).status_code == httpx.codes.INSUFFICIENT_STORAGE:
         return True
     fill_to_the_last_byte(disk)

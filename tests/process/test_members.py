@@ -46,7 +46,7 @@ async def test_histories_are_linearizable_while_the_nodes_change(tmp_path: Path)
 
 
 def _replace_a_disk(cluster: LocalCluster, name: str) -> None:
-    """By two commands: the old member is forced out, and the node starts as it always does."""
+    """Replace a disk in two steps: force the old member out, then start the server as usual."""
     other = next(node for node in cluster.nodes.values() if node.node_id != name)
     cluster.kill(name)
     cluster.wipe(name)

@@ -21,7 +21,7 @@ KEYS: Final = 10_000
 READY_S: Final = 60.0
 PAUSE_S: Final = 0.5
 CHUNK: Final = 10
-"""So few rows in a request that also a fast machine needs some seconds for all."""
+"""Rows per request: few enough that the import takes seconds even on a fast machine."""
 KOTOBA: Final = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 
 
@@ -49,7 +49,7 @@ def test_two_updates_of_the_same_keys_make_each_node_once_while_leaders_are_kill
 
 
 def begin(cluster: LocalCluster, folder: Path, label: str) -> subprocess.Popen[bytes]:
-    """An update that gives its label to all nodes."""
+    """Start an updating import that adds ``label`` to every node."""
     url = cluster.urls[0]
     options = ["--update", f"--nodes=Person:{label}=people.csv", f"--state={label}"]
     with (folder / f"{label}.log").open("wb") as log:
@@ -62,7 +62,7 @@ def begin(cluster: LocalCluster, folder: Path, label: str) -> subprocess.Popen[b
 
 
 def kill_in_turn(cluster: LocalCluster, updates: list[subprocess.Popen[bytes]]) -> int:
-    """Each when the one before is back, until both are done; how often."""
+    """Kill and restart the servers in turn until both imports end. Return the number of kills."""
     for killed, node_id in enumerate(itertools.cycle(list(cluster.nodes))):
         time.sleep(PAUSE_S)
         if all(one.poll() is not None for one in updates):

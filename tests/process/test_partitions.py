@@ -60,7 +60,7 @@ class Network:
             ip(*inside, "link", "set", "lo", "up")
 
     def is_open(self) -> bool:
-        """Whether packets cross the bridge; the firewall of Docker, for one, drops them."""
+        """Return True if packets cross the bridge. Docker's firewall, for example, drops them."""
         ask = f"import socket; socket.create_connection(('{self.host(2)}', {PORT}), timeout=2)"
         command = ["ip", "netns", "exec", self.namespaces[0], sys.executable, "-c", ask]
         refused = subprocess.run(command, check=False, capture_output=True, text=True)
@@ -78,7 +78,7 @@ class Network:
         return f"{self.subnet}.{number}"
 
     def cut(self, source: int, target: int) -> None:
-        """Nothing leaves ``source`` for ``target`` any more; nobody is told."""
+        """Drop all packets from ``source`` to ``target``."""
         self._route("add", source, target)
 
     def heal(self, source: int, target: int) -> None:
@@ -145,7 +145,7 @@ async def test_histories_are_linearizable_while_the_network_is_cut(
 
 
 async def _cut_and_heal(network: Network, source: random.Random, seconds: float) -> list[str]:
-    """One cut after the other: a pair, one way or both, or one node from all others."""
+    """Repeatedly cut and heal a link, in one direction or both, or isolate one server."""
     loop = asyncio.get_running_loop()
     until, done = loop.time() + seconds, []
     while loop.time() < until:

@@ -28,7 +28,7 @@ def output(cluster: LocalCluster, machine: str = "node1") -> str:
 
 
 def pids(cluster: LocalCluster, name: str) -> list[int]:
-    """Of each time that this node was started."""
+    """Return the process id of each start of this server."""
     said = output(cluster, name.partition("-")[0])
     return [int(pid) for pid in re.findall(rf"{name} runs as process (\d+)", said)]
 

@@ -73,7 +73,7 @@ def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:
 
 
 def session() -> list[Command]:
-    """What is typed where one node is left."""
+    """Return the documented commands for the case of one surviving server."""
     blocks = blocks_of(DOCUMENT, "console", under="Recover")
     commands = [one for block in blocks for one in commands_of(block)]
     assert len(commands) == 5
@@ -81,7 +81,7 @@ def session() -> list[Command]:
 
 
 def refusal(node: LocalNode) -> str:
-    """Why it cannot be recovered."""
+    """Assert that ``recover`` refuses, and return its message."""
     command = [
         sys.executable,
         "-m",
@@ -109,7 +109,7 @@ def create(node: LocalNode) -> None:
 
 
 def count(node: LocalNode, consistency: str = "strong") -> int:
-    """Of all things; -1 while the node does not answer."""
+    """Return the number of nodes in the graph, or -1 if the query fails."""
     body = {"query": {"kind": "count", "of": "nodes"}, "consistency": consistency}
     try:
         answer = httpx.post(f"{node.url}/v1/query", json=body, timeout=30.0)

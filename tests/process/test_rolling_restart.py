@@ -11,8 +11,7 @@ from benchmarks.rolling import measure_rolling
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 GAP_S: Final = 2.0
-"""Far above what it takes (``python -m benchmarks.liveness`` says), for machines that do much else
-beside this test."""
+"""Far above the gap that ``python -m benchmarks.liveness`` measures, for busy machines."""
 
 
 @pytest.mark.timeout(180)

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.process
 
 class Collector(BaseHTTPRequestHandler):
     spans: set[tuple[str, str]]
-    """Names of nodes, and of what they did in the trace."""
+    """(server name, span name) for each span of the trace."""
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -66,5 +66,5 @@ def test_a_write_and_its_way_to_the_leader_are_one_trace(collector: type[Collect
                 forwarded = client.post(f"{url}/v1/operations?forward=true", json=change)
                 forwarded.raise_for_status()
         expected = {(node, "POST /v1/operations") for node in cluster.nodes}
-        expected.add(("node1", "kotoba execute"))  # which leads what it created
+        expected.add(("node1", "kotoba execute"))  # node1 leads the partition of its new node
         eventually(lambda: expected <= collector.spans, START_S, "all spans arrive")

@@ -41,7 +41,7 @@ async def _started() -> KotobaCluster:
 
 
 async def _failures(folder: Path, scenarios: list[Scenario]) -> dict[str, str]:
-    """Why each failed."""
+    """Run the scenarios and return the reason for each failure, by name."""
     failures = {}
     node = await _started()
     for scenario in scenarios:
@@ -75,7 +75,7 @@ def main(arguments: list[str]) -> int:
     scenarios = list(scenarios_in(asked.folder, asked.only))
     if not scenarios:
         parser.error(f"there is no such scenario in {asked.folder / 'features'}")
-    no_thread = patch.object(engine, "LONG_CHARACTERS", sys.maxsize)  # virtual time has none
+    no_thread = patch.object(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
     with no_thread, asyncio.Runner(loop_factory=SimLoop) as runner:
         failures = runner.run(_failures(asked.folder, scenarios))
     known = {line.partition("#")[0].strip() for line in FAILING.read_text().splitlines()}

@@ -111,7 +111,7 @@ def _scalar(token: str) -> Any:
 
 
 def canonical(value: Any, *, sort_lists: bool = False) -> str:
-    """Of what :func:`read` gave, or of a value in an answer."""
+    """Return the canonical text of a value from :func:`read` or from a query result."""
     value = _drawn(value)
     if isinstance(value, _Drawn):
         return value.form % tuple(canonical(part, sort_lists=sort_lists) for part in value.parts)
@@ -121,11 +121,11 @@ def canonical(value: Any, *, sort_lists: bool = False) -> str:
     if isinstance(value, dict):
         entries = (f"{key!r}: {canonical(value[key], sort_lists=sort_lists)}" for key in value)
         return f"{{{', '.join(sorted(entries))}}}"
-    return repr(value + 0.0 if isinstance(value, float) else value)  # the TCK has one zero
+    return repr(value + 0.0 if isinstance(value, float) else value)  # the TCK treats -0.0 as 0.0
 
 
 def _drawn(value: Any) -> Any:
-    """By their records, which is what clients are sent."""
+    """Convert graph elements using their records, which is what clients receive."""
     if isinstance(value, Node):
         assert value.record is not None
         return _node(value.record.labels, value.record.properties)

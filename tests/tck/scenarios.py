@@ -31,7 +31,7 @@ class Scenario(NamedTuple):
 
 
 def scenarios_in(folder: Path, wanted: str = "") -> Iterator[Scenario]:
-    """Those in whose name the pattern ``wanted`` is found; the part for files ends at a colon."""
+    """Yield the scenarios whose name matches ``wanted``. Its part before a colon selects files."""
     features = folder / "features"
     for path in sorted(features.rglob("*.feature")):
         file = path.relative_to(features).with_suffix("").as_posix()

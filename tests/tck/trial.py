@@ -39,10 +39,10 @@ class Trial:
         self._outcome: CypherResult | KotobaError | None = None
         self._effects: dict[str, int] = {}
         self.left_empty = False
-        """Whether the node can serve the next one."""
+        """True if the graph is still empty, so that the next scenario can reuse the server."""
 
     async def run(self, scenario: Scenario) -> None:
-        """Raises AssertionError with what is other than the scenario says."""
+        """Run the scenario, and raise AssertionError on any deviation."""
         with ExitStack() as procedures:
             for step in scenario.steps:
                 if step.text.startswith("there exists a procedure"):

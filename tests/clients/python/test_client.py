@@ -48,13 +48,13 @@ def db(cluster: LocalCluster) -> Iterator[Client]:
 
 @pytest.fixture
 def label(request: pytest.FixtureRequest) -> str:
-    """One that no other test has."""
+    """A label that no other test uses."""
     return str(request.node.name)
 
 
 @pytest.fixture
 def line(db: Client, label: str) -> list[str]:
-    """The CIDs of nodes in a row."""
+    """The CIDs of a chain of nodes."""
     nodes = [CreateNode(label, {"at": at}, ref=f"n{at}") for at in range(LINE)]
     edges = [CreateEdge(f"{label}_to", f"$n{at - 1}", f"$n{at}") for at in range(1, LINE)]
     return [answer.cid for answer in db.transact([*nodes, *edges])[:LINE]]
@@ -193,7 +193,7 @@ def test_dead_addresses_are_passed_over(cluster: LocalCluster) -> None:
 
 @pytest.mark.slow
 def test_another_cluster_at_an_address_that_nodes_name_is_left_alone(db: Client) -> None:
-    """As behind a tunnel, where 127.0.0.1 is another machine than here."""
+    """This happens behind a tunnel, where 127.0.0.1 means a different machine."""
     with LocalCluster(1, options={"partition_count": 64}) as other:
         other.wait_ready(START_S)
         (foreign,) = other.nodes.values()

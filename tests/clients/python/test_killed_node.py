@@ -37,7 +37,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
         three.wait_ready(START_S)
         with Client(*three.urls, timeout_s=START_S) as db:
             db.create_index("Load", "name", unique=True)
-            db.get_many([ByKey("Load", {"name": ""})])  # is answered when the index is ready
+            db.get_many([ByKey("Load", {"name": ""})])  # returns once the index is ready
         yield three
 
 
@@ -120,7 +120,7 @@ def _merges() -> Iterator[MergeNode]:
 
 
 def _check_merges(written: Sequence[object], again: Sequence[object]) -> None:
-    """Each says that it made its node, also where it was repeated; a second one finds that."""
+    """Each first merge reports a creation, even if retried; the second finds the same node."""
     for made, found in zip(written[::MERGED_EVERY], again, strict=True):
         assert isinstance(made, OperationAnswer)
         assert isinstance(found, OperationAnswer)
@@ -128,7 +128,7 @@ def _check_merges(written: Sequence[object], again: Sequence[object]) -> None:
 
 
 def _changes(events: Iterator[object]) -> list[Change]:
-    """Until all have come, and nothing after them."""
+    """Collect changes up to the first other event after all expected ones have arrived."""
     changes: list[Change] = []
     for event in events:
         if isinstance(event, Change):

@@ -38,7 +38,7 @@ def test_writes_reads_and_events(cluster: LocalCluster, certs: Path) -> None:
         events = db.events("Change")
         assert isinstance(next(events), Resolved)
         made = [db.create_node("Person", {"number": number}) for number in range(10)]
-        for person in made:  # of partitions that are led everywhere
+        for person in made:  # their partitions have different leaders
             db.update_node(person.cid, {"seen": True})
         assert [node.properties["seen"] for node in db.find_nodes("Person")] == [True] * 10
         first = next(event for event in events if isinstance(event, Change))
