@@ -174,7 +174,7 @@ else:  # a newer database may say more
 
 
 class Backup(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One backup. What it is, and up to when, is known once it is ``copying``."""
+    """One backup. Its kind and time range are known once it is ``copying``."""
 
     number: int
     state: BackupState
@@ -188,11 +188,11 @@ class Backup(Struct, frozen=True, kw_only=True, omit_defaults=True):
     rows: int
     bytes: int
     detail: str | None
-    """What it waits for, or why it failed."""
+    """Why the backup is waiting or has failed."""
 
 
 class BackupJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The backups to one target."""
+    """The backup schedule and recent backups of one target."""
 
     id: str
     target: str
@@ -201,13 +201,13 @@ class BackupJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
     share: float
     next_at: str | None
     upto: str | None
-    """The newest moment that was saved."""
+    """The latest time that is backed up."""
     age_s: int | None
-    """Of ``upto``."""
+    """The age of ``upto``."""
     doubt: str | None
-    """Where increments did not add up to the full backup that followed."""
+    """Set if the incremental backups did not match the checksum of the next full backup."""
     backups: list[Backup]
-    """The last ones, newest first."""
+    """Recent backups, newest first."""
 
 
 class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -217,39 +217,39 @@ class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
     op: ChangeOp
     cid: str
     version: str | None
-    """None where it was deleted."""
+    """None for a deletion."""
     partition: int
     timestamp: str
     label: str | None
-    """Of an edge."""
+    """The label of an edge."""
     labels: list[str]
-    """Of a node."""
+    """The labels of a node."""
     lost_labels: list[str]
-    """That an update took from a node."""
+    """The labels that an update removed from a node."""
     entity: Entity | None = None
-    """With ``include=entity``, as it was at ``version``; a deletion has none."""
+    """With ``include=entity``: the entity at ``version``. Absent for a deletion."""
 
     def __post_init__(self) -> None:
         force_setattr(self, "entity", entity_from_json(self.entity))
 
 
 class ClusterEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Something that this cluster node saw happen in the cluster."""
+    """A cluster event, as observed by this server."""
 
     type: ClusterEventType
     node_id: str
     at: str
-    """By this node's clock."""
+    """By this server's clock."""
     id: str
     partition: int | None = None
-    """Where it is about one; else the meta group's."""
+    """The partition concerned. Absent for the meta group."""
     term: int | None = None
     """With ``LeaderElected``."""
     detail: str | None = None
 
 
 class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The cluster as this node sees it."""
+    """The cluster's status, as seen by this server."""
 
     cluster_id: str | None
     node_id: str
@@ -265,15 +265,15 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Only an open cluster takes writes; see ``GET /v1/restore``."""
     pins: list[Pin] | None = None
     follow: Follow | None
-    """As of ``GET /v1/follow``."""
+    """The standby state, as in ``GET /v1/follow``."""
     upgrade: Upgrade | None = None
     cautions: list[str]
-    """What whoever runs this node should see to, in sentences: it is insecure, a certificate
-    expires, or a new one is no good."""
+    """Warnings for this server's operator, such as an insecure setup, an expiring certificate or an
+    unusable new one."""
 
 
 class Counted(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How many there are, in all or in one group."""
+    """The total count, or the count of one group."""
 
     group: Any
     count: int
@@ -283,19 +283,19 @@ class Counted(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CypherFault(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is wrong with a statement, in the words of the openCypher TCK, and where."""
+    """A Cypher error, classified as in the openCypher TCK, and its position."""
 
     type: str
     phase: str
     """``compile time`` or ``runtime``."""
     detail: str
     line: int | None = None
-    """From 1, as the column."""
+    """Lines and columns start at 1."""
     column: int | None = None
 
 
 class CypherStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What the statement changed in the end, and what it cost."""
+    """The statement's net changes and its cost."""
 
     nodes_created: int
     nodes_deleted: int
@@ -311,11 +311,11 @@ class CypherStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
     scanned: int
     elapsed_ms: float
     consistency: CypherStatisticsConsistency
-    """What was given; it may be more than was asked for."""
+    """The consistency provided, which may be stronger than requested."""
 
 
 class Edge(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An edge of the graph, in one version."""
+    """One version of a graph edge."""
 
     cid: str
     version: str
@@ -331,61 +331,63 @@ class Edge(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Follow(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How this cluster stands to the one that it follows, has followed, or has given way to."""
+    """This cluster's replication state: as a standby, a promoted standby or a fenced primary."""
 
     state: FollowState
-    """``open``, ``following``, ``stopped`` and ``fenced`` last; the others pass. ``promoted``: it
-    takes writes, and the old cluster, which is not fenced yet, may too."""
+    """``open``, ``following``, ``stopped`` and ``fenced`` are stable; the others are transient.
+    ``promoted``: this cluster accepts writes, and the old primary, which is not fenced yet, may
+    too."""
     cluster: str | None
-    """The id of the other one."""
+    """The id of the other cluster."""
     source: str | None
     applied: str | None
-    """Up to when it has all of its source."""
+    """All of the primary's changes up to this time are applied."""
     lag_ms: int | None
-    """How long ago that was, while it follows."""
+    """The age of ``applied``, while this cluster is a standby."""
     source_seen: str | None
-    """The source's clock when it was last heard."""
+    """The primary's clock at the last contact."""
     rows_copied: int
-    """By the first copy."""
+    """Rows transferred by the initial copy."""
     fenced_at: str | None
-    """The old cluster has taken no write since."""
+    """The old primary has accepted no write since this time."""
     unplanned: bool
-    """A promotion: what the old cluster wrote after ``applied`` is only there."""
+    """True after an unplanned promotion: writes after ``applied`` exist only on the old primary."""
     switch_refused: str | None
-    """Why the last one came to nothing."""
+    """Why the last switchover was refused."""
     problem: str | None
-    """What is in its way."""
+    """The problem that blocks replication."""
 
 
 class Graph(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Both ends of each edge are among the nodes."""
+    """A subgraph. Both ends of each edge are among its nodes."""
 
     nodes: list[Node]
     edges: list[Edge]
 
 
 class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A declared index, and how far it is."""
+    """An index and its build progress."""
 
     label: str
     property: str
     state: IndexState
-    """Queries use it when it is ``ready``. A dropped one goes on its own. ``conflicted``: it is to
-    be unique, and there are ``twins``; it becomes ready by itself when they differ."""
+    """Queries use the index when it is ``ready``. A dropped index is removed in the background.
+    ``conflicted``: a unique index has duplicates (``twins``), and becomes ready automatically once
+    they are resolved."""
     partitions_done: int
-    """Partitions that have built it, or have dropped it."""
+    """Partitions that have finished building or dropping the index."""
     partition_count: int
     since: str | None
     """When ``ready``: queries ``as_of`` this time or later use it."""
     unique: bool
     properties: list[str]
-    """All of them, in the order of their names."""
+    """All indexed properties, sorted by name."""
     twins: list[list[str]]
-    """Some pairs of nodes with the same values, while that is in the way."""
+    """A sample of the duplicate pairs that block a unique index."""
 
 
 class Leader(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The cluster node that leads a partition."""
+    """The server that leads a partition."""
 
     node_id: str
     address: str
@@ -395,11 +397,11 @@ class Member(Struct, frozen=True, kw_only=True, omit_defaults=True):
     node_id: str
     address: str
     state: HeardState
-    """How it is heard."""
+    """Liveness as seen by this server."""
     role: MemberRole
     zone: str | None
     leads: int
-    """Partitions led there."""
+    """Partitions that the server leads."""
     replicas: int
 
 
@@ -415,14 +417,14 @@ class Membership(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Mistake(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that is wrong with a request."""
+    """One validation error in a request."""
 
     where: str
     why: str
 
 
 class Node(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A node of the graph, in one version."""
+    """One version of a graph node."""
 
     cid: str
     version: str
@@ -436,14 +438,14 @@ class Node(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class OperationAnswer(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What an operation did."""
+    """The result of a write operation."""
 
     cid: str
     version: str
     partition: int
     timestamp: str
     created: bool | None = None
-    """Of a merge: whether there was none before."""
+    """For a merge: true if the entity was created."""
 
 
 class PartitionCounts(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -456,7 +458,7 @@ class PartitionCounts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     moving: int
     """Partitions with a move under way or planned."""
     variance: float
-    """Of the number of replicas per node."""
+    """Variance of the number of replicas per server."""
 
 
 class PathRow(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -466,61 +468,62 @@ class PathRow(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Pin(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """History is kept from ``timestamp`` on, whatever the retention."""
+    """A history pin: versions from ``timestamp`` on are kept, regardless of the retention
+    period."""
 
     name: str
-    """That of a job of backups is ``backup-<id>``."""
+    """A backup job's pin is named ``backup-<id>``."""
     timestamp: str
     age_s: int
-    """Of ``timestamp``."""
+    """The age of ``timestamp``."""
     ends_at: str
-    """Unless it is renewed."""
+    """The pin expires then unless it is renewed."""
 
 
 class PlanStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An operator of a plan, and those that feed it."""
+    """An operator of a query plan, with its inputs."""
 
     name: str
     details: str
     variables: list[str]
     estimated_rows: float | None
     rows: int | None
-    """That it gave, of ``PROFILE``."""
+    """With ``PROFILE``: rows produced."""
     scanned: int | None
-    """Entries that it read, of ``PROFILE``."""
+    """With ``PROFILE``: entries read."""
     children: list[PlanStep]
 
 
 class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Every error of the API (RFC 9457). Which of the later fields are there depends on ``code``;
-    there may be others."""
+    """An error response (RFC 9457). The optional fields depend on ``code``; others may be
+    present."""
 
     type: str
     title: str
     status: int
     detail: str
     code: str
-    """Later versions may know more of them."""
+    """Later versions may add codes."""
     errors: list[Mistake] | None = None
-    """``invalid_request``."""
+    """With ``invalid_request``."""
     cypher: CypherFault | None = None
-    """Of a Cypher statement."""
+    """With a Cypher error."""
     leader: Leader | None = None
-    """``not_leader``: ask there."""
+    """With ``not_leader``: the server to retry at."""
     cid: str | None = None
     version: str | None = None
     limit: int | None = None
-    """``too_large``, ``overloaded``."""
+    """With ``too_large`` and ``overloaded``: the value of the limit."""
     name: str | None = None
-    """Of the limit."""
+    """The name of the limit."""
     setting: str | None = None
-    """The option that moves it."""
+    """The option that changes the limit."""
     index: int | None = None
-    """Which operation failed."""
+    """The index of the failed operation."""
     ref: str | None = None
-    """``dependency_failed``: on which."""
+    """With ``dependency_failed``: the ``ref`` of the failed operation."""
     id: str | None = None
-    """``internal``: stands in the log."""
+    """With ``internal``: the error's id in the server log."""
 
 
 class Replication(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -532,52 +535,53 @@ class Replication(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Resolved(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Every change up to ``timestamp`` has come: ``since=`` continues behind it."""
+    """A checkpoint: all changes up to ``timestamp`` have been sent. Resume after it with
+    ``since=``."""
 
     type: str
     timestamp: str
 
 
 class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The restore or first load that is under way, or the last one."""
+    """The current or most recent restore or bulk load."""
 
     state: RestoreState
-    """``damaged`` and ``differs`` wait for an operator, ``waiting`` for ``opens_at``; ``done`` and
-    ``given_up`` are the end."""
+    """``damaged`` and ``differs`` wait for an operator, and ``waiting`` for ``opens_at``. ``done``
+    and ``given_up`` are final."""
     target: str | None
     cluster: str | None
-    """That of the backups."""
+    """The id of the cluster that made the backups."""
     initial: str | None
-    """What a first load is called."""
+    """The name of a bulk load."""
     as_of: str
     began_at: str
     done: int
     count: int
-    """Pages while it loads, then partitions."""
+    """The total number of segments while loading, then of partitions."""
     rows: int
-    """That were loaded from a backup."""
+    """Rows loaded from a backup."""
     nodes: int
-    """That the check has counted, as ``edges``."""
+    """Nodes counted by the verification, which also counts ``edges``."""
     edges: int
     opens_at: str | None
     api_keys: list[str]
-    """Those that come with it: id, name, role."""
+    """The restored API keys: id, name and role."""
     problem: str | None
-    """What is, or was, in its way."""
+    """The problem that blocks or blocked it."""
 
 
 class Statistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What the query cost."""
+    """Execution statistics of a query."""
 
     partitions: int
     cluster_nodes: int
     scanned: int
     elapsed_ms: float
     consistency: StatisticsConsistency
-    """What was given; it may be more than was asked for."""
+    """The consistency provided, which may be stronger than requested."""
     staleness_ms: float | None
-    """How old the snapshot is at most, by the clock of the node that answers; None where it is not
-    known, and for a read of a given time."""
+    """An upper bound on the snapshot's age, by this server's clock. None if unknown, and for a read
+    at a given time."""
     index: str | None
 
 
@@ -588,7 +592,7 @@ class Storage(Struct, frozen=True, kw_only=True, omit_defaults=True):
     scrubbed_bytes: int | None = None
     """Verified since the process started."""
     damage: list[StoreDamage] | None = None
-    """Of all servers. A finished repair is listed for an hour."""
+    """Covers all servers. A finished repair is listed for an hour."""
 
 
 class StoreDamage(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -624,7 +628,7 @@ class Upgrade(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One version of an entity; ``entity`` is None where it was deleted."""
+    """One version of an entity. ``entity`` is None for a deletion."""
 
     timestamp: str
     deleted: bool

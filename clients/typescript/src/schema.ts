@@ -15,11 +15,12 @@ export interface paths {
         put?: never;
         /**
          * Execute one operation
-         * @description Create, change or delete one node or edge.
+         * @description Creates, updates or deletes one node or edge.
          *
-         *     Any node takes it. Where another one leads the entity's partition, the answer is a redirect to
-         *     it, or with `forward=true` the operation is passed on. 307 and 503 mean: certainly not executed.
-         *     504 means that nobody knows: ask again with the same `Idempotency-Key`.
+         *     Any server accepts the request. If another server leads the entity's partition, the response
+         *     redirects to it; with `forward=true` the operation is forwarded instead. After 307 or 503 the
+         *     operation was not executed. After 504 the outcome is unknown: retry with the same
+         *     `Idempotency-Key`.
          */
         post: operations["execute_operation"];
         delete?: never;
@@ -38,11 +39,12 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Execute many operations, each for itself
-         * @description Each operation succeeds or fails alone, a malformed one too.
+         * Execute a batch of independent operations
+         * @description Each operation succeeds or fails independently, even a malformed one.
          *
-         *     An operation may carry a `ref`, and later ones may say `"$ref"` where a CID is meant; who names
-         *     a failed one fails with `dependency_failed`. As NDJSON, one operation a line.
+         *     An operation may have a `ref`, which later operations can use as `"$ref"` in place of a CID. An
+         *     operation that refers to a failed one fails with `dependency_failed`. In NDJSON, send one
+         *     operation a line.
          */
         post: operations["execute_batch"];
         delete?: never;
@@ -62,13 +64,13 @@ export interface paths {
         put?: never;
         /**
          * Execute operations, all or nothing
-         * @description Over any partitions, at any node, without redirects.
+         * @description A transaction may span any partitions. Any server accepts it, without redirects.
          *
-         *     Each operation sees what those before it do, and may say `"$ref"` where the CID of an earlier
-         *     one is meant. When one fails nothing is executed, and the problem is that of the first that
-         *     failed, with its `index`. A transaction makes at most one new version of an entity; `if_version`
-         *     is compared with the one before it. An `update_node` that changes nothing but has `if_version`
-         *     makes the whole depend on an entity that it only reads.
+         *     Each operation sees the effects of earlier ones, and may use `"$ref"` in place of an earlier
+         *     one's CID. If an operation fails, nothing is executed, and the response is the first failure
+         *     with its `index`. A transaction creates at most one new version of an entity; `if_version` is
+         *     compared with the version before the transaction. An `update_node` with `if_version` and no
+         *     changes makes the transaction conditional on an entity that it only reads.
          */
         post: operations["execute_transaction"];
         delete?: never;
@@ -89,11 +91,11 @@ export interface paths {
         post?: never;
         /**
          * Delete all nodes, or all with a label
-         * @description One step: up to `limit` nodes, and their edges. Ask again with the `cursor` of the answer, at
-         *     any cluster node, until there is none.
+         * @description Deletes up to `limit` nodes and their edges. Repeat the request with the returned `cursor`,
+         *     at any server, until no cursor is returned.
          *
-         *     Then all nodes are gone that there were at the first request. Those that are written meanwhile
-         *     stay, as do those that lose the label before their turn. A step may be repeated.
+         *     All nodes that existed at the first request are then deleted. Nodes written in the meantime
+         *     remain, as do nodes that lose the label before they are reached. A step is safe to retry.
          */
         delete: operations["delete_nodes"];
         options?: never;
@@ -113,7 +115,7 @@ export interface paths {
         post?: never;
         /**
          * Delete all edges, or all with a label
-         * @description One step, as of `DELETE /v1/nodes`. The nodes stay.
+         * @description Works in steps like `DELETE /v1/nodes`. The nodes remain.
          */
         delete: operations["delete_edges"];
         options?: never;
@@ -131,10 +133,11 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Ask the graph
-         * @description All partitions are read in one snapshot; `timestamp` says which.
+         * Run a JSON query
+         * @description Reads all partitions at one snapshot, whose time is `timestamp`.
          *
-         *     Every query is bounded. An answer that a bound has cut says `truncated`, and `bound` names it.
+         *     Every query has limits. If one cuts the result short, the response has `truncated` set and
+         *     `bound` names the limit.
          */
         post: operations["execute_query"];
         delete?: never;
@@ -154,11 +157,12 @@ export interface paths {
         put?: never;
         /**
          * Explain a query
-         * @description Which index the query would use, as this node knows the indexes now, or `as_of` a past time.
+         * @description Shows which index the query would use, given the indexes that this server knows now or
+         *     `as_of` a past time.
          *
-         *     A property index is taken where the condition bounds its property: single values before closed
-         *     ranges and `starts_with`, these before half-open ranges; else where it has the order of
-         *     `order_by`; else the index of the first label, so name the rarest first.
+         *     The planner prefers a property index that the condition restricts: first single values, then
+         *     closed ranges and `starts_with`, then half-open ranges. Next comes an index in the order of
+         *     `order_by`. Otherwise it uses the index of the first label, so list the rarest label first.
          */
         post: operations["explain_query"];
         delete?: never;
@@ -178,11 +182,11 @@ export interface paths {
         put?: never;
         /**
          * Run a Cypher statement
-         * @description A statement that reads sees one snapshot; one that writes is one transaction.
+         * @description A read-only statement sees one snapshot. A statement that writes is one transaction.
          *
-         *     A `reader` may send what only reads, a `writer` what writes; indexes and constraints are for an
-         *     `admin`. With `Accept: application/x-ndjson` the answer is a line with the columns, one for each
-         *     row, and one with the rest.
+         *     Reads need the role `reader`, writes `writer`, and changes to indexes and constraints `admin`.
+         *     With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
+         *     and one for the summary.
          */
         post: operations["execute_cypher"];
         delete?: never;
@@ -198,16 +202,16 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The declared indexes */
+        /** List indexes */
         get: operations["get_indexes"];
         put?: never;
         /**
          * Declare an index
-         * @description On one property of the nodes and edges with one label.
+         * @description Indexes one property of the nodes and edges with one label.
          *
-         *     It is built while writes go on; `GET /v1/indexes` says how far it is. From then on queries take
-         *     it for `eq`, `in`, ranges and `starts_with`, and for `order_by` with a `limit`: ask
-         *     `POST /v1/query/explain`. Where the property is missing it counts as null.
+         *     The index is built while writes continue; `GET /v1/indexes` shows the progress. Once it is
+         *     ready, queries use it for `eq`, `in`, ranges and `starts_with`, and for `order_by` with a
+         *     `limit`. Check with `POST /v1/query/explain`. A missing property is indexed as null.
          */
         post: operations["declare_index"];
         delete?: never;
@@ -228,8 +232,9 @@ export interface paths {
         post?: never;
         /**
          * Drop an index
-         * @description No query uses it any more, and its entries go in the background. Several properties of a
-         *     unique index have commas between them. A slash in a name is written `%2F`, a comma `%2C`.
+         * @description Queries stop using the index, and its entries are deleted in the background. Separate the
+         *     properties of a unique index with commas. In a name, write a slash as `%2F` and a comma as
+         *     `%2C`.
          */
         delete: operations["drop_index"];
         options?: never;
@@ -245,21 +250,21 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * How far the restore is
-         * @description 404 where there never was one.
+         * Get the restore status
+         * @description Returns 404 if there has never been a restore.
          */
         get: operations["get_restore"];
         put?: never;
         /**
          * Restore a backup
-         * @description Into a cluster without data, of as many partitions as the backup has, or a multiple.
+         * @description The cluster must be empty, and its partition count must be the backup's or a multiple of it.
          *
-         *     Until it is `done`, reads and writes get 503. It goes on whichever nodes fail.
+         *     Reads and writes get 503 until the restore is `done`. The restore survives server failures.
          */
         post: operations["restore"];
         /**
-         * Give the restore up
-         * @description What it has brought goes, and the cluster opens without data.
+         * Abort the restore
+         * @description Deletes the data restored so far and opens the cluster empty.
          */
         delete: operations["give_up_restore"];
         options?: never;
@@ -277,11 +282,31 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Let the restore go on all the same
-         * @description One obstacle at a time: when it is `damaged`, such pages are passed over; when it `differs`,
-         *     it opens with what it has; when it is `waiting`, Idempotency-Keys are forgotten.
+         * Force the restore to continue
+         * @description Overrides one obstacle. In state `damaged`, damaged segments are skipped. In `differs`, the
+         *     cluster opens with the data that it has. In `waiting`, idempotency records are discarded.
          */
         post: operations["insist_on_restore"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/loads/{initial}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Begin a bulk load
+         * @description Used by `kotoba import --bulk`. Monitor or abort the load like any restore.
+         */
+        put: operations["begin_load"];
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -297,9 +322,9 @@ export interface paths {
         };
         get?: never;
         /**
-         * Send a page of a first load
-         * @description A page as backups have them, of first versions that are written at the load's `as_of`. Pages
-         *     may come in any order, to any node, and again.
+         * Send a segment of a bulk load
+         * @description The segment has the backup format and contains first versions, written at the load's `as_of`.
+         *     Segments may be sent in any order, to any server, and more than once.
          */
         put: operations["load_page"];
         post?: never;
@@ -319,30 +344,10 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * End a first load
-         * @description The cluster indexes and checks what it has got, and opens when that has this sum.
+         * Finish a bulk load
+         * @description The cluster indexes and verifies the loaded data, and opens if its checksum equals `sum`.
          */
         post: operations["finish_load"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/loads/{initial}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        /**
-         * Begin a first load
-         * @description As `kotoba import --initial` does. It is watched and given up like any restore.
-         */
-        put: operations["begin_load"];
-        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -357,23 +362,24 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * How far the following is
-         * @description 404 where there never was another cluster.
+         * Get the standby status
+         * @description Returns 404 if this cluster has never had a primary or a standby.
          */
         get: operations["get_follow"];
         put?: never;
         /**
-         * Follow another cluster
-         * @description This cluster, which has no data and as many partitions, copies it and then takes its changes.
+         * Become a standby of another cluster
+         * @description This cluster copies the primary and then applies its changes. It must be empty and have the
+         *     same partition count.
          *
-         *     It serves reads once the copy is complete, and no writes. The API keys of the source count here
-         *     too from now on.
+         *     It serves reads once the copy is complete, and refuses writes. The primary's API keys become
+         *     valid here too.
          */
         post: operations["follow"];
         /**
-         * Stop following, and empty this cluster
-         * @description Only a follower, or a cluster that a promotion has fenced. It opens without data, and may
-         *     follow anew.
+         * Stop replicating and empty this cluster
+         * @description Allowed only on a standby, or on a cluster fenced by a promotion. The cluster opens empty and
+         *     can become a standby again.
          */
         delete: operations["empty_follower"];
         options?: never;
@@ -391,9 +397,9 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Change places with the source
-         * @description Nothing is lost: the source stops writing, this cluster takes the rest and opens, and the old
-         *     source follows it.
+         * Switch over from the primary
+         * @description No data is lost: the primary stops accepting writes, this cluster applies the remaining
+         *     changes and opens, and the old primary becomes its standby.
          */
         post: operations["switch"];
         delete?: never;
@@ -412,9 +418,9 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Open without the source
-         * @description What the source wrote after `applied` is not here. It is fenced as soon as it is reached,
-         *     unless the following was stopped before.
+         * Promote this standby without the primary
+         * @description Writes that the primary made after `applied` are missing here. The old primary is fenced as
+         *     soon as it can be reached, unless replication was stopped first.
          */
         post: operations["promote"];
         delete?: never;
@@ -433,9 +439,9 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Stop following
-         * @description A follower stays read-only with what it has. At a source it takes back a switch that has not
-         *     been handed over.
+         * Stop replicating
+         * @description A standby keeps its data and stays read-only. On a primary, this cancels a switchover that
+         *     has not yet handed over.
          */
         post: operations["stop_following"];
         delete?: never;
@@ -454,8 +460,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * What a cluster asks that follows this one
-         * @description Between clusters, and for nobody else: pages, and the steps of a switch.
+         * Serve a request from a standby cluster
+         * @description Used only between clusters, for segments and the steps of a switchover.
          */
         post: operations["answer_follower"];
         delete?: never;
@@ -472,17 +478,18 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * The API keys
-         * @description All that were not revoked, also those that have expired.
+         * List API keys
+         * @description Lists all keys that have not been revoked, including expired ones.
          */
         get: operations["get_keys"];
         put?: never;
         /**
-         * Make an API key
-         * @description `reader`: reads, queries and events; `writer`: writes as well; `admin`: everything.
+         * Create an API key
+         * @description A `reader` may read, query and subscribe to events. A `writer` may also write. An `admin` may
+         *     do everything.
          *
-         *     The first key of a cluster must be an `admin`'s and not expire: from then on everybody needs
-         *     one.
+         *     The first key of a cluster must be an `admin` key that does not expire. From then on, requests
+         *     need a key.
          */
         post: operations["create_key"];
         delete?: never;
@@ -503,9 +510,9 @@ export interface paths {
         post?: never;
         /**
          * Revoke an API key
-         * @description It is refused everywhere within a second, and its WebSockets are closed.
+         * @description Within a second, every server refuses the key and closes its WebSockets.
          *
-         *     The last `admin` key that does not expire cannot be revoked: 422.
+         *     The last `admin` key that does not expire cannot be revoked (422).
          */
         delete: operations["revoke_key"];
         options?: never;
@@ -522,33 +529,11 @@ export interface paths {
         };
         /**
          * Read a node
-         * @description The node as it is at the time of the read. The CID of a version gives that version.
+         * @description Returns the current version of the node. Given the CID of a version, returns that version.
          */
         get: operations["get_node"];
         put?: never;
         post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/blocks": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Read many blocks
-         * @description The DAG-CBOR blocks of versions, each once, as any IPLD tool can verify them.
-         *
-         *     What is not there is left out; 404 where that is all of them.
-         */
-        post: operations["get_blocks"];
         delete?: never;
         options?: never;
         head?: never;
@@ -564,7 +549,8 @@ export interface paths {
         };
         /**
          * Read an edge
-         * @description The edge as it is at the time of the read. Without `source_cid` every partition is asked.
+         * @description Returns the current version of the edge. Without `source_cid`, every partition is
+         *     searched.
          */
         get: operations["get_edge"];
         put?: never;
@@ -584,7 +570,7 @@ export interface paths {
         };
         /**
          * Read the edges of a node
-         * @description A page of the edges that begin or end at the node. A loop is one row.
+         * @description Returns a page of the edges that start or end at the node. A self-loop is one row.
          */
         get: operations["get_node_edges"];
         put?: never;
@@ -604,7 +590,7 @@ export interface paths {
         };
         /**
          * Read the history of a node
-         * @description The versions that are kept, newest first, deletions included.
+         * @description Returns the retained versions, newest first, including deletions.
          */
         get: operations["get_node_history"];
         put?: never;
@@ -624,11 +610,33 @@ export interface paths {
         };
         /**
          * Read a block
-         * @description The DAG-CBOR block of one version, as any IPLD tool can verify it.
+         * @description Returns the DAG-CBOR block of one version, which any IPLD tool can verify.
          */
         get: operations["get_block"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/blocks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Read many blocks
+         * @description Returns the DAG-CBOR blocks of versions, without duplicates. Any IPLD tool can verify them.
+         *
+         *     Missing blocks are omitted. Returns 404 if all are missing.
+         */
+        post: operations["get_blocks"];
         delete?: never;
         options?: never;
         head?: never;
@@ -642,7 +650,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The cluster as this node sees it */
+        /** The cluster as this server sees it */
         get: operations["get_status"];
         put?: never;
         post?: never;
@@ -661,7 +669,7 @@ export interface paths {
         };
         /**
          * The health of the cluster
-         * @description What is wrong with the cluster. The status code is 503 only when this node cannot serve.
+         * @description Reports the cluster's problems. The status code is 503 only if this server cannot serve.
          */
         get: operations["get_health"];
         put?: never;
@@ -679,7 +687,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** This process lives */
+        /** Liveness probe */
         get: operations["get_live"];
         put?: never;
         post?: never;
@@ -697,8 +705,9 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * This node can serve
-         * @description It has joined, its disk works, and it can reach a leader for most partitions.
+         * Readiness probe
+         * @description A server is ready if it has joined, its disk works, and it can reach the leaders of most
+         *     partitions.
          */
         get: operations["get_ready"];
         put?: never;
@@ -716,7 +725,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Counts for Prometheus */
+        /** Prometheus metrics */
         get: operations["get_metrics"];
         put?: never;
         post?: never;
@@ -734,9 +743,9 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Who has metrics
-         * @description The addresses of all members, for the `http_sd_configs` of Prometheus: who joins is scraped,
-         *     and who was let go is missed by nobody.
+         * Prometheus scrape targets
+         * @description Lists the members' addresses for the `http_sd_configs` of Prometheus, so that scraping
+         *     follows changes in membership.
          */
         get: operations["get_scrape_targets"];
         put?: never;
@@ -755,11 +764,31 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * What is wrong, and what to do
-         * @description The cluster node looks at the cluster, and asks all others that it reaches. It answers within
-         *     two seconds, also while some are dead.
+         * List problems and their remedies
+         * @description This server examines the cluster and queries every server that it can reach. It responds
+         *     within two seconds, even if some servers are down.
          */
         get: operations["get_issues"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/members": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List members
+         * @description Lists the members known to this server. Works even without a leader.
+         */
+        get: operations["get_members"];
         put?: never;
         post?: never;
         delete?: never;
@@ -779,18 +808,19 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * Let a member go
-         * @description All that it has moves to the others, then it is removed, and serves nothing more.
+         * Remove a member
+         * @description The member's replicas move to other servers. It is then removed and stops serving.
          *
-         *     With `force=true` it is replaced without its help, and its name is free: started with an empty
-         *     folder and `--peers` of any member, it comes back as a new one.
+         *     With `force=true` its replicas are rebuilt without it, and its name becomes free. Started with
+         *     an empty data folder and `--peers` of any member, it joins as a new member.
          */
         delete: operations["remove_member"];
         options?: never;
         head?: never;
         /**
-         * Keep or change a member
-         * @description `state` takes a removal back until it is done. Replicas and leaders follow the others.
+         * Change a member, or cancel its removal
+         * @description `state` cancels an unfinished removal. After a change to the other fields, replicas and
+         *     leaders are rebalanced.
          */
         patch: operations["change_member"];
         trace?: never;
@@ -803,36 +833,17 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * What moves
-         * @description Which replicas move by now, from where to where, and how much there is still to do.
+         * Get the rebalancing status
+         * @description Shows the replica moves in progress, their sources and targets, and the remaining work.
          */
         get: operations["get_rebalancing"];
         put?: never;
         /**
-         * Pause the moving, or say where leaders stand
-         * @description Replicas move by themselves where they belong, a few at a time.
+         * Pause rebalancing, or set the leader zones
+         * @description Unless rebalancing is paused, replicas move to their assigned servers automatically, a few at
+         *     a time.
          */
         post: operations["change_rebalancing"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/members": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * The members
-         * @description As this cluster node knows them, also while nobody leads.
-         */
-        get: operations["get_members"];
-        put?: never;
-        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -847,10 +858,66 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Who has how much
-         * @description Replicas and leaderships of each cluster node, as this one sees it, and how even that is.
+         * Replicas and leaders per server
+         * @description The number of replicas and leaders on each server, and their balance, as this server sees
+         *     them.
          */
         get: operations["get_distribution"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/partitions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List partitions */
+        get: operations["get_partitions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/partitions/of": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Find the partition of a CID
+         * @description Returns the partition that stores the node with this CID. An edge is stored with its source
+         *     node.
+         */
+        get: operations["get_partition_of"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/partitions/{partition}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get a partition */
+        get: operations["get_partition"];
         put?: never;
         post?: never;
         delete?: never;
@@ -869,65 +936,11 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Choose a leader
-         * @description Let a cluster node that has a vote in the partition lead it, and be the first that shall lead
-         *     it from now on. Nothing that is being written is lost by it.
+         * Transfer the leadership of a partition
+         * @description Makes a voter of the partition its leader, and its preferred leader from now on. No write in
+         *     progress is lost.
          */
         post: operations["transfer_leadership"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/partitions": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /** All partitions */
-        get: operations["get_partitions"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/partitions/of": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * The partition of a CID
-         * @description Where the node with this CID lives; an edge lives with its source.
-         */
-        get: operations["get_partition_of"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/partitions/{partition}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /** One partition */
-        get: operations["get_partition"];
-        put?: never;
-        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -942,51 +955,23 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * The jobs of backups
-         * @description One for each target, with its schedule and its last backups, and how far they are.
+         * List backup jobs
+         * @description There is one job for each target, with its schedule, its latest backups and their
+         *     progress.
          */
         get: operations["get_backup_jobs"];
         put?: never;
         /**
-         * Make a backup, once or again and again
-         * @description The cluster writes it, of one moment, while writes go on; it has all that was acknowledged
-         *     before this request. It is an increment where the last one in this target can be continued.
+         * Start or schedule a backup
+         * @description The cluster writes a consistent snapshot while writes continue. It contains every write
+         *     acknowledged before this request. The backup is incremental if the last one in the target can be
+         *     continued.
          *
-         *     409 while another one that was asked for is not over; 502, and no job, for a new target that is
-         *     not there.
+         *     Returns 409 while another requested backup is unfinished. Returns 502, and creates no job, if a
+         *     new target does not exist.
          */
         post: operations["back_up"];
         delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/pins/{name}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * One pin
-         * @description 404 once it has ended.
-         */
-        get: operations["get_pin"];
-        /**
-         * Keep history from a time on
-         * @description Or move a pin forward, and renew it. It is answered when every partition obeys it.
-         *
-         *     A pin ends with its lease, or when it keeps more than the retention and a disk is full.
-         */
-        put: operations["put_pin"];
-        post?: never;
-        /**
-         * Remove a pin
-         * @description Without its pin the next backup of a job is a full one.
-         */
-        delete: operations["remove_pin"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1003,8 +988,8 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * Stop a job of backups
-         * @description Its schedule ends, its pin, and the backup under way. What is in the target stays.
+         * Stop a backup job
+         * @description Ends the job's schedule, its pin and any running backup. The files in the target remain.
          */
         delete: operations["stop_backup_job"];
         options?: never;
@@ -1020,13 +1005,44 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * The pins
-         * @description History is kept from the lowest of them on, whatever the retention.
+         * List pins
+         * @description History is kept from the oldest pin onwards, regardless of the retention period.
          */
         get: operations["get_pins"];
         put?: never;
         post?: never;
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/pins/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a pin
+         * @description Returns 404 once the pin has ended.
+         */
+        get: operations["get_pin"];
+        /**
+         * Pin history from a timestamp onwards
+         * @description Creates a pin, or advances and renews it. Responds once every partition honours the pin.
+         *
+         *     A pin ends when its lease expires, or when it keeps more than the retention period and a disk is
+         *     full.
+         */
+        put: operations["put_pin"];
+        post?: never;
+        /**
+         * Remove a pin
+         * @description If the pin belongs to a backup job, the job's next backup is a full one.
+         */
+        delete: operations["remove_pin"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1040,8 +1056,9 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * A page of a partition, as backups have them
-         * @description For programs that keep a copy of the graph. A pin keeps what they have yet to read.
+         * Read a backup segment of a partition
+         * @description For programs that keep a copy of the graph. Use a pin to retain the history that is still to
+         *     be read.
          */
         get: operations["get_archive"];
         put?: never;
@@ -1059,7 +1076,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Where to begin */
+        /** Name, version and links */
         get: operations["root"];
         put?: never;
         post?: never;
@@ -1075,7 +1092,7 @@ export interface components {
     schemas: {
         /**
          * AllOf
-         * @description All of them hold.
+         * @description True if all conditions are true.
          */
         AllOf: {
             /** And */
@@ -1083,7 +1100,7 @@ export interface components {
         };
         /**
          * AnyOf
-         * @description At least one of them holds.
+         * @description True if at least one condition is true.
          */
         AnyOf: {
             /** Or */
@@ -1091,7 +1108,7 @@ export interface components {
         };
         /**
          * Backup
-         * @description One backup. What it is, and up to when, is known once it is `copying`.
+         * @description One backup. Its kind and time range are known once it is `copying`.
          */
         Backup: {
             /**
@@ -1139,13 +1156,13 @@ export interface components {
             bytes: number;
             /**
              * Detail
-             * @description What it waits for, or why it failed.
+             * @description Why the backup is waiting or has failed.
              */
             detail: string | null;
         };
         /**
          * BackupJob
-         * @description The backups to one target.
+         * @description The backup schedule and recent backups of one target.
          */
         BackupJob: {
             /**
@@ -1168,22 +1185,22 @@ export interface components {
             next_at: string | null;
             /**
              * Upto
-             * @description The newest moment that was saved.
+             * @description The latest time that is backed up.
              */
             upto: string | null;
             /**
              * Age S
-             * @description Of `upto`.
+             * @description The age of `upto`.
              */
             age_s: number | null;
             /**
              * Doubt
-             * @description Where increments did not add up to the full backup that followed.
+             * @description Set if the incremental backups did not match the checksum of the next full backup.
              */
             doubt: string | null;
             /**
              * Backups
-             * @description The last ones, newest first.
+             * @description Recent backups, newest first.
              */
             backups: components["schemas"]["Backup"][];
         };
@@ -1193,45 +1210,45 @@ export interface components {
             jobs: components["schemas"]["BackupJob"][];
             /**
              * Targets
-             * @description What the node that answers allows.
+             * @description The targets that this server allows.
              */
             targets: string[];
         };
         /**
          * BackupRequest
-         * @description Where to, and how often.
+         * @description A request for a backup, optionally with a schedule.
          */
         BackupRequest: {
             /**
              * Target
-             * @description A folder that all nodes share, or `s3://`, `gs://` or `az://` with a bucket; at or below one of `--backup-targets`.
+             * @description A folder shared by all servers, or an `s3://`, `gs://` or `az://` URL. It must be at or below one of `--backup-targets`.
              * @example s3://backups/graph
              */
             target: string;
             /**
              * Full
-             * @description Also where an increment would do.
+             * @description Take a full backup even if an incremental one is possible.
              * @default false
              */
             full?: boolean;
             /**
              * After
-             * @description Only what has changed since, beside any chain.
+             * @description Back up only the changes after this time, outside any backup chain.
              */
             after?: string | null;
             /**
              * Every S
-             * @description And again so often. Null: a schedule stays as it is.
+             * @description Repeat at this interval. Null keeps the current schedule.
              */
             every_s?: number | null;
             /**
              * Full Every S
-             * @description With `every_s`: so often it is a full one.
+             * @description With `every_s`: the interval between full backups.
              */
             full_every_s?: number | null;
             /**
              * Share
-             * @description Of a core, on each node. Null: as before, at first 0.2.
+             * @description Fraction of a core to use on each server. Null keeps the current value, initially 0.2.
              */
             share?: number | null;
         };
@@ -1265,7 +1282,7 @@ export interface components {
         BatchCreateEdge: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1281,14 +1298,14 @@ export interface components {
             label: string;
             source_cid: components["schemas"]["CidReferenceOrKey"];
             target_cid: components["schemas"]["CidReferenceOrKey"];
-            /** @description A property that is null is absent. */
+            /** @description Null properties are not stored. */
             properties?: components["schemas"]["Properties"];
         };
         /** BatchCreateNode */
         BatchCreateNode: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1305,14 +1322,14 @@ export interface components {
              *     ]
              */
             labels?: string[];
-            /** @description A property that is null is absent. */
+            /** @description Null properties are not stored. */
             properties?: components["schemas"]["Properties"];
         };
         /** BatchDeleteEdge */
         BatchDeleteEdge: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1323,7 +1340,7 @@ export interface components {
             op: "delete_edge";
             /**
              * CID or reference
-             * @description A CID, or `"$name"` for what the operation with that `ref` created.
+             * @description A CID, or `"$name"` for the entity that the operation with that `ref` created.
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              * @example $a
              */
@@ -1339,7 +1356,7 @@ export interface components {
         BatchDeleteNode: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1364,7 +1381,7 @@ export interface components {
         BatchMergeEdge: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1381,14 +1398,14 @@ export interface components {
             source_cid: components["schemas"]["CidReferenceOrKey"];
             target_cid: components["schemas"]["CidReferenceOrKey"];
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
              */
             properties?: components["schemas"]["Properties"];
             /**
-             * @description There may be one edge for each value of these properties.
+             * @description Properties that distinguish parallel edges: one edge per combination of values.
              * @example {
              *       "role": "author"
              *     }
@@ -1399,7 +1416,7 @@ export interface components {
         BatchMergeNode: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1414,7 +1431,7 @@ export interface components {
              */
             label: string;
             /**
-             * @description Values of all properties of a unique index on the label; none is null.
+             * @description A non-null value for each property of a unique index on the label.
              * @example {
              *       "email": "ann@example.org"
              *     }
@@ -1422,7 +1439,7 @@ export interface components {
             key: components["schemas"]["Properties"];
             /**
              * Labels
-             * @description Added to what it has.
+             * @description Added to the node's labels.
              * @default []
              * @example [
              *       "Customer"
@@ -1430,19 +1447,19 @@ export interface components {
              */
             labels?: string[];
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
              */
             properties?: components["schemas"]["Properties"];
-            /** @description Only for a new one; counts before `properties`. */
+            /** @description Set only on creation. `properties` takes precedence. */
             on_create?: components["schemas"]["Properties"];
         };
         BatchOperation: components["schemas"]["BatchCreateNode"] | components["schemas"]["BatchUpdateNode"] | components["schemas"]["BatchDeleteNode"] | components["schemas"]["BatchCreateEdge"] | components["schemas"]["BatchUpdateEdge"] | components["schemas"]["BatchDeleteEdge"] | components["schemas"]["BatchMergeNode"] | components["schemas"]["BatchMergeEdge"];
         /**
          * BatchRequest
-         * @description Operations that succeed or fail each for itself.
+         * @description Operations that succeed or fail independently.
          */
         BatchRequest: {
             /** Operations */
@@ -1453,7 +1470,7 @@ export interface components {
         BatchUpdateEdge: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1464,14 +1481,14 @@ export interface components {
             op: "update_edge";
             /**
              * CID or reference
-             * @description A CID, or `"$name"` for what the operation with that `ref` created.
+             * @description A CID, or `"$name"` for the entity that the operation with that `ref` created.
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              * @example $a
              */
             cid: string;
             source_cid?: components["schemas"]["CidReferenceOrKey"] | null;
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
@@ -1487,7 +1504,7 @@ export interface components {
         BatchUpdateNode: {
             /**
              * Ref
-             * @description A name for what this operation creates: later ones may say `"$name"` where a CID is meant.
+             * @description A name for the entity that this operation creates. Later operations can use `"$name"` in place of its CID.
              * @example a
              */
             ref?: string | null;
@@ -1498,7 +1515,7 @@ export interface components {
             op: "update_node";
             cid: components["schemas"]["CidReferenceOrKey"];
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
@@ -1514,7 +1531,7 @@ export interface components {
         };
         /**
          * BlocksRequest
-         * @description Blocks by their CIDs.
+         * @description A request for blocks by CID.
          */
         BlocksRequest: {
             /**
@@ -1526,7 +1543,7 @@ export interface components {
             cids: string[];
             /**
              * Source Cids
-             * @description For each of `cids` the node that it is a version of, or where the edge begins: it is looked for there alone. Null where that is not known: then every partition is asked.
+             * @description For each of `cids`, the node that it is a version of, or the edge's source node. Only that partition is searched; for null, all are.
              * @example [
              *       "bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje"
              *     ]
@@ -1537,42 +1554,42 @@ export interface components {
         };
         /**
          * Bytes
-         * @description Bytes, as DAG-JSON writes them.
+         * @description Bytes in DAG-JSON form.
          */
         Bytes: Uint8Array;
         CidOrKey: string | components["schemas"]["NodeKey"];
         CidReferenceOrKey: string | components["schemas"]["NodeKey"];
         /**
          * Cleared
-         * @description One step of a deletion.
+         * @description The result of one step of a bulk deletion.
          */
         Cleared: {
             /**
              * Nodes
              * Format: int64
-             * @description Deleted by this step.
+             * @description Nodes deleted by this step.
              */
             nodes: number;
             /**
              * Edges
              * Format: int64
-             * @description Deleted by this step; not those that a writer added just then.
+             * @description Edges deleted by this step, not counting those added concurrently.
              */
             edges: number;
             /**
              * Left
-             * @description How many are still to be deleted; null where they are too many to count.
+             * @description The number still to be deleted, or null if there are too many to count.
              */
             left: number | null;
             /**
              * Cursor
-             * @description For the next step; null when all is done.
+             * @description The cursor for the next step, or null when done.
              */
             cursor: string | null;
         };
         /**
          * ClusterStatus
-         * @description The cluster as this node sees it.
+         * @description The cluster's status, as seen by this server.
          */
         ClusterStatus: {
             /** Cluster Id */
@@ -1603,18 +1620,18 @@ export interface components {
             mode: "open" | "restoring" | "following" | "fenced";
             /** Pins */
             pins?: components["schemas"]["Pin"][];
-            /** @description As of `GET /v1/follow`. */
+            /** @description The standby state, as in `GET /v1/follow`. */
             follow: components["schemas"]["Follow"] | null;
             upgrade?: components["schemas"]["Upgrade"] | null;
             /**
              * Cautions
-             * @description What whoever runs this node should see to, in sentences: it is insecure, a certificate expires, or a new one is no good.
+             * @description Warnings for this server's operator, such as an insecure setup, an expiring certificate or an unusable new one.
              */
             cautions: string[];
         };
         /**
          * Comparison
-         * @description One property against a literal. A missing property counts as null.
+         * @description Compares a property with a literal. A missing property counts as null.
          */
         Comparison: {
             /**
@@ -1629,7 +1646,7 @@ export interface components {
         Consistency: "strong" | "read_your_writes" | "eventual";
         /**
          * CountQuery
-         * @description How many nodes or edges satisfy the condition.
+         * @description Count the nodes or edges that satisfy the condition.
          */
         CountQuery: {
             /**
@@ -1645,26 +1662,26 @@ export interface components {
             of?: "nodes" | "edges";
             /**
              * Labels
-             * @description Of nodes.
+             * @description For counting nodes.
              * @default []
              */
             labels?: string[];
             /**
              * Label
-             * @description Of edges.
+             * @description For counting edges.
              */
             label?: string | null;
             where?: components["schemas"]["Where"] | null;
             /**
              * Group By
-             * @description A property, or `@label` for the labels themselves. Of edges also `@source` or `@target`: groups are CIDs.
+             * @description A property, or `@label` for the labels themselves. Edges also take `@source` or `@target`, which group by CID.
              * @example @label
              */
             group_by?: string | null;
         };
         /**
          * Counted
-         * @description How many there are, in all or in one group.
+         * @description The total count, or the count of one group.
          */
         Counted: {
             group: components["schemas"]["JsonValue"];
@@ -1676,7 +1693,7 @@ export interface components {
         };
         /**
          * CreateEdge
-         * @description A new edge between two nodes, which may live in different partitions.
+         * @description Create an edge between two nodes, which may be in different partitions.
          */
         CreateEdge: {
             /**
@@ -1691,12 +1708,12 @@ export interface components {
             label: string;
             source_cid: components["schemas"]["CidOrKey"];
             target_cid: components["schemas"]["CidOrKey"];
-            /** @description A property that is null is absent. */
+            /** @description Null properties are not stored. */
             properties?: components["schemas"]["Properties"];
         };
         /**
          * CreateNode
-         * @description A new node.
+         * @description Create a node.
          */
         CreateNode: {
             /**
@@ -1712,17 +1729,17 @@ export interface components {
              *     ]
              */
             labels?: string[];
-            /** @description A property that is null is absent. */
+            /** @description Null properties are not stored. */
             properties?: components["schemas"]["Properties"];
         };
         /**
          * CreatedKey
-         * @description It is shown this once.
+         * @description A new API key. The key is shown only in this response.
          */
         CreatedKey: {
             /**
              * Id
-             * @description How its SHA-256 begins.
+             * @description A prefix of the key's SHA-256 hash.
              * @example 0f3c5d7a9b1e2f40
              */
             id: string;
@@ -1738,13 +1755,13 @@ export interface components {
             expires_at: string | null;
             /**
              * Key
-             * @description To be sent as `Authorization: Bearer <key>`.
+             * @description Send it as `Authorization: Bearer <key>`.
              */
             key: string;
         };
         /**
          * CypherAnswer
-         * @description A table: each row has a value for each column.
+         * @description The result table of a statement. Each row has one value per column.
          */
         CypherAnswer: {
             /** Columns */
@@ -1758,7 +1775,7 @@ export interface components {
             truncated: boolean;
             /**
              * Bound
-             * @description The limit that cut them.
+             * @description The limit that truncated the rows.
              */
             bound: string | null;
             /**
@@ -1768,12 +1785,12 @@ export interface components {
              */
             timestamp: string;
             statistics: components["schemas"]["CypherStatistics"];
-            /** @description Of `EXPLAIN` and `PROFILE`. */
+            /** @description Present with `EXPLAIN` and `PROFILE`. */
             plan?: components["schemas"]["PlanStep"];
         };
         /**
          * CypherFault
-         * @description What is wrong with a statement, in the words of the openCypher TCK, and where.
+         * @description A Cypher error, classified as in the openCypher TCK, and its position.
          */
         CypherFault: {
             /**
@@ -1794,7 +1811,7 @@ export interface components {
             /**
              * Line
              * Format: int64
-             * @description From 1, as the column.
+             * @description Lines and columns start at 1.
              */
             line?: number;
             /**
@@ -1805,14 +1822,14 @@ export interface components {
         };
         /**
          * CypherRequest
-         * @description One statement, which is one transaction.
+         * @description A Cypher statement, executed as one transaction.
          */
         CypherRequest: {
             /** Statement */
             statement: string;
             /**
              * Parameters
-             * @description What `$name` stands for.
+             * @description The values of the `$name` parameters.
              */
             parameters?: {
                 [key: string]: components["schemas"]["CypherValue"];
@@ -1826,17 +1843,17 @@ export interface components {
             consistency?: "strong" | "read_your_writes" | "eventual";
             /**
              * As Of
-             * @description A past time, for a statement that only reads.
+             * @description A past time, for a read-only statement.
              */
             as_of?: string | null;
             /**
              * Session
-             * @description As the header Kotoba-Session, for one that only reads.
+             * @description Same as the Kotoba-Session header, for a read-only statement.
              */
             session?: string | null;
             /**
              * Max Staleness Ms
-             * @description With `eventual`: how old the answer may be.
+             * @description With `eventual`: the maximum age of the data.
              */
             max_staleness_ms?: number | null;
             /** Timeout Ms */
@@ -1844,7 +1861,7 @@ export interface components {
         };
         /**
          * CypherStatistics
-         * @description What the statement changed in the end, and what it cost.
+         * @description The statement's net changes and its cost.
          */
         CypherStatistics: {
             /**
@@ -1914,12 +1931,12 @@ export interface components {
             elapsed_ms: number;
             /**
              * Consistency
-             * @description What was given; it may be more than was asked for.
+             * @description The consistency provided, which may be stronger than requested.
              * @enum {string}
              */
             consistency: "strong" | "read_your_writes" | "eventual" | "as_of";
         };
-        /** @description Any JSON. An object whose only key is `/` is a typed value: what a property may be, `{"/": {"float": "NaN"}}`, `{"/": {"map": …}}`, and in rows `{"/": {"node": …}}`, `{"/": {"edge": …}}` and `{"/": {"path": {"nodes", "edges"}}}`. A float has a point or an exponent. */
+        /** @description Any JSON. An object whose only key is `/` is a typed value: a property value, `{"/": {"float": "NaN"}}`, `{"/": {"map": …}}`, and in rows `{"/": {"node": …}}`, `{"/": {"edge": …}}` and `{"/": {"path": {"nodes", "edges"}}}`. A float has a decimal point or an exponent. */
         CypherValue: unknown;
         /**
          * DeleteEdge
@@ -1937,7 +1954,7 @@ export interface components {
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              */
             cid: string;
-            /** @description The node where the edge begins: saves asking every partition. */
+            /** @description The edge's source node. Avoids searching every partition. */
             source_cid?: components["schemas"]["CidOrKey"] | null;
             /**
              * If Version
@@ -1947,7 +1964,7 @@ export interface components {
         };
         /**
          * DeleteNode
-         * @description Delete a node; with ``detach`` its edges as well, else it must have none.
+         * @description Delete a node. It must have no edges unless ``detach`` is set, which deletes them too.
          */
         DeleteNode: {
             /**
@@ -1971,30 +1988,30 @@ export interface components {
         Direction: "out" | "in" | "both";
         /**
          * Distribution
-         * @description How evenly replicas and leaderships are shared out among the cluster nodes.
+         * @description The balance of replicas and leaders across servers.
          */
         Distribution: {
             /**
              * Nodes
-             * @description Those that are to have shares: neither witnesses nor who leaves.
+             * @description The servers that get a share, which excludes witnesses and leaving servers.
              */
             nodes: components["schemas"]["NodeLoad"][];
             /**
              * Variance
              * Format: double
-             * @description Of replicas: the mean square of what a cluster node has more or less than its share.
+             * @description The mean squared difference between a server's replica count and its share.
              */
             variance: number;
             /**
              * Leads Variance
              * Format: double
-             * @description The same of leaderships.
+             * @description The same measure for leader counts.
              */
             leads_variance: number;
         };
         /**
          * Edge
-         * @description An edge of the graph, in one version.
+         * @description One version of a graph edge.
          */
         Edge: {
             /**
@@ -2047,17 +2064,17 @@ export interface components {
         EdgesAnswer: {
             /**
              * Cursor
-             * @description Asks for the next page.
+             * @description The cursor for the next page.
              */
             cursor: string | null;
             /**
              * Truncated
-             * @description There is more that this query would have returned.
+             * @description True if a limit cut off rows that the query would have returned.
              */
             truncated: boolean;
             /**
              * Bound
-             * @description What cut the answer: limit, visited, …
+             * @description The limit that truncated the result: limit, visited, …
              */
             bound: string | null;
             /**
@@ -2073,14 +2090,14 @@ export interface components {
         Entity: components["schemas"]["Node"] | components["schemas"]["Edge"];
         /**
          * FailedOperation
-         * @description Why one operation of a batch failed; the others are not affected.
+         * @description The error of one operation in a batch. The others are not affected.
          */
         FailedOperation: {
             error: components["schemas"]["Problem"];
         };
         /**
          * FindEdges
-         * @description Edges with the label that satisfy the condition.
+         * @description Find the edges that have the label and satisfy the condition.
          */
         FindEdges: {
             /**
@@ -2096,24 +2113,24 @@ export interface components {
             where?: components["schemas"]["Where"] | null;
             /**
              * Order By
-             * @description Else the order is arbitrary.
+             * @description Without it, the order is unspecified.
              */
             order_by?: components["schemas"]["OrderBy"][] | null;
             /**
              * Limit
-             * @description Rows, at most.
+             * @description The maximum number of rows.
              * @default 100
              */
             limit?: number;
             /**
              * Cursor
-             * @description From the page before: continues in its snapshot.
+             * @description The cursor from the previous page. Continues in the same snapshot.
              */
             cursor?: string | null;
         };
         /**
          * FindNodes
-         * @description Nodes that have all of the labels and satisfy the condition.
+         * @description Find the nodes that have all of the labels and satisfy the condition.
          */
         FindNodes: {
             /**
@@ -2132,96 +2149,96 @@ export interface components {
             where?: components["schemas"]["Where"] | null;
             /**
              * Order By
-             * @description Else the order is arbitrary.
+             * @description Without it, the order is unspecified.
              */
             order_by?: components["schemas"]["OrderBy"][] | null;
             /**
              * Limit
-             * @description Rows, at most.
+             * @description The maximum number of rows.
              * @default 100
              */
             limit?: number;
             /**
              * Cursor
-             * @description From the page before: continues in its snapshot.
+             * @description The cursor from the previous page. Continues in the same snapshot.
              */
             cursor?: string | null;
         };
         /**
          * Follow
-         * @description How this cluster stands to the one that it follows, has followed, or has given way to.
+         * @description This cluster's replication state: as a standby, a promoted standby or a fenced primary.
          */
         Follow: {
             /**
              * State
-             * @description `open`, `following`, `stopped` and `fenced` last; the others pass. `promoted`: it takes writes, and the old cluster, which is not fenced yet, may too.
+             * @description `open`, `following`, `stopped` and `fenced` are stable; the others are transient. `promoted`: this cluster accepts writes, and the old primary, which is not fenced yet, may too.
              * @enum {string}
              */
             state: "open" | "copying" | "following" | "stopped" | "switching" | "opening" | "promoting" | "promoted" | "fencing" | "fenced" | "handing_over" | "emptying";
             /**
              * Cluster
-             * @description The id of the other one.
+             * @description The id of the other cluster.
              */
             cluster: string | null;
             /** Source */
             source: string | null;
             /**
              * Applied
-             * @description Up to when it has all of its source.
+             * @description All of the primary's changes up to this time are applied.
              */
             applied: string | null;
             /**
              * Lag Ms
-             * @description How long ago that was, while it follows.
+             * @description The age of `applied`, while this cluster is a standby.
              */
             lag_ms: number | null;
             /**
              * Source Seen
-             * @description The source's clock when it was last heard.
+             * @description The primary's clock at the last contact.
              */
             source_seen: string | null;
             /**
              * Rows Copied
              * Format: int64
-             * @description By the first copy.
+             * @description Rows transferred by the initial copy.
              */
             rows_copied: number;
             /**
              * Fenced At
-             * @description The old cluster has taken no write since.
+             * @description The old primary has accepted no write since this time.
              */
             fenced_at: string | null;
             /**
              * Unplanned
-             * @description A promotion: what the old cluster wrote after `applied` is only there.
+             * @description True after an unplanned promotion: writes after `applied` exist only on the old primary.
              */
             unplanned: boolean;
             /**
              * Switch Refused
-             * @description Why the last one came to nothing.
+             * @description Why the last switchover was refused.
              */
             switch_refused: string | null;
             /**
              * Problem
-             * @description What is in its way.
+             * @description The problem that blocks replication.
              */
             problem: string | null;
         };
         /**
          * FollowRequest
-         * @description Which cluster this one shall follow.
+         * @description The primary cluster of which this cluster becomes a standby.
          */
         FollowRequest: {
             /**
              * Source
-             * @description One of its nodes, as the `--follow-sources` of the nodes here name it.
+             * @description A server of the primary, as listed in this cluster's `--primary-addresses`.
              * @example https://db1.example.com:8080
              */
             source: string;
         };
         /**
          * GetQuery
-         * @description Entities by CID, in the order asked for; what does not exist is left out.
+         * @description Get entities by CID, in the requested order. Missing ones are omitted.
          */
         GetQuery: {
             /**
@@ -2239,7 +2256,7 @@ export interface components {
         };
         /**
          * Graph
-         * @description Both ends of each edge are among the nodes.
+         * @description A subgraph. Both ends of each edge are among its nodes.
          */
         Graph: {
             /** Nodes */
@@ -2249,7 +2266,7 @@ export interface components {
         };
         /**
          * Health
-         * @description The health of the cluster; the status code is this node's own.
+         * @description The cluster's health. The HTTP status code reflects only this server.
          */
         Health: {
             /** Is Healthy */
@@ -2266,22 +2283,22 @@ export interface components {
         HeardState: "active" | "suspected" | "failed";
         /**
          * HistoryAnswer
-         * @description The kept versions of an entity, newest first.
+         * @description The retained versions of an entity, newest first.
          */
         HistoryAnswer: {
             /**
              * Cursor
-             * @description Asks for the next page.
+             * @description The cursor for the next page.
              */
             cursor: string | null;
             /**
              * Truncated
-             * @description There is more that this query would have returned.
+             * @description True if a limit cut off rows that the query would have returned.
              */
             truncated: boolean;
             /**
              * Bound
-             * @description What cut the answer: limit, visited, …
+             * @description The limit that truncated the result: limit, visited, …
              */
             bound: string | null;
             /**
@@ -2296,7 +2313,7 @@ export interface components {
         };
         /**
          * Index
-         * @description A declared index, and how far it is.
+         * @description An index and its build progress.
          */
         Index: {
             /** Label */
@@ -2305,14 +2322,14 @@ export interface components {
             property: string;
             /**
              * State
-             * @description Queries use it when it is `ready`. A dropped one goes on its own. `conflicted`: it is to be unique, and there are `twins`; it becomes ready by itself when they differ.
+             * @description Queries use the index when it is `ready`. A dropped index is removed in the background. `conflicted`: a unique index has duplicates (`twins`), and becomes ready automatically once they are resolved.
              * @enum {string}
              */
             state: "building" | "conflicted" | "ready" | "dropping" | "gone";
             /**
              * Partitions Done
              * Format: int64
-             * @description Partitions that have built it, or have dropped it.
+             * @description Partitions that have finished building or dropping the index.
              */
             partitions_done: number;
             /**
@@ -2329,18 +2346,18 @@ export interface components {
             unique: boolean;
             /**
              * Properties
-             * @description All of them, in the order of their names.
+             * @description All indexed properties, sorted by name.
              */
             properties: string[];
             /**
              * Twins
-             * @description Some pairs of nodes with the same values, while that is in the way.
+             * @description A sample of the duplicate pairs that block a unique index.
              */
             twins: string[][];
         };
         /**
          * IndexRequest
-         * @description Which entities, nodes and edges alike, and which of their properties.
+         * @description An index definition. It covers both nodes and edges with the label.
          */
         IndexRequest: {
             /**
@@ -2355,12 +2372,12 @@ export interface components {
             property?: string;
             /**
              * Properties
-             * @description In place of `property`: several that are unique together.
+             * @description Instead of `property`: the properties of a composite unique index.
              */
             properties?: string[];
             /**
              * Unique
-             * @description No two nodes with the label may have the same value there.
+             * @description Reject two nodes with this label and the same value.
              * @default false
              */
             unique?: boolean;
@@ -2372,46 +2389,46 @@ export interface components {
         };
         /**
          * Insistence
-         * @description An operator knows what is in the way, and wants to go on.
+         * @description Forces a blocked restore to continue.
          */
         Insistence: {
             /**
              * State
-             * @description The one that it was seen in, and shall leave.
+             * @description The blocked state to override.
              * @enum {string}
              */
             state: "damaged" | "differs" | "waiting";
         };
         /**
          * Issue
-         * @description Something that is wrong with the cluster, and what to do about it.
+         * @description A problem in the cluster, with the recommended action.
          */
         Issue: {
-            /** @description For programs. Later versions may know more. */
+            /** @description A machine-readable code. Later versions may add codes. */
             code: components["schemas"]["IssueCode"];
-            /** @description `critical`: something is refused or lost now. `warning`: it will be, after one more fault or some time. `notice`: good to know. */
+            /** @description `critical`: requests are refused or data is lost now. `warning`: that will happen after one more fault or after some time. `notice`: for information. */
             severity: components["schemas"]["IssueSeverity"];
             /**
              * Summary
-             * @description What is so.
+             * @description A description of the problem.
              * @example node3 has not answered for 3 minutes
              */
             summary: string;
             /**
              * Action
-             * @description What to do about it.
+             * @description The recommended action.
              * @example Start it again
              */
             action: string;
             /**
              * Command
-             * @description Does that, or shows more. What only you can know stands in capitals.
+             * @description A command that takes the action or shows details. Placeholders are in capitals.
              * @example kotoba members --watch
              */
             command: string;
             /**
              * Nodes
-             * @description Cluster nodes.
+             * @description The affected servers.
              * @example [
              *       "node3"
              *     ]
@@ -2435,7 +2452,7 @@ export interface components {
         IssuesAnswer: {
             /**
              * Issues
-             * @description The worst first; empty where nothing is wrong.
+             * @description Most severe first. Empty if there are no problems.
              */
             issues: components["schemas"]["Issue"][];
         };
@@ -2446,12 +2463,12 @@ export interface components {
         JsonValue: components["schemas"]["Scalar"] | components["schemas"]["Scalar"][];
         /**
          * Key
-         * @description An API key, without the key itself: nobody has that but its owner.
+         * @description An API key's metadata. The server does not store the key itself.
          */
         Key: {
             /**
              * Id
-             * @description How its SHA-256 begins.
+             * @description A prefix of the key's SHA-256 hash.
              * @example 0f3c5d7a9b1e2f40
              */
             id: string;
@@ -2468,12 +2485,12 @@ export interface components {
         };
         /**
          * KeyRequest
-         * @description Who shall have a key, and what for.
+         * @description The name, role and expiry of a new API key.
          */
         KeyRequest: {
             /**
              * Name
-             * @description Several keys may have it. An `Idempotency-Key` belongs to the name.
+             * @description Several keys may share a name. An `Idempotency-Key` is scoped to the name.
              * @example shop
              */
             name: string;
@@ -2481,7 +2498,7 @@ export interface components {
             role: components["schemas"]["KeyRole"];
             /**
              * Expires At
-             * @description RFC 3339, or a timestamp. Null: never.
+             * @description RFC 3339 or a timestamp. Null means that the key never expires.
              */
             expires_at?: string | null;
         };
@@ -2494,7 +2511,7 @@ export interface components {
         };
         /**
          * Leader
-         * @description The cluster node that leads a partition.
+         * @description The server that leads a partition.
          */
         Leader: {
             /**
@@ -2510,7 +2527,7 @@ export interface components {
         };
         /**
          * LeaderRequest
-         * @description Who is to lead.
+         * @description The target of a leader transfer.
          */
         LeaderRequest: {
             /**
@@ -2521,7 +2538,7 @@ export interface components {
         };
         /**
          * Link
-         * @description A link to any CID, as DAG-JSON writes it.
+         * @description A link to any CID, in DAG-JSON form.
          */
         Link: {
             /** / */
@@ -2529,18 +2546,18 @@ export interface components {
         };
         /**
          * ListedMember
-         * @description A member: what the cluster has decided about it, and how it is heard.
+         * @description A cluster member, with its membership state and its liveness.
          */
         ListedMember: {
             /**
              * Member Id
-             * @description Of this disk, for ever. Where another one had the name before: `node1#7`.
+             * @description The permanent id of this server's store. If the name was used before, it has a suffix: `node1#7`.
              * @example node1
              */
             member_id: string;
             /**
              * Node Id
-             * @description Its name.
+             * @description The server's name.
              * @example node1
              */
             node_id: string;
@@ -2551,46 +2568,46 @@ export interface components {
             address: string;
             /**
              * State
-             * @description `draining`: it goes when all that it has is elsewhere. `lost`: it was forced out, and others replace it. Both can be taken back until it is `removed`.
+             * @description `draining`: it is removed once its replicas have moved. `lost`: it was removed by force and its replicas are being replaced. Both can be undone until it is `removed`.
              * @enum {string}
              */
             state: "joining" | "active" | "draining" | "lost" | "removed";
-            /** @description By the cluster node that answers. Null when it is `removed`. */
+            /** @description Liveness as seen by this server. Null when it is `removed`. */
             heard: components["schemas"]["HeardState"] | null;
             /**
              * Silent S
              * Format: int64
-             * @description Whole seconds since it was heard.
+             * @description Seconds since the last contact.
              */
             silent_s: number;
             role: components["schemas"]["MemberRole"];
             /**
              * Zone
-             * @description A rack, a room or an availability zone; `region/zone` names two at once.
+             * @description A rack, room or availability zone. `region/zone` names both levels.
              */
             zone: string | null;
             /**
              * Leads
              * Format: int64
-             * @description Partitions led there.
+             * @description Partitions that the server leads.
              */
             leads: number;
             /**
              * Replicas
              * Format: int64
-             * @description Those on their way to it or away from it are counted, too.
+             * @description Includes replicas that are moving to or from the server.
              */
             replicas: number;
             /**
              * Virtual Nodes
              * Format: int64
-             * @description As how many it counts: its share of the replicas is in proportion.
+             * @description The server's weight. Its share of replicas is proportional to it.
              * @example 100
              */
             virtual_nodes: number;
             /**
              * Given Up
-             * @description It is dead: others replace what it has at once, until it is heard again. It stays a member.
+             * @description The server is declared dead, so its replicas are re-replicated at once, until it responds again. It remains a member.
              */
             given_up: boolean;
         };
@@ -2601,19 +2618,19 @@ export interface components {
         };
         /**
          * LoadEnd
-         * @description All pages were sent.
+         * @description Ends a bulk load after all segments have been sent.
          */
         LoadEnd: {
             /**
              * Sum
-             * @description Of the hashes in the CIDs of all their rows, modulo 2^256.
+             * @description The checksum: the sum of the hashes in the CIDs of all rows, modulo 2^256.
              * @example 0000000000000000000000000000000000000000000000000000000000000000
              */
             sum: string;
         };
         /**
          * LoadedPage
-         * @description A majority of each partition's replicas has it.
+         * @description Confirms that a majority of each partition's replicas has stored the segment.
          */
         LoadedPage: {
             /**
@@ -2634,7 +2651,7 @@ export interface components {
              * @example 127.0.0.1:8080
              */
             address: string;
-            /** @description How it is heard. */
+            /** @description Liveness as seen by this server. */
             state: components["schemas"]["HeardState"];
             role: components["schemas"]["MemberRole"];
             /** Zone */
@@ -2642,7 +2659,7 @@ export interface components {
             /**
              * Leads
              * Format: int64
-             * @description Partitions led there.
+             * @description Partitions that the server leads.
              */
             leads: number;
             /**
@@ -2653,29 +2670,29 @@ export interface components {
         };
         /**
          * MemberChange
-         * @description What to change; what is left out, or null, stays as it is.
+         * @description Changes to a member. Omitted and null fields are left unchanged.
          */
         MemberChange: {
             /**
              * State
-             * @description Takes a removal back, and goes without the others.
+             * @description Cancels a removal. Cannot be combined with other fields.
              */
             state?: "active" | null;
             /**
              * Zone
-             * @description A rack, a room or an availability zone; `region/zone` names two at once. Empty: none.
+             * @description A rack, room or availability zone. `region/zone` names both levels. An empty string clears it.
              */
             zone?: string | null;
-            /** @description A witness has a copy of everything, and votes nowhere. */
+            /** @description A witness has a replica of every partition but never votes. */
             role?: components["schemas"]["MemberRole"] | null;
             /**
              * Virtual Nodes
-             * @description As how many it counts: its share of the replicas is in proportion.
+             * @description The server's weight. Its share of replicas is proportional to it.
              */
             virtual_nodes?: number | null;
             /**
              * Given Up
-             * @description It is dead: others replace what it has at once, until it is heard again. It stays a member.
+             * @description The server is declared dead, so its replicas are re-replicated at once, until it responds again. It remains a member.
              */
             given_up?: boolean | null;
         };
@@ -2686,7 +2703,7 @@ export interface components {
             /**
              * Version
              * Format: int64
-             * @description Grows with every change of the list.
+             * @description Increases with every membership change.
              */
             version: number;
             /** Members */
@@ -2727,7 +2744,7 @@ export interface components {
         };
         /**
          * MergeEdge
-         * @description Find the edge with this label between two nodes and change it, or make it.
+         * @description Update the edge with this label between two nodes, or create it.
          */
         MergeEdge: {
             /**
@@ -2743,14 +2760,14 @@ export interface components {
             source_cid: components["schemas"]["CidOrKey"];
             target_cid: components["schemas"]["CidOrKey"];
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
              */
             properties?: components["schemas"]["Properties"];
             /**
-             * @description There may be one edge for each value of these properties.
+             * @description Properties that distinguish parallel edges: one edge per combination of values.
              * @example {
              *       "role": "author"
              *     }
@@ -2759,7 +2776,7 @@ export interface components {
         };
         /**
          * MergeNode
-         * @description Find the node with this key and change it, or make it: at any concurrency there is one.
+         * @description Update the node with this key, or create it. Concurrent merges never create duplicates.
          */
         MergeNode: {
             /**
@@ -2773,7 +2790,7 @@ export interface components {
              */
             label: string;
             /**
-             * @description Values of all properties of a unique index on the label; none is null.
+             * @description A non-null value for each property of a unique index on the label.
              * @example {
              *       "email": "ann@example.org"
              *     }
@@ -2781,7 +2798,7 @@ export interface components {
             key: components["schemas"]["Properties"];
             /**
              * Labels
-             * @description Added to what it has.
+             * @description Added to the node's labels.
              * @default []
              * @example [
              *       "Customer"
@@ -2789,18 +2806,18 @@ export interface components {
              */
             labels?: string[];
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
              */
             properties?: components["schemas"]["Properties"];
-            /** @description Only for a new one; counts before `properties`. */
+            /** @description Set only on creation. `properties` takes precedence. */
             on_create?: components["schemas"]["Properties"];
         };
         /**
          * Mistake
-         * @description One thing that is wrong with a request.
+         * @description One validation error in a request.
          */
         Mistake: {
             /**
@@ -2816,7 +2833,7 @@ export interface components {
         };
         /**
          * Move
-         * @description A partition whose replicas are not yet where they are wanted.
+         * @description A partition whose replicas are being moved.
          */
         Move: {
             /**
@@ -2826,37 +2843,37 @@ export interface components {
             partition: number;
             /**
              * Sources
-             * @description They give their replicas up when the new ones have all.
+             * @description Servers that drop their replicas once the new ones have caught up.
              */
             sources: string[];
             /**
              * Targets
-             * @description They have a new replica that has not got all yet.
+             * @description Servers whose new replicas have not caught up yet.
              */
             targets: string[];
             /**
              * Step
-             * @description `waiting` for its turn, `copying` a snapshot, `catching_up` with what was written since, or `finishing`: all is there, and `sources` are let go.
+             * @description `waiting` for its turn, `copying` a snapshot, `catching_up` with later writes, or `finishing`: removing the replicas at `sources`.
              * @enum {string}
              */
             step: "waiting" | "copying" | "catching_up" | "finishing";
             /**
              * Copied Bytes
              * Format: int64
-             * @description What has arrived of a snapshot.
+             * @description Snapshot bytes received so far.
              */
             copied_bytes: number;
         };
         /**
          * Negation
-         * @description It does not hold.
+         * @description True if the condition is false.
          */
         Negation: {
             not: components["schemas"]["Where"];
         };
         /**
          * Node
-         * @description A node of the graph, in one version.
+         * @description One version of a graph node.
          */
         Node: {
             /**
@@ -2894,7 +2911,7 @@ export interface components {
         };
         /**
          * NodeKey
-         * @description A node by what is unique about it, in place of its CID.
+         * @description Identifies a node by a unique key instead of its CID.
          */
         NodeKey: {
             /**
@@ -2903,7 +2920,7 @@ export interface components {
              */
             label: string;
             /**
-             * @description Values of all properties of a unique index on the label; none is null.
+             * @description A non-null value for each property of a unique index on the label.
              * @example {
              *       "email": "ann@example.org"
              *     }
@@ -2920,7 +2937,7 @@ export interface components {
             /**
              * Virtual Nodes
              * Format: int64
-             * @description Its share is in proportion.
+             * @description The server's weight. Its share of replicas is proportional to it.
              * @example 100
              */
             virtual_nodes: number;
@@ -2932,14 +2949,14 @@ export interface components {
             /**
              * Leads
              * Format: int64
-             * @description Partitions led there.
+             * @description Partitions that the server leads.
              */
             leads: number;
         };
         Operation: components["schemas"]["CreateNode"] | components["schemas"]["UpdateNode"] | components["schemas"]["DeleteNode"] | components["schemas"]["CreateEdge"] | components["schemas"]["UpdateEdge"] | components["schemas"]["DeleteEdge"] | components["schemas"]["MergeNode"] | components["schemas"]["MergeEdge"];
         /**
          * OperationAnswer
-         * @description What an operation did.
+         * @description The result of a write operation.
          */
         OperationAnswer: {
             /**
@@ -2967,7 +2984,7 @@ export interface components {
             timestamp: string;
             /**
              * Created
-             * @description Of a merge: whether there was none before.
+             * @description For a merge: true if the entity was created.
              */
             created?: boolean;
         };
@@ -2988,7 +3005,7 @@ export interface components {
         };
         /**
          * Partition
-         * @description One partition as this node sees it.
+         * @description One partition, as seen by this server.
          */
         Partition: {
             /**
@@ -3017,12 +3034,12 @@ export interface components {
             replicas: components["schemas"]["Replica"][];
             /**
              * Preferred
-             * @description The nodes that the ring prefers.
+             * @description The servers that the hash ring prefers.
              */
             preferred: string[];
             /**
              * Bytes
-             * @description Size here, where it is known.
+             * @description The size on this server, if known.
              */
             bytes: number | null;
         };
@@ -3058,7 +3075,7 @@ export interface components {
             /**
              * Variance
              * Format: double
-             * @description Of the number of replicas per node.
+             * @description Variance of the number of replicas per server.
              */
             variance: number;
         };
@@ -3093,12 +3110,12 @@ export interface components {
             replicas: components["schemas"]["Replica"][];
             /**
              * Preferred
-             * @description The nodes that the ring prefers.
+             * @description The servers that the hash ring prefers.
              */
             preferred: string[];
             /**
              * Bytes
-             * @description Size here, where it is known.
+             * @description The size on this server, if known.
              */
             bytes: number | null;
             /**
@@ -3109,7 +3126,7 @@ export interface components {
             key: string;
             /**
              * Nodes
-             * @description The nodes that have a replica.
+             * @description The servers that have a replica.
              */
             nodes: string[];
         };
@@ -3132,12 +3149,12 @@ export interface components {
         };
         /**
          * Pin
-         * @description History is kept from `timestamp` on, whatever the retention.
+         * @description A history pin: versions from `timestamp` on are kept, regardless of the retention period.
          */
         Pin: {
             /**
              * Name
-             * @description That of a job of backups is `backup-<id>`.
+             * @description A backup job's pin is named `backup-<id>`.
              */
             name: string;
             /**
@@ -3149,29 +3166,29 @@ export interface components {
             /**
              * Age S
              * Format: int64
-             * @description Of `timestamp`.
+             * @description The age of `timestamp`.
              */
             age_s: number;
             /**
              * Ends At
              * Format: date-time
-             * @description Unless it is renewed.
+             * @description The pin expires then unless it is renewed.
              */
             ends_at: string;
         };
         /**
          * PinRequest
-         * @description From when on, and for how long.
+         * @description The timestamp and lease of a history pin.
          */
         PinRequest: {
             /**
              * Timestamp
-             * @description Null: now.
+             * @description Null means now.
              */
             timestamp?: string | null;
             /**
              * Lease S
-             * @description It ends unless it is put again within this time. Null: a day.
+             * @description The pin expires unless it is renewed within this time. Null means one day.
              */
             lease_s?: number | null;
         };
@@ -3182,7 +3199,7 @@ export interface components {
         };
         /**
          * Plan
-         * @description How a query finds its rows. There are no statistics: the choice follows from its shape.
+         * @description A query plan. It depends only on the query's shape, not on statistics.
          */
         Plan: {
             /** Kind */
@@ -3195,7 +3212,7 @@ export interface components {
             access: "property_index" | "label_index" | "scan" | "lookup" | "adjacency";
             /**
              * Index
-             * @description As `statistics.index` names it.
+             * @description The index name, as in `statistics.index`.
              */
             index: string | null;
             /**
@@ -3205,19 +3222,19 @@ export interface components {
             ranges: number | null;
             /**
              * Filter
-             * @description Whether what is found is filtered further.
+             * @description True if a filter is applied after the lookup.
              */
             filter: boolean;
             /**
              * Records Read
-             * @description False where the index alone can count; then only one entity is read of each value that it is grouped by.
+             * @description False for an index-only count, which reads just one entity per group.
              */
             records_read: boolean;
             /** @description Rows in the order of the index, sorted, or by partition and CID. */
             order: components["schemas"]["PlanOrder"] | null;
             /**
              * Partitions
-             * @description Partitions read; null where that depends on what is found.
+             * @description Partitions read, or null if that depends on the data.
              */
             partitions: number | null;
         };
@@ -3229,7 +3246,7 @@ export interface components {
         PlanOrder: "index" | "sort" | "place";
         /**
          * PlanStep
-         * @description An operator of a plan, and those that feed it.
+         * @description An operator of a query plan, with its inputs.
          */
         PlanStep: {
             /** Name */
@@ -3242,12 +3259,12 @@ export interface components {
             estimated_rows: number | null;
             /**
              * Rows
-             * @description That it gave, of `PROFILE`.
+             * @description With `PROFILE`: rows produced.
              */
             rows: number | null;
             /**
              * Scanned
-             * @description Entries that it read, of `PROFILE`.
+             * @description With `PROFILE`: entries read.
              */
             scanned: number | null;
             /** Children */
@@ -3255,8 +3272,7 @@ export interface components {
         };
         /**
          * Problem
-         * @description Every error of the API (RFC 9457). Which of the later fields are there depends on `code`;
-         *     there may be others.
+         * @description An error response (RFC 9457). The optional fields depend on `code`; others may be present.
          */
         Problem: {
             /**
@@ -3275,60 +3291,60 @@ export interface components {
             detail: string;
             /**
              * Code
-             * @description Later versions may know more of them.
+             * @description Later versions may add codes.
              */
             code: components["schemas"]["ProblemCode"] | string;
             /**
              * Errors
-             * @description `invalid_request`.
+             * @description With `invalid_request`.
              */
             errors?: components["schemas"]["Mistake"][];
-            /** @description Of a Cypher statement. */
+            /** @description With a Cypher error. */
             cypher?: components["schemas"]["CypherFault"];
-            /** @description `not_leader`: ask there. */
+            /** @description With `not_leader`: the server to retry at. */
             leader?: components["schemas"]["Leader"];
             /**
              * CID
-             * @description What it is about.
+             * @description The entity concerned.
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              */
             cid?: string;
             /**
              * CID
-             * @description `precondition_failed`: the version that there is.
+             * @description With `precondition_failed`: the current version.
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              */
             version?: string;
             /**
              * Limit
              * Format: int64
-             * @description `too_large`, `overloaded`.
+             * @description With `too_large` and `overloaded`: the value of the limit.
              */
             limit?: number;
             /**
              * Name
-             * @description Of the limit.
+             * @description The name of the limit.
              */
             name?: string;
             /**
              * Setting
-             * @description The option that moves it.
+             * @description The option that changes the limit.
              */
             setting?: string;
             /**
              * Index
              * Format: int64
-             * @description Which operation failed.
+             * @description The index of the failed operation.
              */
             index?: number;
             /**
              * Ref
-             * @description `dependency_failed`: on which.
+             * @description With `dependency_failed`: the `ref` of the failed operation.
              */
             ref?: string;
             /**
              * Id
-             * @description `internal`: stands in the log.
+             * @description With `internal`: the error's id in the server log.
              */
             id?: string;
         } & {
@@ -3348,22 +3364,22 @@ export interface components {
         Query: components["schemas"]["GetQuery"] | components["schemas"]["FindNodes"] | components["schemas"]["FindEdges"] | components["schemas"]["CountQuery"] | components["schemas"]["Traverse"] | components["schemas"]["ShortestPath"];
         /**
          * QueryAnswer
-         * @description Rows of one kind, which the query decides.
+         * @description The result of a query. All rows have the type that the query determines.
          */
         QueryAnswer: {
             /**
              * Cursor
-             * @description Asks for the next page.
+             * @description The cursor for the next page.
              */
             cursor: string | null;
             /**
              * Truncated
-             * @description There is more that this query would have returned.
+             * @description True if a limit cut off rows that the query would have returned.
              */
             truncated: boolean;
             /**
              * Bound
-             * @description What cut the answer: limit, visited, …
+             * @description The limit that truncated the result: limit, visited, …
              */
             bound: string | null;
             /**
@@ -3378,7 +3394,7 @@ export interface components {
         };
         /**
          * QueryRequest
-         * @description A query, and how new what it reads must be.
+         * @description A query and its consistency options.
          */
         QueryRequest: {
             query: components["schemas"]["Query"];
@@ -3391,12 +3407,12 @@ export interface components {
             as_of?: string | null;
             /**
              * Session
-             * @description Means the same as the header Kotoba-Session.
+             * @description Same as the Kotoba-Session header.
              */
             session?: string | null;
             /**
              * Max Staleness Ms
-             * @description With `eventual`: how old the answer may be.
+             * @description With `eventual`: the maximum age of the data.
              */
             max_staleness_ms?: number | null;
             /** Timeout Ms */
@@ -3404,7 +3420,7 @@ export interface components {
         };
         /**
          * Ready
-         * @description Whether this node can serve, and what is missing if not.
+         * @description This server's readiness, and what is missing if it is not ready.
          */
         Ready: {
             /** Is Ready */
@@ -3428,14 +3444,14 @@ export interface components {
         };
         /**
          * Rebalancing
-         * @description What moves, and how much there is still to do.
+         * @description The progress of rebalancing.
          */
         Rebalancing: {
             /** Paused */
             paused: boolean;
             /**
              * Leader Zones
-             * @description Where leaders stand: in the first of these that has a voter.
+             * @description Preferred zones for leaders. The first one that has a voter is used.
              */
             leader_zones: string[];
             /** Moving */
@@ -3443,34 +3459,34 @@ export interface components {
             /**
              * Replicas Left
              * Format: int64
-             * @description That have yet to be copied, as things stand now.
+             * @description Replicas that remain to be copied under the current plan.
              */
             replicas_left: number;
             /**
              * Seconds Left
-             * @description By how long the last copies took. Null while too few were made to tell, and while it is `paused`.
+             * @description An estimate from recent copies. Null if there were too few, or while `paused`.
              */
             seconds_left: number | null;
             /**
              * Stranded
              * Format: int64
-             * @description Partitions with a replica at a node that leaves, is lost, or was silent for long, though nothing more can move: another node is needed, or a quorum.
+             * @description Partitions whose replica on a leaving, lost or long-unreachable server cannot be moved. They need another server or a quorum.
              */
             stranded: number;
         };
         /**
          * RebalancingChange
-         * @description What to change; what is left out, or null, stays as it is.
+         * @description Changes to the rebalancing settings. Omitted and null fields are left unchanged.
          */
         RebalancingChange: {
             /**
              * Paused
-             * @description Begin no move; what moves already arrives.
+             * @description Start no new moves. Moves in progress finish.
              */
             paused?: boolean | null;
             /**
              * Leader Zones
-             * @description Zones or regions, the first one first.
+             * @description Zones or regions, in order of preference.
              */
             leader_zones?: string[] | null;
         };
@@ -3485,7 +3501,7 @@ export interface components {
             replica_id: number;
             /**
              * Role
-             * @description `leaving`: the partition moves away from there.
+             * @description `leaving`: the replica is being moved off this server.
              * @enum {string}
              */
             role: "voter" | "learner" | "leaving";
@@ -3496,7 +3512,7 @@ export interface components {
             match_index: number | null;
             /**
              * State
-             * @description `diverged`: it differs from the others, serves nothing, and is being made anew.
+             * @description `diverged`: the replica differs from the others, serves no requests, and is being rebuilt.
              * @enum {string}
              */
             state: "ok" | "diverged";
@@ -3527,12 +3543,12 @@ export interface components {
         };
         /**
          * Restore
-         * @description The restore or first load that is under way, or the last one.
+         * @description The current or most recent restore or bulk load.
          */
         Restore: {
             /**
              * State
-             * @description `damaged` and `differs` wait for an operator, `waiting` for `opens_at`; `done` and `given_up` are the end.
+             * @description `damaged` and `differs` wait for an operator, and `waiting` for `opens_at`. `done` and `given_up` are final.
              * @enum {string}
              */
             state: "preparing" | "indexing" | "loading" | "damaged" | "checking" | "differs" | "waiting" | "opening" | "done" | "emptying" | "given_up";
@@ -3540,17 +3556,17 @@ export interface components {
             target: string | null;
             /**
              * Cluster
-             * @description That of the backups.
+             * @description The id of the cluster that made the backups.
              */
             cluster: string | null;
             /**
              * Initial
-             * @description What a first load is called.
+             * @description The name of a bulk load.
              */
             initial: string | null;
             /**
              * Timestamp
-             * @description The moment whose graph it brings.
+             * @description The point in time that is restored.
              * @example 1795447000123.00000
              */
             as_of: string;
@@ -3567,19 +3583,19 @@ export interface components {
             /**
              * Count
              * Format: int64
-             * @description Pages while it loads, then partitions.
+             * @description The total number of segments while loading, then of partitions.
              */
             count: number;
             /**
              * Rows
              * Format: int64
-             * @description That were loaded from a backup.
+             * @description Rows loaded from a backup.
              */
             rows: number;
             /**
              * Nodes
              * Format: int64
-             * @description That the check has counted, as `edges`.
+             * @description Nodes counted by the verification, which also counts `edges`.
              */
             nodes: number;
             /**
@@ -3591,45 +3607,45 @@ export interface components {
             opens_at: string | null;
             /**
              * Api Keys
-             * @description Those that come with it: id, name, role.
+             * @description The restored API keys: id, name and role.
              */
             api_keys: string[];
             /**
              * Problem
-             * @description What is, or was, in its way.
+             * @description The problem that blocks or blocked it.
              */
             problem: string | null;
         };
         /**
          * RestoreRequest
-         * @description Which graph this cluster shall have.
+         * @description The backup to restore into this cluster.
          */
         RestoreRequest: {
             /**
              * Target
-             * @description A folder or a bucket, below the `--backup-targets` of the nodes.
+             * @description A folder or bucket at or below one of the servers' `--backup-targets`.
              * @example /var/backups/kotoba
              */
             target: string;
             /**
              * Cluster
-             * @description Whose backups, where the target has those of several.
+             * @description The cluster id, if the target has backups of several clusters.
              */
             cluster?: string | null;
             /**
              * As Of
-             * @description RFC 3339, or a timestamp. Null: the end of the newest backup.
+             * @description RFC 3339 or a timestamp. Null means the end of the newest backup.
              */
             as_of?: string | null;
             /**
              * With Keys
-             * @description The API keys of the backup are valid here too, once it is done.
+             * @description Also restore the backup's API keys. They are valid once the restore is done.
              * @default false
              */
             with_keys?: boolean;
             /**
              * Forget Keys
-             * @description Open although a retry under an `Idempotency-Key` of the last hour may be executed once more.
+             * @description Open without waiting, although a retry with an `Idempotency-Key` from the last hour may then be executed again.
              * @default false
              */
             forget_keys?: boolean;
@@ -3651,7 +3667,7 @@ export interface components {
         Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | null;
         /**
          * ScrapeTargets
-         * @description A group of targets, as Prometheus wants them.
+         * @description A target group for Prometheus HTTP service discovery.
          */
         ScrapeTargets: {
             /**
@@ -3665,7 +3681,7 @@ export interface components {
         };
         /**
          * ShortestPath
-         * @description One shortest path, or no row.
+         * @description Find one shortest path. There is no row if no path exists.
          */
         ShortestPath: {
             /**
@@ -3686,13 +3702,13 @@ export interface components {
             max_depth?: number;
             /**
              * Weight
-             * @description The property of edges whose sum is to be smallest.
+             * @description The edge property whose sum is minimized.
              */
             weight?: string | null;
         };
         /**
          * Statistics
-         * @description What the query cost.
+         * @description Execution statistics of a query.
          */
         Statistics: {
             /**
@@ -3717,13 +3733,13 @@ export interface components {
             elapsed_ms: number;
             /**
              * Consistency
-             * @description What was given; it may be more than was asked for.
+             * @description The consistency provided, which may be stronger than requested.
              * @enum {string}
              */
             consistency: "strong" | "read_your_writes" | "eventual" | "as_of" | "follower";
             /**
              * Staleness Ms
-             * @description How old the snapshot is at most, by the clock of the node that answers; null where it is not known, and for a read of a given time.
+             * @description An upper bound on the snapshot's age, by this server's clock. Null if unknown, and for a read at a given time.
              */
             staleness_ms: number | null;
             /** Index */
@@ -3755,7 +3771,7 @@ export interface components {
             scrubbed_bytes?: number;
             /**
              * Damage
-             * @description Of all servers. A finished repair is listed for an hour.
+             * @description Covers all servers. A finished repair is listed for an hour.
              */
             damage?: components["schemas"]["StoreDamage"][];
         };
@@ -3781,14 +3797,14 @@ export interface components {
         };
         /**
          * Temporal
-         * @description A date, a time, both, or a duration.
+         * @description A date, time, date-time or duration.
          */
         Temporal: {
             "/": components["schemas"]["TemporalText"];
         };
         /**
          * TemporalText
-         * @description Exactly one of these, as in ISO 8601.
+         * @description A temporal value in ISO 8601 form. Exactly one field is set.
          */
         TemporalText: {
             /**
@@ -3838,7 +3854,7 @@ export interface components {
         };
         /**
          * TransactionRequest
-         * @description Operations that are executed together or not at all.
+         * @description Operations that are executed atomically.
          */
         TransactionRequest: {
             /** Operations */
@@ -3846,7 +3862,7 @@ export interface components {
         };
         /**
          * Traverse
-         * @description Breadth first from some nodes: every node once, at its smallest depth.
+         * @description Breadth-first traversal that visits each node once, at its smallest depth.
          */
         Traverse: {
             /**
@@ -3875,19 +3891,19 @@ export interface components {
              * @default 1
              */
             max_depth?: number;
-            /** @description Which nodes are returned and expanded. */
+            /** @description Selects the nodes to return and expand. */
             where_node?: components["schemas"]["Where"] | null;
-            /** @description Which edges are followed. */
+            /** @description Selects the edges to follow. */
             where_edge?: components["schemas"]["Where"] | null;
             /**
              * Limit
-             * @description Rows, at most.
+             * @description The maximum number of rows.
              * @default 100
              */
             limit?: number;
             /**
              * Return
-             * @description `graph`: one row with all of `start`, the edges that were followed, at most `limit`, and the nodes at their ends. `count`: one row that tells how many nodes there are, whatever `limit` says.
+             * @description `graph`: one row with all of `start`, at most `limit` followed edges, and the nodes at their ends. `count`: one row with the number of nodes, regardless of `limit`.
              * @default nodes
              * @enum {string}
              */
@@ -3918,14 +3934,14 @@ export interface components {
             depth: number;
             /**
              * CID
-             * @description The edge that reached the node. Absent at depth 0, or on request.
+             * @description The edge that reached the node. Absent at depth 0, or if `via` is false.
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              */
             via?: string;
         };
         /**
          * UpdateEdge
-         * @description Merge properties of an edge.
+         * @description Merge properties into an edge.
          */
         UpdateEdge: {
             /**
@@ -3939,10 +3955,10 @@ export interface components {
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              */
             cid: string;
-            /** @description The node where the edge begins: saves asking every partition. */
+            /** @description The edge's source node. Avoids searching every partition. */
             source_cid?: components["schemas"]["CidOrKey"] | null;
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
@@ -3956,7 +3972,7 @@ export interface components {
         };
         /**
          * UpdateNode
-         * @description Merge properties of a node, and replace its labels where they are given.
+         * @description Merge properties into a node, and replace its labels if they are given.
          */
         UpdateNode: {
             /**
@@ -3966,7 +3982,7 @@ export interface components {
             op: "update_node";
             cid: components["schemas"]["CidOrKey"];
             /**
-             * @description Merged with what is there; null removes.
+             * @description Merged into the existing properties. Null removes a property.
              * @example {
              *       "age": 31
              *     }
@@ -4005,7 +4021,7 @@ export interface components {
         };
         /**
          * Version
-         * @description One version of an entity; ``entity`` is null where it was deleted.
+         * @description One version of an entity. ``entity`` is null for a deletion.
          */
         Version: {
             /**
@@ -4044,7 +4060,7 @@ export interface components {
             cid: string;
             /**
              * Version
-             * @description Null where it was deleted.
+             * @description Null for a deletion.
              */
             version: string | null;
             /**
@@ -4060,25 +4076,25 @@ export interface components {
             timestamp: string;
             /**
              * Label
-             * @description Of an edge.
+             * @description The label of an edge.
              */
             label: string | null;
             /**
              * Labels
-             * @description Of a node.
+             * @description The labels of a node.
              */
             labels: string[];
             /**
              * Lost Labels
-             * @description That an update took from a node.
+             * @description The labels that an update removed from a node.
              */
             lost_labels: string[];
-            /** @description With `include=entity`, as it was at `version`; a deletion has none. */
+            /** @description With `include=entity`: the entity at `version`. Absent for a deletion. */
             entity?: components["schemas"]["Entity"];
         };
         /**
          * ClusterEvent
-         * @description Something that this cluster node saw happen in the cluster.
+         * @description A cluster event, as observed by this server.
          */
         ClusterEvent: {
             type: components["schemas"]["ClusterEventType"];
@@ -4090,7 +4106,7 @@ export interface components {
             /**
              * At
              * Format: date-time
-             * @description By this node's clock.
+             * @description By this server's clock.
              */
             at: string;
             /** Id */
@@ -4098,7 +4114,7 @@ export interface components {
             /**
              * Partition
              * Format: int64
-             * @description Where it is about one; else the meta group's.
+             * @description The partition concerned. Absent for the meta group.
              */
             partition?: number;
             /**
@@ -4111,30 +4127,30 @@ export interface components {
             detail?: string;
         };
         /**
-         * @description - `NodeJoined`: `node_id` is a member from now on
-         *     - `NodeLeft`: `node_id` is no member any more
-         *     - `NodeSuspected`: Neither this node nor those whom it asked hear `node_id`
-         *     - `NodeFailed`: Nobody has heard `node_id` for fifteen seconds
-         *     - `NodeRecovered`: `node_id` is heard again
+         * @description - `NodeJoined`: `node_id` joined the cluster
+         *     - `NodeLeft`: `node_id` left the cluster
+         *     - `NodeSuspected`: Neither this server nor the peers it asked can reach `node_id`
+         *     - `NodeFailed`: No server has heard from `node_id` for fifteen seconds
+         *     - `NodeRecovered`: `node_id` is reachable again
          *     - `LeaderElected`: `node_id` leads `partition` in `term`; without a partition, the meta group
-         *     - `PartitionMoved`: All replicas of `partition` are where they are wanted
-         *     - `ConfigChanged`: It was decided that `node_id` leaves or stays, or where it stands: `detail` says which
-         *     - `StorageFull`: The disk of `node_id` is full: it takes no writes of clients
-         *     - `StorageRecovered`: The disk of `node_id` has room again
+         *     - `PartitionMoved`: All replicas of `partition` are on their target servers
+         *     - `ConfigChanged`: The membership or location of `node_id` changed: `detail` says how
+         *     - `StorageFull`: The disk of `node_id` is full: it rejects client writes
+         *     - `StorageRecovered`: The disk of `node_id` has free space again
          *     - `ReplicaDiverged`: The replica of `partition` at `node_id` differs from the others, and is withdrawn
-         *     - `ReplicaRebuilt`: That replica was made anew, and serves again
-         *     - `FollowChanged`: Following has come to the state in `detail`
-         *     - `RestoreChanged`: A restore has come to the state in `detail`
-         *     - `CertificateRefused`: The new certificate of `node_id` is no good: it goes on with the old one
+         *     - `ReplicaRebuilt`: The diverged replica was rebuilt and is serving again
+         *     - `FollowChanged`: Standby replication entered the state in `detail`
+         *     - `RestoreChanged`: A restore entered the state in `detail`
+         *     - `CertificateRefused`: The new certificate of `node_id` is invalid: the server keeps using the old one
          *     - `BackupFinished`: `node_id` has finished a backup: `detail` says which
-         *     - `BackupFailed`: `node_id` has given up a backup: `detail` says which
+         *     - `BackupFailed`: `node_id` has abandoned a backup: `detail` says which
          * @enum {string}
          */
         ClusterEventType: "NodeJoined" | "NodeLeft" | "NodeSuspected" | "NodeFailed" | "NodeRecovered" | "LeaderElected" | "PartitionMoved" | "ConfigChanged" | "StorageFull" | "StorageRecovered" | "ReplicaDiverged" | "ReplicaRebuilt" | "FollowChanged" | "RestoreChanged" | "CertificateRefused" | "BackupFinished" | "BackupFailed";
         EventMessage: components["schemas"]["ClusterEvent"] | components["schemas"]["Change"] | components["schemas"]["Resolved"];
         /**
          * Resolved
-         * @description Every change up to `timestamp` has come: `since=` continues behind it.
+         * @description A checkpoint: all changes up to `timestamp` have been sent. Resume after it with `since=`.
          */
         Resolved: {
             /**
@@ -4303,21 +4319,21 @@ export interface operations {
     execute_operation: {
         parameters: {
             query?: {
-                /** @description `eventual`: durable on the leader only; the answer is 202. */
+                /** @description `eventual`: durable on the leader only; the status is 202. */
                 consistency?: components["schemas"]["WriteConsistency"];
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
-                /** @description Let this node pass the operation on to the leader, instead of redirecting the client. */
+                /** @description Let this server forward the operation to the leader instead of redirecting the client. */
                 forward?: boolean;
-                /** @description Part of a redirect: makes the leader give a creation the same CID. */
+                /** @description Set by a redirect, so that the leader assigns the same CID to the new entity. */
                 nonce?: string;
             };
             header?: {
-                /** @description Makes a retry safe: the same key gives the first answer and writes nothing. */
+                /** @description Makes retries safe: a repeated key returns the first response, with no write. */
                 "Idempotency-Key"?: string;
                 /** @description `"<version>"`: means the same as `if_version`. */
                 "If-Match"?: string;
-                /** @description The latest timestamp that you were given: that of the answer is not below it. */
+                /** @description The latest timestamp that you received. The response's is never earlier. */
                 "Kotoba-Session"?: string;
             };
             path?: never;
@@ -4334,7 +4350,7 @@ export interface operations {
                 headers: {
                     /** @description `"<version>"` */
                     ETag?: string;
-                    /** @description The timestamp of this write, or that of the request where it is later: a reader that sends it sees the write. */
+                    /** @description The timestamp of this write, or the request's if that is later. A read that sends it sees the write. */
                     "Kotoba-Session"?: string;
                     [name: string]: unknown;
                 };
@@ -4347,7 +4363,7 @@ export interface operations {
                 headers: {
                     /** @description `"<version>"` */
                     ETag?: string;
-                    /** @description The timestamp of this write, or that of the request where it is later: a reader that sends it sees the write. */
+                    /** @description The timestamp of this write, or the request's if that is later. A read that sends it sees the write. */
                     "Kotoba-Session"?: string;
                     [name: string]: unknown;
                 };
@@ -4360,7 +4376,7 @@ export interface operations {
                 headers: {
                     /** @description `"<version>"` */
                     ETag?: string;
-                    /** @description The timestamp of this write, or that of the request where it is later: a reader that sends it sees the write. */
+                    /** @description The timestamp of this write, or the request's if that is later. A read that sends it sees the write. */
                     "Kotoba-Session"?: string;
                     [name: string]: unknown;
                 };
@@ -4368,10 +4384,10 @@ export interface operations {
                     "application/json": components["schemas"]["OperationAnswer"];
                 };
             };
-            /** @description `not_leader`: another node leads the partition. Not executed. */
+            /** @description `not_leader`: another server leads the partition. Not executed. */
             307: {
                 headers: {
-                    /** @description At the leader. */
+                    /** @description The leader's URL. */
                     Location?: string;
                     [name: string]: unknown;
                 };
@@ -4503,15 +4519,15 @@ export interface operations {
     execute_batch: {
         parameters: {
             query?: {
-                /** @description `eventual`: durable on the leader only; the answer is 202. */
+                /** @description `eventual`: durable on the leader only; the status is 202. */
                 consistency?: components["schemas"]["WriteConsistency"];
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
             };
             header?: {
-                /** @description Makes a retry safe: the same key gives the first answer and writes nothing. */
+                /** @description Makes retries safe: a repeated key returns the first response, with no write. */
                 "Idempotency-Key"?: string;
-                /** @description The latest timestamp that you were given: that of the answer is not below it. */
+                /** @description The latest timestamp that you received. The response's is never earlier. */
                 "Kotoba-Session"?: string;
             };
             path?: never;
@@ -4625,13 +4641,13 @@ export interface operations {
     execute_transaction: {
         parameters: {
             query?: {
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
             };
             header?: {
-                /** @description Makes a retry safe: the same key gives the first answer and writes nothing. */
+                /** @description Makes retries safe: a repeated key returns the first response, with no write. */
                 "Idempotency-Key"?: string;
-                /** @description The latest timestamp that you were given: that of the answer is not below it. */
+                /** @description The latest timestamp that you received. The response's is never earlier. */
                 "Kotoba-Session"?: string;
             };
             path?: never;
@@ -4776,15 +4792,15 @@ export interface operations {
     delete_nodes: {
         parameters: {
             query?: {
-                /** @description Those with this label. */
+                /** @description Delete those with this label. */
                 label?: string;
-                /** @description `true`: in place of a label, all there are. */
+                /** @description Set to `true` instead of a label to delete all. */
                 all?: boolean;
-                /** @description How many in one step, at most. */
+                /** @description The maximum number to delete in one step. */
                 limit?: number;
-                /** @description From the step before. */
+                /** @description The cursor from the previous step. */
                 cursor?: string;
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
             };
             header?: never;
@@ -4793,7 +4809,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description What this step deleted. Without a `cursor` all is done. */
+            /** @description What this step deleted. No `cursor` means that the deletion is complete. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4899,15 +4915,15 @@ export interface operations {
     delete_edges: {
         parameters: {
             query?: {
-                /** @description Those with this label. */
+                /** @description Delete those with this label. */
                 label?: string;
-                /** @description `true`: in place of a label, all there are. */
+                /** @description Set to `true` instead of a label to delete all. */
                 all?: boolean;
-                /** @description How many in one step, at most. */
+                /** @description The maximum number to delete in one step. */
                 limit?: number;
-                /** @description From the step before. */
+                /** @description The cursor from the previous step. */
                 cursor?: string;
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
             };
             header?: never;
@@ -4916,7 +4932,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description What this step deleted. Without a `cursor` all is done. */
+            /** @description What this step deleted. No `cursor` means that the deletion is complete. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5023,7 +5039,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description A timestamp that the answer must include. */
+                /** @description The read sees all writes up to this timestamp. */
                 "Kotoba-Session"?: string;
             };
             path?: never;
@@ -5035,7 +5051,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The rows, and what they cost. */
+            /** @description The rows and the query's statistics. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5240,9 +5256,9 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes a retry safe: the same key gives the first answer and writes nothing. */
+                /** @description Makes retries safe: a repeated key returns the first response, with no write. */
                 "Idempotency-Key"?: string;
-                /** @description A timestamp that the answer must include. */
+                /** @description The read sees all writes up to this timestamp. */
                 "Kotoba-Session"?: string;
             };
             path?: never;
@@ -5473,7 +5489,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description It was declared before. */
+            /** @description The index already exists. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5482,7 +5498,7 @@ export interface operations {
                     "application/json": components["schemas"]["Index"];
                 };
             };
-            /** @description It is declared, and is being built. */
+            /** @description The index is declared and is being built. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -5588,7 +5604,7 @@ export interface operations {
     drop_index: {
         parameters: {
             query?: {
-                /** @description The unique index; one that is not is another, on the same. */
+                /** @description Drop the unique index instead of the non-unique one on the same property. */
                 unique?: boolean;
             };
             header?: never;
@@ -6150,12 +6166,118 @@ export interface operations {
             };
         };
     };
+    begin_load: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Your name for this load. */
+                initial: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Restore"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `already_exists`: Already exists */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     load_page: {
         parameters: {
             query?: never;
             header?: never;
             path: {
-                /** @description What you call this load. */
+                /** @description Your name for this load. */
                 initial: string;
             };
             cookie?: never;
@@ -6292,7 +6414,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description What you call this load. */
+                /** @description Your name for this load. */
                 initial: string;
             };
             cookie?: never;
@@ -6406,112 +6528,6 @@ export interface operations {
             };
             /** @description `storage_full`: Storage full */
             507: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    begin_load: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path: {
-                /** @description What you call this load. */
-                initial: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description Successful Response */
-            202: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Restore"];
-                };
-            };
-            /** @description `unauthorized`: Unauthorized */
-            401: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `forbidden`: Forbidden */
-            403: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: Not found */
-            404: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `already_exists`: Already exists */
-            409: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is not valid */
-            422: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error */
-            500: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
-            503: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `timeout`: Outcome unknown */
-            504: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -7321,7 +7337,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description `key` is shown this once. */
+            /** @description `key` is shown only this once. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -7532,19 +7548,19 @@ export interface operations {
     get_node: {
         parameters: {
             query?: {
-                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: what this node has. Kotoba-Consistency in the answer says which was given. */
+                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: this server's current data. The Kotoba-Consistency response header names the level provided. */
                 consistency?: components["schemas"]["Consistency"];
                 /** @description A past time: a timestamp of the database or RFC 3339. */
                 as_of?: string;
-                /** @description With `eventual`: how old the answer may be. */
+                /** @description With `eventual`: the maximum age of the data. */
                 max_staleness_ms?: number;
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
                 /** @description Exactly this version of the entity. */
                 version?: string;
             };
             header?: {
-                /** @description A timestamp that the answer must include. */
+                /** @description The read sees all writes up to this timestamp. */
                 "Kotoba-Session"?: string;
             };
             path: {
@@ -7561,7 +7577,7 @@ export interface operations {
                     ETag?: string;
                     /** @description The time of the read. */
                     "Kotoba-Session"?: string;
-                    /** @description What was given: strong, read_your_writes, eventual or as_of. */
+                    /** @description The consistency served: strong, read_your_writes, eventual or as_of. */
                     "Kotoba-Consistency"?: string;
                     [name: string]: unknown;
                 };
@@ -7661,133 +7677,24 @@ export interface operations {
             };
         };
     };
-    get_blocks: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["BlocksRequest"];
-            };
-        };
-        responses: {
-            /** @description A CAR archive, version 1, of the blocks that there are, in the order asked for. Each is a root of it. */
-            200: {
-                headers: {
-                    /** @description `bytes`: there was no room for what comes after the last block; ask for the rest. */
-                    "Kotoba-Truncated"?: string;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/vnd.ipld.car": string;
-                };
-            };
-            /** @description `unauthorized`: Unauthorized */
-            401: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: Not found */
-            404: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `too_large`: Too large */
-            413: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: Unsupported media type */
-            415: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is not valid */
-            422: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error */
-            500: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: No leader; `unavailable`: Unavailable */
-            503: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `timeout`: Outcome unknown */
-            504: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
     get_edge: {
         parameters: {
             query?: {
-                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: what this node has. Kotoba-Consistency in the answer says which was given. */
+                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: this server's current data. The Kotoba-Consistency response header names the level provided. */
                 consistency?: components["schemas"]["Consistency"];
                 /** @description A past time: a timestamp of the database or RFC 3339. */
                 as_of?: string;
-                /** @description With `eventual`: how old the answer may be. */
+                /** @description With `eventual`: the maximum age of the data. */
                 max_staleness_ms?: number;
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
                 /** @description Exactly this version of the entity. */
                 version?: string;
-                /** @description The node where the edge begins: saves asking every partition. */
+                /** @description The edge's source node. Avoids searching every partition. */
                 source_cid?: string;
             };
             header?: {
-                /** @description A timestamp that the answer must include. */
+                /** @description The read sees all writes up to this timestamp. */
                 "Kotoba-Session"?: string;
             };
             path: {
@@ -7804,7 +7711,7 @@ export interface operations {
                     ETag?: string;
                     /** @description The time of the read. */
                     "Kotoba-Session"?: string;
-                    /** @description What was given: strong, read_your_writes, eventual or as_of. */
+                    /** @description The consistency served: strong, read_your_writes, eventual or as_of. */
                     "Kotoba-Consistency"?: string;
                     [name: string]: unknown;
                 };
@@ -7907,24 +7814,24 @@ export interface operations {
     get_node_edges: {
         parameters: {
             query?: {
-                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: what this node has. Kotoba-Consistency in the answer says which was given. */
+                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: this server's current data. The Kotoba-Consistency response header names the level provided. */
                 consistency?: components["schemas"]["Consistency"];
                 /** @description A past time: a timestamp of the database or RFC 3339. */
                 as_of?: string;
-                /** @description With `eventual`: how old the answer may be. */
+                /** @description With `eventual`: the maximum age of the data. */
                 max_staleness_ms?: number;
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
                 direction?: components["schemas"]["Direction"];
                 /** @description Only edges with this label. */
                 label?: string;
-                /** @description Edges on a page, at most. */
+                /** @description The maximum number of edges per page. */
                 limit?: number;
-                /** @description From the page before: continues in its snapshot. */
+                /** @description The cursor from the previous page. Continues in the same snapshot. */
                 cursor?: string;
             };
             header?: {
-                /** @description A timestamp that the answer must include. */
+                /** @description The read sees all writes up to this timestamp. */
                 "Kotoba-Session"?: string;
             };
             path: {
@@ -8031,19 +7938,19 @@ export interface operations {
     get_node_history: {
         parameters: {
             query?: {
-                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: what this node has. Kotoba-Consistency in the answer says which was given. */
+                /** @description `strong`: linearizable. `read_your_writes`: at least as new as the Kotoba-Session header. `eventual`: this server's current data. The Kotoba-Consistency response header names the level provided. */
                 consistency?: components["schemas"]["Consistency"];
                 /** @description A past time: a timestamp of the database or RFC 3339. */
                 as_of?: string;
-                /** @description With `eventual`: how old the answer may be. */
+                /** @description With `eventual`: the maximum age of the data. */
                 max_staleness_ms?: number;
-                /** @description After this time the answer is `timeout`. */
+                /** @description After this time the request fails with `timeout`. */
                 timeout_ms?: number;
-                /** @description Versions, at most. */
+                /** @description The maximum number of versions. */
                 limit?: number;
             };
             header?: {
-                /** @description A timestamp that the answer must include. */
+                /** @description The read sees all writes up to this timestamp. */
                 "Kotoba-Session"?: string;
             };
             path: {
@@ -8150,11 +8057,11 @@ export interface operations {
     get_block: {
         parameters: {
             query?: {
-                /** @description The node that it is a version of, or where the edge begins: saves asking every partition. */
+                /** @description The node that the block is a version of, or the edge's source node. Avoids searching every partition. */
                 source_cid?: string;
             };
             header?: {
-                /** @description A timestamp that the answer must include. */
+                /** @description The read sees all writes up to this timestamp. */
                 "Kotoba-Session"?: string;
             };
             path: {
@@ -8164,7 +8071,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The bytes whose sha2-256 the CID is. */
+            /** @description The block. The CID contains its sha2-256. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -8227,6 +8134,115 @@ export interface operations {
                 };
             };
             /** @description `unavailable`: Unavailable */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_blocks: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BlocksRequest"];
+            };
+        };
+        responses: {
+            /** @description A CAR archive (version 1) of the blocks that exist, in request order. Each block is a root. */
+            200: {
+                headers: {
+                    /** @description `bytes`: the size limit was reached. Request the blocks after the last one again. */
+                    "Kotoba-Truncated"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/vnd.ipld.car": string;
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `too_large`: Too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: Unsupported media type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -8351,7 +8367,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description This node cannot serve. */
+            /** @description This server cannot serve. */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8400,7 +8416,7 @@ export interface operations {
                     "application/json": components["schemas"]["Ready"];
                 };
             };
-            /** @description Not (yet); `missing` says why. */
+            /** @description Not ready; `missing` says why. */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8575,10 +8591,80 @@ export interface operations {
             };
         };
     };
+    get_members: {
+        parameters: {
+            query?: {
+                /** @description Also list removed members. */
+                removed?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MembersAnswer"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unavailable`: Unavailable */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     remove_member: {
         parameters: {
             query?: {
-                /** @description Without its help: it is dead, or has lost its disk. */
+                /** @description Remove it without its cooperation, because it is dead or has lost its disk. */
                 force?: boolean;
             };
             header?: never;
@@ -8590,7 +8676,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description It is decided; it leaves the list when it is done. */
+            /** @description Accepted. The member leaves the list when its removal is complete. */
             202: {
                 headers: {
                     [name: string]: unknown;
@@ -9013,76 +9099,6 @@ export interface operations {
             };
         };
     };
-    get_members: {
-        parameters: {
-            query?: {
-                /** @description List those that were removed as well. */
-                removed?: boolean;
-            };
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description Successful Response */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["MembersAnswer"];
-                };
-            };
-            /** @description `unauthorized`: Unauthorized */
-            401: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is not valid */
-            422: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error */
-            500: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unavailable`: Unavailable */
-            503: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
     get_distribution: {
         parameters: {
             query?: never;
@@ -9142,133 +9158,6 @@ export interface operations {
             503: {
                 headers: {
                     "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    transfer_leadership: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path: {
-                partition: string;
-            };
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["LeaderRequest"];
-            };
-        };
-        responses: {
-            /** @description It leads. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Partition"];
-                };
-            };
-            /** @description `unauthorized`: Unauthorized */
-            401: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `forbidden`: Forbidden */
-            403: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: Not found */
-            404: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `too_large`: Too large */
-            413: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `unsupported_media_type`: Unsupported media type */
-            415: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is not valid */
-            422: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error */
-            500: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
-            503: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `timeout`: Outcome unknown */
-            504: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `storage_full`: Storage full */
-            507: {
-                headers: {
                     [name: string]: unknown;
                 };
                 content: {
@@ -9509,6 +9398,133 @@ export interface operations {
             };
         };
     };
+    transfer_leadership: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                partition: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LeaderRequest"];
+            };
+        };
+        responses: {
+            /** @description The server is now the leader. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Partition"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `too_large`: Too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: Unsupported media type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `storage_full`: Storage full */
+            507: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     get_backup_jobs: {
         parameters: {
             query?: never;
@@ -9607,7 +9623,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description It is decided: the new backup is the first of `backups`. */
+            /** @description Accepted. The new backup is the first in `backups`. */
             202: {
                 headers: {
                     [name: string]: unknown;
@@ -9691,6 +9707,187 @@ export interface operations {
             };
             /** @description `target_failed`: The target of backups failed */
             502: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    stop_backup_job: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BackupJob"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_pins: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PinsAnswer"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -10029,196 +10226,15 @@ export interface operations {
             };
         };
     };
-    stop_backup_job: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path: {
-                id: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description Successful Response */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["BackupJob"];
-                };
-            };
-            /** @description `unauthorized`: Unauthorized */
-            401: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `forbidden`: Forbidden */
-            403: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: Not found */
-            404: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is not valid */
-            422: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error */
-            500: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
-            503: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `timeout`: Outcome unknown */
-            504: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    get_pins: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description Successful Response */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["PinsAnswer"];
-                };
-            };
-            /** @description `unauthorized`: Unauthorized */
-            401: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `forbidden`: Forbidden */
-            403: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is not valid */
-            422: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error */
-            500: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
-            503: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `timeout`: Outcome unknown */
-            504: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
     get_archive: {
         parameters: {
             query: {
                 partition: number;
-                /** @description Every change since; else all that there is. */
+                /** @description Return every change after this time. By default, return all data. */
                 after?: string;
                 /** @description At most `Kotoba-Closed`, which is the default. */
                 upto?: string;
-                /** @description `Kotoba-Cursor` of the page before; goes with its `upto`. */
+                /** @description `Kotoba-Cursor` from the previous response. Send it with the same `upto`. */
                 cursor?: string;
             };
             header?: never;
@@ -10227,16 +10243,16 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description A CAR archive, compressed; it may have no rows, and not be the last. */
+            /** @description A compressed CAR archive. An empty segment need not be the last. */
             200: {
                 headers: {
                     /** @description The id of the cluster. */
                     "Kotoba-Cluster"?: string;
-                    /** @description Nothing up to this time changes in any partition. */
+                    /** @description No partition changes at or before this timestamp. */
                     "Kotoba-Closed"?: string;
-                    /** @description The `upto` of this page. */
+                    /** @description The `upto` of this segment. */
                     "Kotoba-Upto"?: string;
-                    /** @description Of the next page; the last one has none. */
+                    /** @description Cursor of the next segment; absent on the last. */
                     "Kotoba-Cursor"?: string;
                     [name: string]: unknown;
                 };
