@@ -1,4 +1,4 @@
-/** Builds the page to where nodes serve it from: `npm run build`. */
+/** Builds the dashboard into the directory that servers serve it from: `npm run build`. */
 
 import { build } from "esbuild";
 import { cp, mkdir, rm } from "node:fs/promises";
@@ -16,5 +16,5 @@ await build({
   logLevel: "warning",
 });
 await cp("src/icon.svg", `${folder}/icon.svg`);
-// Last: who finds it finds the others, too.
+// Copied last, so that its presence means that the build is complete.
 await cp("src/index.html", `${folder}/index.html`);

@@ -1,5 +1,5 @@
 /**
- * Writes `src/schema.ts`, the types of all that the HTTP API takes and gives, from its OpenAPI
+ * Generates `src/schema.ts`, the request and response types of the HTTP API, from the OpenAPI
  * document: `node generate.js ../../openapi/openapi.json src/schema.ts`.
  */
 
@@ -16,8 +16,8 @@ const number = ts.factory.createKeywordTypeNode(ts.SyntaxKind.NumberKeyword);
 const bigint = ts.factory.createKeywordTypeNode(ts.SyntaxKind.BigIntKeyword);
 
 /**
- * What `src/json.ts` makes of values of properties that JSON has no type of its own for. All other
- * integers count something, and none of these goes beyond 2^53.
+ * Maps property values that JSON has no type for to the types that `src/json.ts` produces. All
+ * other integers are counts and stay below 2^53.
  */
 function inJavaScript(schema, { path }) {
   const isValue = /\/(Scalar|JsonValue)\b/.test(path);

@@ -1,4 +1,4 @@
-/** The frame: two pages under one sentence that says whether all is well. */
+/** Application shell: navigation, the health banner and the two pages. */
 
 import { signal } from "@preact/signals";
 import { Band } from "./cluster/band.js";
@@ -10,7 +10,7 @@ import { GraphPage } from "./graph/page.js";
 import { Logo } from "./icons.js";
 import { SignIn, SignOut } from "./sign-in.js";
 
-/** The part of the address behind the `#`. */
+/** The URL fragment, which selects the page. */
 const place = signal(location.hash);
 addEventListener("hashchange", () => (place.value = location.hash));
 

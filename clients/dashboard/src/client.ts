@@ -1,10 +1,10 @@
-/** The cluster that has served this page. When the node that did so is lost, the others answer. */
+/** Client for the cluster that served this page. It fails over if that server goes down. */
 
 import { Client } from "kotoba-client";
 
 const KEY = "kotoba.key";
 
-/** For this tab alone, and gone with it. */
+/** The API key, stored only for the lifetime of this tab. */
 export const apiKey = sessionStorage.getItem(KEY) ?? undefined;
 
 const troubleListeners = new Set<() => void>();
@@ -17,13 +17,13 @@ export const client = new Client(root, {
   onRetry: () => troubleListeners.forEach((listener) => listener()),
 });
 
-/** Calls `listener` whenever a node has not answered as it should. */
+/** Calls `listener` whenever a request is retried. */
 export function onTrouble(listener: () => void): void {
   troubleListeners.add(listener);
 }
 
 export function useKey(key: string): void {
-  sessionStorage.clear(); // of what another one was used for
+  sessionStorage.clear(); // discard data from the previous key
   sessionStorage.setItem(KEY, key);
   location.reload();
 }

@@ -1,4 +1,4 @@
-/** What went wrong with something that a click began, where nothing else would tell it. */
+/** Error notification for failed user actions that no other component reports. */
 
 import { signal } from "@preact/signals";
 import { KotobaError, Unauthorized } from "kotoba-client";
@@ -9,7 +9,7 @@ const complaint = signal("");
 addEventListener("unhandledrejection", (event) => {
   if (!(event.reason instanceof KotobaError)) return;
   event.preventDefault();
-  // Without a valid key the whole page asks for one.
+  // The sign-in page handles a missing or invalid key.
   if (!(event.reason instanceof Unauthorized)) complaint.value = event.reason.message;
 });
 

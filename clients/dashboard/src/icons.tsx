@@ -1,4 +1,4 @@
-/** Small drawings in the colour of the text beside them. */
+/** SVG icons, drawn in the current text colour. */
 
 import type { ComponentChildren } from "preact";
 

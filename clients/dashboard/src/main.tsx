@@ -1,3 +1,5 @@
+/** Dashboard entry point: renders the application and starts the background watchers. */
+
 import { KotobaError, Unauthorized } from "kotoba-client";
 import { render } from "preact";
 import { App } from "./app.js";
@@ -11,7 +13,7 @@ import { watchLatency } from "./now/latency.js";
 import "uplot/dist/uPlot.min.css";
 import "./style.css";
 
-/** Until there is a cluster that answers. */
+/** Retry interval for the initial load, until the cluster responds. */
 const AGAIN_MS = 1_000;
 
 render(<App />, document.body);

@@ -1,4 +1,4 @@
-/** What several places of the page are made of. */
+/** Shared UI components. */
 
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
@@ -7,7 +7,7 @@ import { CloseIcon, CopyIcon, DownIcon, UpIcon } from "./icons.js";
 
 export const number = (value: number | undefined): string => value?.toLocaleString("en") ?? "…";
 
-/** Something to type elsewhere, with a button that copies it. */
+/** A command with a copy button. */
 export function Command({ children }: { children: string }) {
   return (
     <div class="command">
@@ -31,7 +31,7 @@ export function CopyButton({ text, what }: { text: string; what: string }) {
   );
 }
 
-/** Browsers give a clipboard only to pages that came by TLS, or from the same machine. */
+/** Falls back to `execCommand`, because the Clipboard API requires TLS or localhost. */
 async function writeClipboard(text: string): Promise<void> {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   const field = document.createElement("textarea");
@@ -42,7 +42,7 @@ async function writeClipboard(text: string): Promise<void> {
   field.remove();
 }
 
-/** A button with a list below; Escape and a click elsewhere close it. */
+/** A dropdown menu. Escape or a click outside closes it. */
 export function Menu({
   title,
   label,
@@ -85,7 +85,7 @@ function closeAfter(event: MouseEvent, menu: HTMLDetailsElement | null): void {
     menu.open = false;
 }
 
-/** Beside the work; on a phone a sheet, of which one line is seen until it is drawn up. */
+/** A side panel. On a phone it is a bottom sheet that shows one line until it is expanded. */
 export function Panel({
   label,
   symbol,
@@ -128,7 +128,7 @@ export function Panel({
   );
 }
 
-/** Asks before something is done that cannot be taken back. */
+/** A confirmation prompt for an irreversible action. */
 export function Confirm({
   title,
   text,
@@ -167,7 +167,7 @@ export function Confirm({
   );
 }
 
-/** The time of day, as on a clock. */
+/** Shows the time of day in 24-hour format. */
 export function Time({ at }: { at: number | string }) {
   const date = new Date(at);
   return <time dateTime={date.toISOString()}>{date.toLocaleTimeString("en-GB")}</time>;

@@ -1,4 +1,4 @@
-/** For clusters with API keys. */
+/** Sign-in page for clusters that require an API key. */
 
 import { apiKey, forgetKey, useKey } from "./client.js";
 

@@ -1,4 +1,4 @@
-/** Colours that a canvas needs by their names; all others are in style.css. */
+/** Theme colours for canvas drawing. All other colours are in style.css. */
 
 import { signal } from "@preact/signals";
 
@@ -39,7 +39,7 @@ const DARK: {
   labels: ["#4a97e0", "#e0a8cc", "#35d098", "#b09af5", "#58c4d4", "#cfc05c"],
 };
 
-/** `colour` as it looks faintly on the ground. */
+/** Returns `colour` faded towards the background. */
 export function faint(colour: string): string {
   const ground = partsOf(colours().ground);
   const share = isDark.value ? 0.38 : 0.4;

@@ -1,4 +1,4 @@
-/** Very many operations: in batches, a few of them on their way at a time. */
+/** Batched writes: splits operations into batches and keeps a bounded number in flight. */
 
 import { type Connection, type Patience, type Request, sleep } from "./connection.js";
 import { ProblemError, RetryError, Timeout } from "./errors.js";
@@ -8,16 +8,16 @@ import { errorOf } from "./problems.js";
 import { pauseMs } from "./routing.js";
 import type { BatchAnswer, BatchResult, OperationAnswer } from "./schema.js";
 
-/** A quarter of the bytes that a node takes, since a character may have three. */
+/** A quarter of the server's request size limit, because a character can take three bytes. */
 const BATCH_CHARACTERS = 4 << 20;
 
-/** What became of one operation among many; its error is not thrown. */
+/** The result of one operation in a batch. An error is returned, not thrown. */
 export type Outcome = OperationAnswer | ProblemError;
 
 export interface BulkOptions {
-  /** Operations that travel together. */
+  /** The number of operations per batch. */
   readonly batchSize?: number;
-  /** Batches that are on their way at a time. */
+  /** The number of batches in flight. */
   readonly atOnce?: number;
 }
 
@@ -44,8 +44,8 @@ export async function* writeMany(
 }
 
 /**
- * What `work` makes of each of `items`, in their order. Up to `atOnce` are worked on, and no other is
- * taken before the result of the first of them was.
+ * Applies `work` to `items` concurrently and yields the results in input order. At most `atOnce`
+ * items are pending at a time.
  */
 async function* inOrder<Item, Result>(
   work: (item: Item) => Promise<Result>,
@@ -55,7 +55,7 @@ async function* inOrder<Item, Result>(
   const working: Promise<Result>[] = [];
   for await (const item of items) {
     const result = work(item);
-    result.catch(() => {}); // it is thrown when its turn comes, or not at all
+    result.catch(() => {}); // rethrown when this result is awaited, if it ever is
     working.push(result);
     if (working.length >= atOnce) yield working.shift() as Promise<Result>;
   }
@@ -85,8 +85,10 @@ async function* batchesOf(
 }
 
 /**
- * What became of each operation. While one may still succeed all are sent again under the same key:
- * those that did are not executed twice, and give their first answers.
+ * Writes one batch and returns the outcome of each operation.
+ *
+ * While any operation has a retryable error, the whole batch is resent with the same idempotency
+ * key. Operations that already succeeded return their original responses and are not re-executed.
  */
 async function writeBatch(
   connection: Connection,
@@ -116,7 +118,7 @@ async function writeBatch(
   }
 }
 
-/** That a repetition did not get through takes nothing back that was, or may have been, done. */
+/** Combines two attempts. A failed retry never hides an earlier success or unknown outcome. */
 function known(earlier: Outcome, later: Outcome): Outcome {
   if (!(earlier instanceof ProblemError)) return earlier;
   return earlier instanceof Timeout && later instanceof RetryError ? earlier : later;
@@ -126,7 +128,7 @@ function outcomeOf(result: BatchResult): Outcome {
   return "error" in result ? errorOf(result.error) : result;
 }
 
-/** A new Idempotency-Key. (`randomUUID` is missing in browsers on pages without TLS.) */
+/** Returns a new Idempotency-Key. Browsers lack `randomUUID` on pages without TLS. */
 export function newKey(): string {
   const bytes = crypto.getRandomValues(new Uint8Array(16));
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");

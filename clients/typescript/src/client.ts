@@ -1,4 +1,4 @@
-/** The client that programs see. */
+/** Public client API: Cypher, writes, reads, change events and cluster administration. */
 
 import { type BulkOptions, newKey, type Outcome, writeMany } from "./bulk.js";
 import { Connection, type Parameters, type Patience, type Request } from "./connection.js";
@@ -50,96 +50,97 @@ import type {
 const TIMEOUT_MS = 30_000;
 
 export interface ClientOptions extends Settings {
-  /** Goes to the given addresses, and to the nodes that they name as leaders. */
+  /** Sent to the given addresses and to the servers they advertise. */
   readonly apiKey?: string;
   /** See {@link Client.session}. */
   readonly session?: string;
-  /** In place of the platform's: for a proxy, or a certificate authority of your own. */
+  /** Replaces the platform's `fetch`, for example to use a proxy or a private CA. */
   readonly fetch?: typeof fetch;
-  /** Told why a call is repeated: for a log. */
+  /** Called with the error before each retry, for logging. */
   readonly onRetry?: (reason: KotobaError) => void;
-  /** In place of the platform's. Node.js 20 has none: give it that of the package `ws`. */
+  /** Replaces the platform's WebSocket. Node.js 20 has none, so pass the one from `ws`. */
   readonly WebSocket?: WebSocketClass;
 }
 
-/** How to read, and how long to wait. See {@link Client.using}. */
+/** Read consistency and timeout settings. See {@link Client.using}. */
 export interface Settings {
-  /** `strong` (the default), `read_your_writes`, or `eventual`: what a node has at hand. */
+  /** `strong` (the default), `read_your_writes`, or `eventual` (a server's local state). */
   readonly consistency?: Consistency;
-  /** A past time: all of the graph is read as it was then. */
+  /** Reads the snapshot of the graph at this past time. */
   readonly asOf?: Date | string;
-  /** How old the answer to an `eventual` read may be. */
+  /** The maximum staleness of an `eventual` read. */
   readonly maxStalenessMs?: number;
-  /** For how long a call is repeated; 30,000 unless you say otherwise. */
+  /** How long a call is retried. The default is 30,000. */
   readonly timeoutMs?: number;
-  /** Ends calls: they throw its reason. A write that was on its way may have happened. */
+  /** Aborts calls, which throw its reason. A write in flight may still be applied. */
   readonly signal?: AbortSignal;
 }
 
 export interface WriteOptions {
   /**
-   * One of your own, where this program may end and try again: for an hour the same key gives the first
-   * answer, and nothing is written twice.
+   * Pass your own key if the program may restart and retry. For one hour, the same key returns the
+   * original response and writes nothing.
    */
   readonly idempotencyKey?: string;
 }
 
 export interface ChangeOptions extends WriteOptions {
-  /** Only if the entity has this version. */
+  /** Applies the change only if the entity has this version. */
   readonly ifVersion?: string;
 }
 
 export interface EdgeOptions {
-  /** Where the edge begins, which saves a search. */
+  /** The edge's source node. Passing it avoids a search. */
   readonly source?: NodeRef;
 }
 
-/** One label may stand by itself. */
+/** A single label or a list of labels. */
 export type Labels = string | readonly string[];
 
 export interface FindOptions {
   readonly where?: Where;
-  /** Properties; `"-age"` is descending. */
+  /** Property names to sort by. A leading minus, as in `"-age"`, sorts in descending order. */
   readonly orderBy?: string | readonly string[];
-  /** How many rows at most, of all pages together. */
+  /** The maximum number of rows across all pages. */
   readonly limit?: number;
 }
 
 export interface PathOptions {
-  /** Along these edges only. */
+  /** Follows only edges with these labels. */
   readonly edgeLabels?: Labels;
-  /** `out` unless you say otherwise. */
+  /** The default is `out`. */
   readonly direction?: Direction;
-  /** How many steps at most: 1 of a traversal, 15 of a path. */
+  /** The maximum number of hops. The default is 1 for a traversal and 15 for a path. */
   readonly maxDepth?: number;
 }
 
 export interface TraverseOptions extends PathOptions {
   readonly minDepth?: number;
-  /** Which nodes are returned, and gone on from. */
+  /** Filters the nodes that are returned and expanded. */
   readonly whereNode?: Where;
-  /** Which edges are followed. */
+  /** Filters the edges that are followed. */
   readonly whereEdge?: Where;
   readonly limit?: number;
 }
 
 export interface EventsOptions {
-  /** Without them all. `Resolved` always comes along. */
+  /** The event types to deliver, by default all. `Resolved` is always included. */
   readonly types?: readonly EventMessage["type"][];
-  /** Only changes of nodes and edges with one of these labels. */
+  /** Delivers only changes to nodes and edges with one of these labels. */
   readonly labels?: Labels;
-  /** Each `Change` brings the node or edge along, as it was then. */
+  /** Includes the node or edge, as of the change, in each `Change`. */
   readonly include?: "entity";
-  /** The timestamp of a `Resolved`: go on behind it. */
+  /** Resumes after this timestamp, taken from a `Resolved` event. */
   readonly since?: string;
 }
 
 /**
- * A cluster, by the addresses of some of its nodes: `new Client(["10.0.0.1:8080", "10.0.0.2:8080"])`.
+ * Cluster client, given some or all server addresses:
+ * `new Client(["10.0.0.1:8080", "10.0.0.2:8080"])`.
  *
- * Each call goes to a node that answers, and is repeated elsewhere when it does not, for up to
- * `timeoutMs`. A write carries an Idempotency-Key, so it happens once, however often it is sent. What a
- * call throws is a `KotobaError`.
+ * Each call goes to a responsive server and is retried on other servers for up to `timeoutMs`.
+ * Writes carry an Idempotency-Key, so a retried write is applied only once. Failed calls throw a
+ * `KotobaError`.
  */
 export class Client {
   readonly #addresses: string | readonly string[];
@@ -153,18 +154,18 @@ export class Client {
   }
 
   /**
-   * The time of the newest that this client has written or read. Another client that begins with it, in
-   * another process too, reads no older state with `read_your_writes`.
+   * The session token: the newest timestamp this client has written or read. A client created with
+   * this token, even in another process, never reads older state under `read_your_writes`.
    */
   get session(): string | undefined {
     return this.#connection.session || undefined;
   }
 
   /**
-   * This client with other settings; both share the session and what is known of the nodes.
+   * Returns a client with different settings that shares this session and routing state.
    *
-   * `client.using({ signal })` can be aborted, `client.using({ asOf: yesterday })` reads the graph as it
-   * was.
+   * `client.using({ signal })` can be aborted.
+   * `client.using({ asOf: yesterday })` reads a past snapshot.
    */
   using(settings: Settings): Client {
     const other = new Client(this.#addresses, { ...this.#options, ...settings });
@@ -173,10 +174,10 @@ export class Client {
   }
 
   /**
-   * Run a statement of Cypher, as one transaction; `$name` in it stands for a parameter. One that writes
-   * does so once, however often it is sent. Look at `truncated` where there may be very many rows.
+   * Runs a Cypher statement as one transaction. `$name` refers to a parameter. A statement that
+   * writes is applied only once, even if it is retried. Check `truncated` on large results.
    *
-   * A mistake in it is an `InvalidRequest`, whose `problem.cypher` says where.
+   * An invalid statement throws `InvalidRequest`, whose `problem.cypher` gives the position.
    */
   async cypher<Row = Record<string, unknown>>(
     statement: string,
@@ -188,9 +189,9 @@ export class Client {
     return tableOf((await this.#ask(request)) as CypherAnswer);
   }
 
-  // Writing
+  // Writes
 
-  /** Make a node of the graph; the answer has its `cid`. */
+  /** Creates a node. The response contains its `cid`. */
   createNode<Shape>(
     labels: Labels = [],
     properties?: Plain<Shape>,
@@ -203,9 +204,10 @@ export class Client {
   }
 
   /**
-   * Merge `properties` with those that are there; null removes one. `labels` replace.
+   * Merges `properties` into the node and, if `labels` is given, replaces its labels. A null value
+   * removes the property.
    *
-   * Throws `PreconditionFailed` if the node has another version than `ifVersion`.
+   * Throws `PreconditionFailed` if the node's version differs from `ifVersion`.
    */
   updateNode<Shape>(
     node: NodeRef,
@@ -224,7 +226,7 @@ export class Client {
     );
   }
 
-  /** Throws `HasEdges` if the node has some, unless they shall go with it: `detach`. */
+  /** Deletes a node. Throws `HasEdges` if it has edges, unless `detach` deletes them too. */
   deleteNode(
     node: NodeRef,
     { detach, ifVersion, ...options }: ChangeOptions & { readonly detach?: boolean } = {},
@@ -233,8 +235,8 @@ export class Client {
   }
 
   /**
-   * Find the node with this unique key, or make it; however many do so at once, there is one. Either way
-   * it gets `properties` and `labels`, and `onCreate` only when it is made.
+   * Finds or creates the node with this unique key. Concurrent calls never create duplicates.
+   * `properties` and `labels` are always applied, `onCreate` only to a new node.
    */
   mergeNode<Shape>(
     label: string,
@@ -259,7 +261,7 @@ export class Client {
     );
   }
 
-  /** Make an edge between two nodes, which must exist. */
+  /** Creates an edge between two existing nodes. */
   createEdge<Shape>(
     label: string,
     source: NodeRef,
@@ -279,7 +281,7 @@ export class Client {
     );
   }
 
-  /** As {@link updateNode}. */
+  /** Updates an edge, like {@link updateNode}. */
   updateEdge<Shape>(
     cid: string,
     properties: Plain<Shape>,
@@ -297,7 +299,7 @@ export class Client {
     );
   }
 
-  /** Delete an edge; its nodes stay. */
+  /** Deletes an edge and keeps its nodes. */
   deleteEdge(
     cid: string,
     { source, ifVersion, ...options }: ChangeOptions & EdgeOptions = {},
@@ -309,8 +311,8 @@ export class Client {
   }
 
   /**
-   * Find the edge of this label between the two nodes, or make it. With a `key`, as
-   * `{ role: "author" }`, there may be one for each value.
+   * Finds or creates the edge with this label between the two nodes. With a `key` such as `{ role:
+   * "author" }`, there can be one edge per key value.
    */
   mergeEdge<Shape>(
     label: string,
@@ -332,7 +334,7 @@ export class Client {
     );
   }
 
-  /** Execute one operation. */
+  /** Executes one operation. */
   async write(operation: Operation, options: WriteOptions = {}): Promise<OperationAnswer> {
     const request: Request = {
       ...writing("/v1/operations", operation, options),
@@ -343,8 +345,8 @@ export class Client {
   }
 
   /**
-   * Execute up to 1,000 operations together or not at all. One that makes something may have a `ref`
-   * `"a"`, and those after it say `"$a"` where a CID is meant.
+   * Executes up to 1,000 operations atomically. An operation that creates an entity can set `ref:
+   * "a"`. Later operations can then use `"$a"` in place of its CID.
    */
   async transact(
     operations: readonly Operation[],
@@ -355,14 +357,15 @@ export class Client {
   }
 
   /**
-   * Execute any number of operations, each for itself. Nothing happens before you iterate over what
-   * comes: for each operation, in order, its answer or its error, which is not thrown.
+   * Executes any number of independent operations in batches. Nothing is sent until you iterate
+   * over the result. It yields each operation's response or error in input order. These errors are
+   * not thrown.
    *
-   * `operations` are taken as they are needed: `atOnce` batches of `batchSize` are on their way, and the
-   * first answers come when so many are, or there are no more. Who stops early does not know what became
-   * of those; nor is it known of an operation whose error is a `RetryError`. Batches may be executed in any
-   * order, so write nodes in one call and their edges in the next. With `atOnce: 1` an edge may name by its
-   * key what comes before it.
+   * `operations` is consumed lazily, with `atOnce` batches of `batchSize` in flight. The first
+   * results arrive once that many batches are in flight or the input ends. If you stop early, the
+   * outcome of those batches is unknown. So is the outcome of an operation whose error is a
+   * `RetryError`. Batches may execute in any order, so write nodes in one call and their edges in
+   * the next. With `atOnce: 1`, an edge can refer to an earlier node by its key.
    */
   writeMany(
     operations: Iterable<Operation> | AsyncIterable<Operation>,
@@ -371,9 +374,9 @@ export class Client {
     return writeMany(this.#connection, operations, options, this.#patience);
   }
 
-  // Reading
+  // Reads
 
-  /** Any query as the HTTP API has it: its rows, whose type its `kind` decides, and its `cursor`. */
+  /** Runs a query in its HTTP API form. Returns a `cursor` and rows typed by the query's `kind`. */
   async query<K extends Kind, R extends Returned = "nodes">(
     query: QueryOf<K, R>,
   ): Promise<Page<RowOf<K, R>>> {
@@ -389,7 +392,7 @@ export class Client {
     );
   }
 
-  /** Throws `NotFound`. */
+  /** Returns a node by CID or unique key. Throws `NotFound`. */
   async getNode(node: NodeRef): Promise<Node> {
     if (typeof node === "string") {
       return (await this.#ask(
@@ -401,26 +404,26 @@ export class Client {
     return found as Node;
   }
 
-  /** Throws `NotFound`. */
+  /** Returns an edge by CID. Throws `NotFound`. */
   async getEdge(cid: string, { source }: EdgeOptions = {}): Promise<Edge> {
     const path = `/v1/edges/${encodeURIComponent(cid)}`;
     const hint = source === undefined ? undefined : await this.#cidOf(source);
     return (await this.#ask(this.#get(path, { source_cid: hint }, hint))) as Edge;
   }
 
-  /** Up to 10,000 nodes and edges in the order of `cids`, without those that do not exist. */
+  /** Returns up to 10,000 nodes and edges in the order of `cids`, omitting missing ones. */
   getMany(cids: readonly NodeRef[]): Promise<Entity[]> {
     return this.query({ kind: "get", cids });
   }
 
-  /** The versions of a node, newest first, for as long as they are kept. */
+  /** Returns the retained versions of a node, newest first. */
   async history(node: NodeRef, { limit = 100 } = {}): Promise<Page<Version>> {
     const cid = await this.#cidOf(node);
     const path = `/v1/nodes/${encodeURIComponent(cid)}/history`;
     return pageOf(await this.#ask(this.#get(path, { limit }, cid)));
   }
 
-  /** The edges of one node: those that begin there, unless `direction` says otherwise. */
+  /** Returns the edges of one node, by default the outgoing ones. */
   edges(
     node: NodeRef,
     {
@@ -431,7 +434,7 @@ export class Client {
   ): Rows<Edge> {
     let cid = "";
     const ask: AskPage<Edge> = async ({ cursor, limit }) => {
-      // A key may pass on between two pages.
+      // A key can change owner between pages.
       if (!cid || cursor === null) cid = await this.#cidOf(node);
       const path = `/v1/nodes/${encodeURIComponent(cid)}/edges`;
       const cut = { limit, cursor: cursor ?? undefined };
@@ -440,19 +443,19 @@ export class Client {
     return new Rows(ask, limit);
   }
 
-  /** Nodes that have all of `labels` and satisfy `where`. */
+  /** Finds nodes that have all `labels` and satisfy `where`. */
   findNodes(labels: Labels = [], { where, orderBy, limit }: FindOptions = {}): Found<Node> {
     const named = { labels: listOf(labels), where, order_by: orderOf(orderBy) };
     return new Found(this.#query, { kind: "find_nodes", ...named }, limit);
   }
 
-  /** Edges that have the `label`, or any, and satisfy `where`. */
+  /** Finds edges that have `label`, if given, and satisfy `where`. */
   findEdges(label?: string, { where, orderBy, limit }: FindOptions = {}): Found<Edge> {
     const named = { label, where, order_by: orderOf(orderBy) };
     return new Found(this.#query, { kind: "find_edges", ...named }, limit);
   }
 
-  /** Walk from `start`, breadth first, through the nodes and along the edges that satisfy `options`. */
+  /** Traverses breadth-first from `start` over the nodes and edges that match `options`. */
   traverse(start: NodeRef | readonly NodeRef[], options: TraverseOptions = {}): Traversal {
     const query: Traverse = {
       kind: "traverse",
@@ -466,8 +469,8 @@ export class Client {
   }
 
   /**
-   * The path with the fewest edges, or the smallest sum of their property `weight`; undefined where there
-   * is none.
+   * Returns the shortest path, or undefined if there is no path. The length of a path is its number
+   * of edges, or the sum of the edge property `weight`.
    */
   async shortestPath(
     source: NodeRef,
@@ -479,14 +482,13 @@ export class Client {
   }
 
   /**
-   * What happens from now on, or since the timestamp of a `Resolved`.
+   * Subscribes to events from now on, or from `since`, the timestamp of a `Resolved` event.
    *
-   * Each `Change` comes once and in order, whatever becomes of the node that tells it, and goes before
-   * the `Resolved` that says: up to this time nothing is missing. Keep its timestamp, and go on there
-   * after a restart. All other events, of what happens in the cluster, may be missed while no node
-   * answers.
+   * Each `Change` is delivered exactly once and in order, even if the server fails. A `Resolved`
+   * event guarantees that all changes up to its timestamp have been delivered. Store that timestamp
+   * to resume after a restart. Cluster events can be missed while no server is reachable.
    *
-   * Throws `HistoryCollected` if changes since then are not kept any more.
+   * Throws `HistoryCollected` if the changes after `since` are no longer retained.
    */
   events({ types, labels, include, since }: EventsOptions = {}): AsyncGenerator<
     EventMessage,
@@ -505,21 +507,21 @@ export class Client {
     return follow(this.#connection, webSocket, chosen, since, this.#patience);
   }
 
-  // The cluster
+  // Cluster administration
 
-  /** The cluster as one of its nodes sees it. */
+  /** Returns the cluster status as seen by one server. */
   async status(): Promise<ClusterStatus> {
     return (await this.request("GET", "/v1/status")) as ClusterStatus;
   }
 
-  /** The declared indexes, and how far they are. */
+  /** Lists the indexes and their build progress. */
   async indexes(): Promise<Index[]> {
     return ((await this.request("GET", "/v1/indexes")) as IndexesAnswer).indexes;
   }
 
   /**
-   * Declare an index, which is built while writes go on. Until its `state` is `ready` queries do without.
-   * With `unique` there is one node for each value: see {@link mergeNode}.
+   * Creates an index. It is built in the background without blocking writes, and queries use it
+   * once its `state` is `ready`. A `unique` index allows one node per value; see {@link mergeNode}.
    */
   async createIndex(
     label: string,
@@ -536,7 +538,7 @@ export class Client {
     })) as Index;
   }
 
-  /** No query uses it any more; its entries go in the background. */
+  /** Drops an index. Queries stop using it, and its entries are deleted in the background. */
   async dropIndex(
     label: string,
     properties: string | readonly string[],
@@ -548,8 +550,8 @@ export class Client {
   }
 
   /**
-   * Lets the cluster write a backup, and with `everyS` again and again. Resolves when that is decided: it
-   * is the first of `backups`, and {@link backupJobs} says how far it is.
+   * Starts a backup job, which repeats if `everyS` is given. Resolves once the job is accepted. The
+   * new backup is the first entry of `backups`, and {@link backupJobs} reports its progress.
    */
   async backUp(
     target: string,
@@ -578,8 +580,8 @@ export class Client {
   }
 
   /**
-   * Gives a cluster without data the graph of a backup. Resolves when that is decided; it answers again
-   * when {@link restoring} says `done`.
+   * Restores a backup into an empty cluster. Resolves once the restore is accepted. The cluster
+   * serves requests again when {@link restoring} reports `done`.
    */
   async restore(
     target: string,
@@ -599,14 +601,14 @@ export class Client {
     return (await this.request("POST", "/v1/restore", { body })) as Restore;
   }
 
-  /** The last restore. Throws NotFound where there never was one. */
+  /** Returns the most recent restore. Throws `NotFound` if there has been none. */
   async restoring(): Promise<Restore> {
     return (await this.request("GET", "/v1/restore")) as Restore;
   }
 
   /**
-   * Anything else of the HTTP API: what it answers. Its types are exported by the names that its document
-   * has. A POST is not repeated where it may have been executed.
+   * Calls any other HTTP API endpoint and returns the response body. The response types are
+   * exported under their OpenAPI names. A POST is not retried if it may already have been executed.
    */
   request(
     method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE",
@@ -616,11 +618,11 @@ export class Client {
     return this.#ask({ method, path, parameters, body, isRepeatable: method !== "POST" });
   }
 
-  // How
+  // Internals
 
   readonly #query: Ask = (query) => this.query(query);
 
-  /** For a path, where no key can stand. */
+  /** Resolves `node` to a CID, because a URL path cannot contain a unique key. */
   async #cidOf(node: NodeRef): Promise<string> {
     return typeof node === "string" ? node : (await this.getNode(node)).cid;
   }
@@ -643,7 +645,7 @@ export class Client {
     };
   }
 
-  /** `cid`: whose leader is asked, unless any node would do. */
+  /** Builds a GET request. Strong reads are routed to the leader of the partition of `cid`. */
   #get(path: string, parameters: Parameters, cid?: string): Request {
     const isStrong = (this.#options.consistency ?? "strong") === "strong";
     return {

@@ -1,4 +1,4 @@
-/** Requests to a cluster: each goes around until it is answered, or its time is over. */
+/** HTTP transport: retries each request across servers until it succeeds or times out. */
 
 import { HistoryLost, type KotobaError, type ProblemError, Unreachable } from "./errors.js";
 import { fromJson, toJson } from "./json.js";
@@ -6,12 +6,12 @@ import { errorOf, errorOfStatus } from "./problems.js";
 import { Attempts, Cluster, type Failure, type Place, type Routed } from "./routing.js";
 import type { ClusterStatus, Problem } from "./schema.js";
 
-/** Longer than the node may take, so that its own answer is seen. */
+/** Added to the server-side timeout so that the server's own timeout response can arrive. */
 const ON_THE_WAY_MS = 1_000;
-/** For an address where there may be nobody. */
+/** Timeout for probing an advertised address, which may be unreachable. */
 const CONNECT_MS = 2_000;
 const SESSION = "Kotoba-Session";
-/** What Node.js says of connections that never were. */
+/** Node.js error codes that mean that no connection was established. */
 const NEVER_SENT = [
   "ECONNREFUSED",
   "ENOTFOUND",
@@ -28,13 +28,13 @@ export interface Request extends Routed {
   readonly path: string;
   readonly parameters?: Parameters;
   readonly body?: object | undefined;
-  /** Where it can say how long it may take. */
+  /** Where the endpoint accepts `timeout_ms`, if it does. */
   readonly timeoutIn?: "body" | "parameters";
-  /** Whether it belongs to one leader, and can say if it shall be passed on. */
+  /** True if the request targets one leader and accepts the `forward` parameter. */
   readonly isForwarded?: boolean;
 }
 
-/** For how long somebody waits. */
+/** The timeout and abort signal of a call. */
 export interface Patience {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
@@ -52,7 +52,7 @@ const STATUS: Request = { method: "GET", path: "/v1/status", isRepeatable: true 
 export class Connection {
   readonly cluster: Cluster;
   readonly apiKey: string | undefined;
-  /** The newest timestamp that was seen; every request says it. */
+  /** The newest timestamp seen so far. It is sent with every request. */
   session: string;
   readonly #fetch: typeof fetch;
   readonly #onRetry: (reason: KotobaError) => void;
@@ -65,13 +65,13 @@ export class Connection {
     this.#onRetry = options.onRetry ?? (() => {});
   }
 
-  /** What the answer says, if it is a good one. Throws a {@link KotobaError} else. */
+  /** Sends a request with retries and returns the response body. Throws {@link KotobaError}. */
   async ask(request: Request, patience: Patience): Promise<unknown> {
     await this.meet(patience);
     return this.#ask(request, patience);
   }
 
-  /** Once, before all else: who are the nodes? */
+  /** Discovers the cluster's servers, once, before the first request. */
   async meet(patience: Patience): Promise<void> {
     if (this.cluster.id) return;
     this.cluster.learn((await this.#ask(STATUS, patience)) as ClusterStatus);
@@ -90,7 +90,7 @@ export class Connection {
     }
   }
 
-  /** Who is asked next. An address that only others have named must be of this cluster. */
+  /** Chooses the next server, first verifying that an advertised one belongs to this cluster. */
   async next(attempts: Attempts, signal?: AbortSignal): Promise<Place> {
     for (;;) {
       const place = attempts.next(performance.now());
@@ -114,7 +114,7 @@ export class Connection {
     this.cluster.answered(url);
   }
 
-  /** Wait until it is worth another try. Throws the error where it is not. */
+  /** Waits for the retry backoff, or throws the error if there is no retry. */
   async pause(attempts: Attempts, failure: Failure, signal?: AbortSignal): Promise<void> {
     const pause = attempts.failed(failure, performance.now());
     this.#onRetry(failure.error);
@@ -135,7 +135,7 @@ export class Connection {
       signal?.throwIfAborted();
       const error = unreachable(place.url, cause);
       const code = codeOf(cause);
-      if (/CERT|SIGNATURE/.test(code)) throw error; // it would not be trusted later, either
+      if (/CERT|SIGNATURE/.test(code)) throw error; // a retry would not be trusted either
       return { error, wasSent: !NEVER_SENT.includes(code) };
     }
   }
@@ -192,19 +192,19 @@ function errorIn(response: Response, text: string): ProblemError {
 }
 
 export function unreachable(url: string, cause: unknown): Unreachable {
-  // `fetch` says little itself: why stands in its cause.
+  // The `fetch` error is generic; the actual reason is in its cause.
   const reason = cause instanceof Error && cause.cause instanceof Error ? cause.cause : cause;
   const text = reason instanceof Error && reason.message ? reason.message : String(reason);
   return new Unreachable(`${url} does not answer: ${text}`, { cause });
 }
 
-/** What Node.js calls the reason for which `fetch` has failed; browsers do not tell. */
+/** Returns the Node.js error code of a failed `fetch`. Browsers do not provide one. */
 function codeOf(error: unknown): string {
   const cause = error instanceof Error ? error.cause : undefined;
   return cause instanceof Error && "code" in cause ? String(cause.code) : "";
 }
 
-/** What `work` gives, whose signal is aborted after `ms`, or with `signal`. */
+/** Runs `work` with a signal that aborts after `ms` or when `signal` aborts. */
 async function within<T>(
   ms: number,
   signal: AbortSignal | undefined,
@@ -223,7 +223,7 @@ async function within<T>(
   }
 }
 
-/** Wait; throws the reason of `signal` when that is aborted. */
+/** Waits for `ms`. Throws the reason of `signal` if it aborts. */
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   signal?.throwIfAborted();
   await new Promise<void>((resolve) => {

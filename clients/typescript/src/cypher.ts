@@ -1,17 +1,17 @@
-/** What a Cypher statement answers, and its parameters as the API wants them. */
+/** Cypher result types and parameter encoding. */
 
 import type { CypherAnswer, Edge, Node } from "./schema.js";
 
-/** In the order walked: edge *i* joins nodes *i* and *i* + 1, in either direction. */
+/** A path in traversal order. Edge *i* joins nodes *i* and *i* + 1, in either direction. */
 export interface Path {
   readonly nodes: Node[];
   readonly edges: Edge[];
 }
 
-/** The rows, each by the names of the columns, and what else the answer says. */
+/** The result rows, keyed by column name, with the other response fields as properties. */
 export type Table<Row = Record<string, unknown>> = Row[] & Readonly<Omit<CypherAnswer, "rows">>;
 
-/** What came as a part of the graph: a map may have the same keys. */
+/** Marks decoded nodes, edges and paths, because a plain map can have the same keys. */
 const kinds = new WeakMap<object, string>();
 
 export function isNode(value: unknown): value is Node {
@@ -30,7 +30,7 @@ export function tableOf<Row>({ rows, ...rest }: CypherAnswer): Table<Row> {
   const named = rows.map((row) =>
     Object.fromEntries(rest.columns.map((column, i) => [column, valueOf(row[i])])),
   );
-  // Not enumerable, so that a table is compared and printed as its rows are.
+  // Non-enumerable, so that a table compares and prints as a plain array of rows.
   for (const [name, value] of Object.entries(rest)) Object.defineProperty(named, name, { value });
   return named as Table<Row>;
 }
@@ -62,7 +62,7 @@ function known(part: object, kind: string): object {
   return part;
 }
 
-/** With the form that only Cypher has: a number that is not finite. The rest is as in a property. */
+/** Encodes non-finite numbers, which only Cypher has. Other values are encoded like properties. */
 export function parameterOf(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(parameterOf);
   if (isMap(value)) return mapped(value, parameterOf);

@@ -1,10 +1,10 @@
 /**
- * What this package throws.
+ * Error hierarchy of the client.
  *
  *     KotobaError
  *     ├── Unreachable
  *     ├── Truncated
- *     └── ProblemError              a node has said no; one class for each code
+ *     └── ProblemError              a server returned an error; one class per error code
  *         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge,
  *         │   MethodNotAllowed, UnsupportedMediaType
  *         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
@@ -12,20 +12,20 @@
  *         ├── HistoryCollected, HistoryLost
  *         ├── ReadOnly, TargetFailed, BackupDamaged
  *         ├── Internal
- *         └── RetryError            was tried again until there was no time left
+ *         └── RetryError            a transient error that outlasted the retries
  *             ├── Conflict, NotLeader, NoLeader, Unavailable, Overloaded, RateLimited, StorageFull
  *             └── Timeout
  *
- * What the caller's own AbortSignal ends throws the reason of the signal, as `fetch` does.
+ * A call aborted by the caller's AbortSignal throws the signal's reason, as `fetch` does.
  */
 
 import type { Problem } from "./schema.js";
 
-/** The root. */
+/** Base class of all client errors. */
 export class KotobaError extends Error {
   /**
-   * Set where nobody knows whether a write has happened: the same call with this as its
-   * `idempotencyKey` finds out, and has it happen once.
+   * Set when the outcome of a write is unknown. Repeating the call with this `idempotencyKey`
+   * returns the outcome and applies the write only once.
    */
   declare retryWith?: string;
 
@@ -35,12 +35,12 @@ export class KotobaError extends Error {
   }
 }
 
-/** No node has answered until there was no time left: `cause` says why the last one did not. */
+/** No server responded before the timeout. `cause` is the last failure. */
 export class Unreachable extends KotobaError {}
 
 /**
- * The rows that came are right, but a bound of the database has ended the query before the last:
- * `bound` says which. Ask for less at once.
+ * A server limit, named by `bound`, ended the query early. The rows already returned are correct.
+ * Narrow the query to get a complete result.
  */
 export class Truncated extends KotobaError {
   constructor(readonly bound: string | null) {
@@ -49,8 +49,8 @@ export class Truncated extends KotobaError {
 }
 
 /**
- * A node has answered with a problem; `problem` has its fields. Of this class itself are those whose
- * code a newer database has, and this package does not know.
+ * A server returned an error response, whose fields are in `problem`. This class is thrown directly
+ * for error codes that this client version does not know.
  */
 export class ProblemError extends KotobaError {
   constructor(readonly problem: Problem) {
@@ -62,81 +62,81 @@ export class ProblemError extends KotobaError {
   }
 }
 
-/** What is wrong, and where: `problem.errors`. */
+/** The request is invalid. `problem.errors` lists each error and its location. */
 export class InvalidRequest extends ProblemError {}
 
-/** This key belongs to another request: take a new one. */
+/** The idempotency key was already used for a different request. Use a new key. */
 export class IdempotencyKeyReused extends ProblemError {}
 
-/** A bound was passed: `problem.limit` says which number, `problem.setting` the node's option. */
+/** A server limit was exceeded. `problem.limit` is its value, `problem.setting` its option. */
 export class TooLarge extends ProblemError {}
 
 export class HeadersTooLarge extends ProblemError {}
 export class MethodNotAllowed extends ProblemError {}
 export class UnsupportedMediaType extends ProblemError {}
 
-/** There is no such node or edge. */
+/** The node or edge does not exist. */
 export class NotFound extends ProblemError {}
 
-/** There is a node with this unique key. */
+/** Another node already has this unique key. */
 export class AlreadyExists extends ProblemError {}
 
-/** The entity has another version: `problem.version`. */
+/** The entity's version, `problem.version`, differs from the expected one. */
 export class PreconditionFailed extends ProblemError {}
 
-/** The node has edges: delete it with `detach`. */
+/** The node has edges and can be deleted only with `detach`. */
 export class HasEdges extends ProblemError {}
 
-/** The operation that its `ref` names has failed. */
+/** The operation refers to the `ref` of an operation that failed. */
 export class DependencyFailed extends ProblemError {}
 
-/** There is no API key, or it is unknown, revoked or expired. */
+/** The API key is missing, unknown, revoked or expired. */
 export class Unauthorized extends ProblemError {}
 
-/** The API key is of a smaller role than this needs. */
+/** The API key's role does not permit this request. */
 export class Forbidden extends ProblemError {}
 
-/** That time is longer ago than history is kept. */
+/** The requested timestamp is older than the retained history. */
 export class HistoryCollected extends ProblemError {}
 
-/** The cluster was recovered, and what was seen before may be lost: begin anew. */
+/** The cluster was recovered after data loss. Data this client saw may be gone; read it again. */
 export class HistoryLost extends ProblemError {}
 
-/** The folder or the bucket of backups is full, gone, or does not let the nodes in. */
+/** The backup directory or bucket is full, missing, or denies access to the servers. */
 export class TargetFailed extends ProblemError {}
 
-/** The cluster follows another, or was fenced. Nothing was executed: ask the one that is open. */
+/** The cluster is a standby or is fenced. Nothing was executed; write to the primary. */
 export class ReadOnly extends ProblemError {}
 
-/** What a target has is not what was written to it. */
+/** The backup is corrupt: the target's contents differ from what was written. */
 export class BackupDamaged extends ProblemError {}
 
-/** A bug of the database; `problem.id` stands in its log. */
+/** An internal server error. Search the server log for `problem.id`. */
 export class Internal extends ProblemError {}
 
-/** The same request may succeed later. All but {@link Timeout} say that it was not executed. */
+/** A transient error. Every subclass except {@link Timeout} means the attempt was not executed. */
 export class RetryError extends ProblemError {}
 
-/** Other transactions were always faster. */
+/** Every attempt conflicted with a concurrent transaction. */
 export class Conflict extends RetryError {}
 
-/** Another node leads, and says so of this one. */
+/** Every attempt was redirected to another leader. */
 export class NotLeader extends RetryError {}
 
-/** An election is under way, or most nodes are gone. */
+/** A leader election is in progress, or there is no quorum. */
 export class NoLeader extends RetryError {}
 
-/** The node has no cluster, or its disk has failed. */
+/** The server has not joined a cluster, or its disk has failed. */
 export class Unavailable extends RetryError {}
 
-/** Too much is on its way at the node. */
+/** The server has too many requests in progress. */
 export class Overloaded extends RetryError {}
 
-/** The API key is at a limit of the node. */
+/** The API key reached one of its limits on the server. */
 export class RateLimited extends RetryError {}
 
-/** Reads go on, and writes when there is room. */
+/** The disks are full. Reads continue, and writes resume when space is available. */
 export class StorageFull extends RetryError {}
 
-/** Nobody knows whether a write was executed: see `retryWith`. */
+/** The request timed out, and a write may have been applied. See `retryWith`. */
 export class Timeout extends RetryError {}

@@ -1,4 +1,4 @@
-/** A stream of events that goes on at another node where it breaks. */
+/** Event subscription over WebSocket, with failover to another server when the stream breaks. */
 
 import {
   type Connection,
@@ -14,19 +14,19 @@ import { errorOfStatus } from "./problems.js";
 import { Attempts } from "./routing.js";
 import type { EventMessage } from "./schema.js";
 
-/** A node says something each second: a `Resolved`. */
+/** Receive timeout. A server sends a `Resolved` event every second. */
 const SILENCE_MS = 10_000;
 /**
- * So many messages wait for a slow reader; then the stream is closed, and taken up again when they are
- * read. The WebSocket of a browser would take, and keep, whatever comes.
+ * Buffer limit for a slow consumer. At the limit the stream is closed, and it is reopened once the
+ * buffer is drained. Browser WebSockets have no backpressure.
  */
 const WAITING_MAX = 10_000;
 
-/** Close codes: the normal one, and the one for readers who are too slow. */
+/** WebSocket close codes: normal closure, and slow consumer. */
 const NORMAL = 1000;
 const SLOW = 1013;
 
-/** As much of a browser's WebSocket as is needed; that of the package `ws` is one too. */
+/** The subset of the browser WebSocket API that is used. The `ws` package also satisfies it. */
 export type WebSocketClass = new (url: string) => WebSocketLike;
 
 interface WebSocketLike {
@@ -40,7 +40,7 @@ interface WebSocketLike {
 
 const EVENTS: Request = { method: "GET", path: "/v1/events", isRepeatable: true };
 
-/** `timeoutMs`: for how long a node is looked for that goes on. */
+/** Yields events indefinitely. Throws if reconnecting takes longer than `timeoutMs`. */
 export async function* follow(
   connection: Connection,
   webSocket: WebSocketClass,
@@ -85,13 +85,13 @@ interface Ending {
   readonly reason: string;
 }
 
-/** 4000 + the status of a problem; all others mean: go on elsewhere. */
+/** Maps a close code to an error. 4000 + an HTTP status is a problem; others cause failover. */
 function errorOfEnding(url: string, { code, reason }: Ending): ProblemError | Unreachable {
   if (code > 4_000) return errorOfStatus(code - 4_000, reason);
   return unreachable(url, new Error(`closed with ${code} ${reason}`));
 }
 
-/** The messages of one WebSocket, until it ends. */
+/** Buffers the messages of one WebSocket until it closes. */
 class Stream {
   ending: Ending = { code: NORMAL, reason: "" };
   readonly #socket: WebSocketLike;
@@ -102,16 +102,16 @@ class Stream {
   constructor(webSocket: WebSocketClass, url: string, apiKey: string | undefined) {
     const socket = new webSocket(url);
     socket.onopen = () => {
-      // Browsers cannot send the header Authorization.
+      // Browsers cannot set the Authorization header on a WebSocket.
       if (apiKey !== undefined) socket.send(JSON.stringify({ key: apiKey }));
     };
     socket.onmessage = ({ data }: { data: string }) => this.#receive(data);
     socket.onclose = (ending: Ending) => this.#end(ending);
-    socket.onerror = () => {}; // it is closed then, too
+    socket.onerror = () => {}; // a close event follows
     this.#socket = socket;
   }
 
-  /** What has come since the last time, or comes next; nothing once it has ended. */
+  /** Returns the buffered messages, or waits for one. Returns none once the stream has ended. */
   async take(): Promise<string[]> {
     if (!this.#texts.length && this.#isOpen) {
       const timer = setTimeout(() => this.close(1006, "it says nothing"), SILENCE_MS);
@@ -132,7 +132,7 @@ class Stream {
     if (!this.#isOpen) return;
     this.#texts.push(text);
     this.#wake();
-    // Only behind a Resolved, so that it gets further each time.
+    // Close only after a Resolved, so that every reconnect makes progress.
     if (this.#texts.length >= WAITING_MAX && text.includes('"Resolved"')) this.close(SLOW);
   }
 

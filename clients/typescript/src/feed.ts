@@ -1,15 +1,15 @@
 /**
- * What comes of a stream of events, so that nothing is missed or doubled when it breaks.
+ * Changefeed buffering: exactly-once delivery across reconnects.
  *
- * Every change up to the timestamp of a `Resolved` has come before it. So changes are held until one
- * comes; where the stream breaks, those held are forgotten, and the next one begins behind the last
- * `Resolved`, at any node.
+ * A `Resolved` event follows all changes up to its timestamp, so changes are buffered until one
+ * arrives. If the stream breaks, the buffer is discarded and a new stream, on any server, resumes
+ * after the last `Resolved`.
  */
 
 import type { EventMessage } from "./schema.js";
 
 export class Feed {
-  /** Where the next stream begins: the timestamp of the last `Resolved`. */
+  /** The resume point: the timestamp of the last `Resolved`. */
   since: string | undefined;
   #held: EventMessage[] = [];
 
@@ -17,12 +17,12 @@ export class Feed {
     this.since = since;
   }
 
-  /** A new stream, behind {@link since}. */
+  /** Discards the buffer before a new stream resumes after {@link since}. */
   begin(): void {
     this.#held = [];
   }
 
-  /** What is certain now that `event` has come. */
+  /** Processes `event` and returns the events that can now be delivered. */
   receive(event: EventMessage): EventMessage[] {
     if (event.type !== "Change" && event.type !== "Resolved") return [event];
     this.#held.push(event);

@@ -1,5 +1,5 @@
 /**
- * Client of Kotoba, a distributed property-graph database: begin with {@link Client}.
+ * TypeScript client for Kotoba, a distributed property-graph database. Start with {@link Client}.
  *
  * @module
  */

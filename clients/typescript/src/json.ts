@@ -1,20 +1,20 @@
 /**
- * JSON that keeps what JavaScript's own would falsify or not take.
+ * JSON codec for values that the built-in `JSON` would corrupt or reject.
  *
- * - An integer of 64 bits that no `number` holds exactly is a `bigint`, both ways.
- * - Bytes are a `Uint8Array`; in the JSON of the API they are `{"/": {"bytes": "<base64>"}}`.
+ * - A 64-bit integer that a `number` cannot hold exactly is a `bigint`, in both directions.
+ * - Bytes are a `Uint8Array`, encoded in the API as `{"/": {"bytes": "<base64>"}}`.
  */
 
 const MANY_DIGITS = /\d{16}/;
-/** Strings and numbers as a whole, so that no integer is looked for within one. */
+/** Matches whole strings and numbers, so that digits inside one are not taken for an integer. */
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const LONG_INTEGER = /^-?\d{16,}$/;
 const BYTES = '{"/":{"bytes":';
 
-/** Only for {@link fromJson}: no name of the database has a NUL, so no object of it looks like this. */
+/** Marker key used by {@link fromJson}. It cannot collide, because names never contain NUL. */
 const INTEGER = "\0";
 
-/** What a JSON text of the database says. */
+/** Parses a JSON response. */
 export function fromJson(text: string): unknown {
   const marked = MANY_DIGITS.test(text) ? text.replace(STRING_OR_NUMBER, markInteger) : text;
   return marked === text && !text.includes(BYTES) ? JSON.parse(text) : JSON.parse(marked, restore);
@@ -46,16 +46,16 @@ function bytesOf(base64: string): Uint8Array {
   return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 }
 
-/** JSON that is written already. */
+/** Already serialized JSON. */
 export class Written {
   constructor(readonly text: string) {}
 }
 
 /**
- * `value` as a JSON text, without what is undefined.
+ * Serializes `value` as JSON, omitting undefined fields.
  *
- * Throws a RangeError for a number that is not finite, and for a whole one beyond 2^53, whose last
- * digits may be wrong already: such an integer is written as a `bigint`.
+ * Throws a RangeError for a non-finite number, and for an integer beyond 2^53, which may already
+ * have lost precision. Pass such an integer as a `bigint`.
  */
 export function toJson(value: unknown): string {
   switch (typeof value) {
@@ -87,7 +87,7 @@ function objectText(value: object): string {
 function numberText(value: number): string {
   if (!Number.isFinite(value)) throw new RangeError(`${value} is no value of the database`);
   if (!Number.isInteger(value) || Number.isSafeInteger(value)) return JSON.stringify(value);
-  if (Math.abs(value) >= 2 ** 63) return value.toExponential(); // no integer of 64 bits: a float
+  if (Math.abs(value) >= 2 ** 63) return value.toExponential(); // outside int64, so a float
   throw new RangeError(
     `${value} may have lost digits: write it as a bigint, like ${BigInt(value)}n`,
   );

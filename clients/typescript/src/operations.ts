@@ -1,9 +1,8 @@
 /**
- * Everything that changes the graph, as the HTTP API has it. An operation is executed alone, in a
- * transaction with others, or among very many: see `write`, `transact` and `writeMany` of the client.
+ * Write operations in their HTTP API form, for the client's `write`, `transact` and `writeMany`.
  *
- * A node is named by its CID or by a {@link ByKey}; in a transaction also by `"$a"`, if the operation
- * that makes it has the `ref` `"a"`.
+ * A node is identified by its CID or by a {@link ByKey}. Within a transaction, `"$a"` identifies
+ * the node created by the operation whose `ref` is `"a"`.
  */
 
 import type {
@@ -18,18 +17,18 @@ import type {
 } from "./schema.js";
 
 /**
- * A value of a property. Integers that no `number` holds exactly are a `bigint`, bytes a
- * `Uint8Array`, `{"/": "<cid>"}` is a link to any CID, and `{"/": {date: "1984-10-11"}}` a date.
+ * A property value. Integers that a `number` cannot hold exactly are `bigint`, and bytes are
+ * `Uint8Array`. `{"/": "<cid>"}` is a link to any CID, and `{"/": {date: "1984-10-11"}}` a date.
  */
 export type Value = JsonValue;
 
 export type Properties = Readonly<Record<string, Value>>;
 
-/** Any plain object of values, also of an interface of yours; what is undefined is left out. */
+/** Any plain object of values, including your own interfaces. Undefined fields are omitted. */
 export type Plain<Shape> = { readonly [Name in keyof Shape]: Value | undefined };
 
 /**
- * The node that has `label` and these values, for which there is a unique index:
+ * A node reference by unique key. Requires a unique index on `label` and the key's properties:
  * `{ label: "Person", key: { email: "ann@example.org" } }`.
  */
 export interface ByKey {
@@ -39,7 +38,7 @@ export interface ByKey {
 
 export type NodeRef = string | ByKey;
 
-/** `Shape`, in which these fields may name a node by its key. */
+/** `Shape`, with `Fields` also accepting a node reference by key. */
 export type Naming<Shape, Fields extends keyof Shape> = Omit<Shape, Fields> & {
   [Field in Fields]: Shape[Field] | ByKey;
 };
@@ -52,8 +51,8 @@ export type UpdateEdge = Naming<BatchUpdateEdge, "source_cid">;
 export type DeleteEdge = Naming<BatchDeleteEdge, "source_cid">;
 
 /**
- * Find the node with this key or make it. Either way it gets `labels` and `properties`; `on_create`
- * only if it is made.
+ * Finds or creates the node with this unique key. `labels` and `properties` are always applied,
+ * `on_create` only to a new node.
  */
 export interface MergeNode extends ByKey {
   readonly op: "merge_node";
@@ -64,8 +63,8 @@ export interface MergeNode extends ByKey {
 }
 
 /**
- * Find the edge of this label between the two nodes or make it; either way it gets `properties`.
- * With a `key` there may be one for each value of it.
+ * Finds or creates the edge with this label between two nodes, and applies `properties`. With a
+ * `key`, there can be one edge per key value.
  */
 export interface MergeEdge {
   readonly op: "merge_edge";
@@ -92,10 +91,10 @@ type Operations = ForAll<
 >;
 export type Operation = Operations[keyof Operations];
 
-/** `Types`, and a mistake where one of `Names` is not in it: the document may have more some day. */
+/** `Types`, checked at compile time to cover all `Names`, because the OpenAPI document can grow. */
 export type ForAll<Names extends string, Types extends Record<Names, object>> = Types;
 
-/** The CID that decides which partition executes `operation`, where it has one. */
+/** Returns the CID that determines the partition of `operation`, if there is one. */
 export function placeOf(operation: Operation): string | undefined {
   const named =
     "source_cid" in operation

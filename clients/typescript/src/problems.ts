@@ -1,4 +1,4 @@
-/** The error that an answer tells of, whoever gave it. */
+/** Maps error responses from servers and proxies to error classes. */
 
 import {
   AlreadyExists,
@@ -62,7 +62,7 @@ const CLASSES = {
   unsupported_media_type: UnsupportedMediaType,
 } satisfies Record<ProblemCode, typeof ProblemError>;
 
-/** The error that `problem` is, of the class of its code. */
+/** Builds the error whose class matches the code of `problem`. */
 export function errorOf(problem: Problem): ProblemError {
   const kind = Object.hasOwn(CLASSES, problem.code)
     ? CLASSES[problem.code as ProblemCode]
@@ -70,7 +70,7 @@ export function errorOf(problem: Problem): ProblemError {
   return new kind(problem);
 }
 
-/** An error that no document came with: from a load balancer, or as a WebSocket was closed. */
+/** Builds an error without a problem document: a load balancer response or a WebSocket close. */
 export function errorOfStatus(status: number, detail: string): ProblemError {
   const code = CODES[status] ?? "";
   return errorOf({ type: "about:blank", title: `Status ${status}`, status, detail, code });
@@ -83,7 +83,7 @@ const CODES: Record<number, ProblemCode> = {
   403: "forbidden",
   410: "history_collected",
   429: "rate_limited",
-  502: "timeout", // who knows what was passed on
+  502: "timeout", // the request may have reached a server
   503: "unavailable",
   504: "timeout",
 };

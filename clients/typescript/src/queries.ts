@@ -1,4 +1,4 @@
-/** What can be asked, and the rows that each kind of query gives. */
+/** Query types and the row type of each kind of query. */
 
 import type { ForAll, Naming, NodeRef } from "./operations.js";
 import type {
@@ -26,7 +26,7 @@ export interface Get {
 export type Traverse = Omit<AnyTraverse, "start"> & { start: readonly NodeRef[] };
 export type ShortestPath = Naming<AnyPath, "source" | "target">;
 
-/** A query as the HTTP API has it; `kind` says which. */
+/** A query in its HTTP API form, discriminated by `kind`. */
 export type Query = Get | FindNodes | FindEdges | CountQuery | Traverse | ShortestPath;
 
 type RowsOfKind = ForAll<
@@ -53,26 +53,26 @@ type RowsOfTraversal = ForAll<
 export type Kind = Query["kind"];
 export type Returned = keyof RowsOfTraversal;
 
-/** The row of a query of this kind, and of a traversal by what it shall `return`. */
+/** The row type for query kind `K`. For a traversal it depends on `return`. */
 export type RowOf<K extends Kind, R extends Returned = "nodes"> = K extends keyof RowsOfKind
   ? RowsOfKind[K]
   : RowsOfTraversal[R];
 
-/** A query of this kind. */
+/** A query of kind `K`. */
 export type QueryOf<K extends Kind, R extends Returned> = { kind: K; return?: R } & Extract<
   Query,
   { kind: K }
 >;
 
-/** Asks any query. */
+/** A function that runs any query. */
 export type Ask = <K extends Kind, R extends Returned = "nodes">(
   query: QueryOf<K, R>,
 ) => Promise<Page<RowOf<K, R>>>;
 
-/** Rows, and what there is to know of them. */
+/** One page of rows, with the other response fields as properties. */
 export type Page<Row> = Row[] & Readonly<Omit<QueryAnswer, "rows">>;
 
-/** An array that a log shows as one: what else is known of it is there, but not listed. */
+/** Returns the rows with the other fields as non-enumerable properties, so it logs as an array. */
 export function pageOf<Row>(answer: unknown): Page<Row> {
   const { rows, ...known } = answer as Omit<QueryAnswer, "rows"> & { rows: Row[] };
   const listed = Object.entries(known).map(([name, value]) => [name, { value }]);

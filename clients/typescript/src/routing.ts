@@ -1,12 +1,12 @@
 /**
- * Whom to ask, and when again: all that a client decides, without a socket or a clock.
+ * Request routing and retry policy, free of I/O and clocks.
  *
- * {@link Cluster} is what is known of the nodes. {@link Attempts} is one request on its way:
+ * {@link Cluster} tracks the known servers. {@link Attempts} is the retry state of one request:
  *
  *     const attempts = new Attempts(cluster, request, deadline);
  *     for (;;) {
- *       const place = attempts.next(now); // who is asked next
- *       const pauseMs = attempts.failed(failure, now); // until then
+ *       const place = attempts.next(now); // the next server to try
+ *       const pauseMs = attempts.failed(failure, now); // the backoff before the next attempt
  *     }
  */
 
@@ -21,45 +21,45 @@ import {
 } from "./errors.js";
 import type { ClusterStatus } from "./schema.js";
 
-/** How long a node may take at first; twice as long each time that this was not enough. */
+/** The initial server-side timeout. It doubles after each timeout. */
 const ANSWER_MS = 5_000;
-/** The longest that a node works on anything. */
+/** The maximum server-side timeout. */
 const ANSWER_MS_MAX = 60_000;
 const ANSWER_MS_MIN = 100;
-/** Before a second try; twice as long each time. */
+/** Initial retry backoff. It doubles with each retry. */
 const PAUSE_MS = 50;
 const PAUSE_MS_MAX = 2_000;
-/** For how long nobody asks a node that did not answer; twice as long each time. */
+/** Initial time for which an unresponsive server is skipped. It doubles with each failure. */
 const SILENCE_MS = 1_000;
 const SILENCE_MS_MAX = 60_000;
-/** The same for one that others name and that never answered: it may be of an inner network. */
+/** Skip time for an advertised server that has never responded. It may be on a private network. */
 const OUT_OF_REACH_MS = 3_600_000;
 
-/** Where a node of the graph lives. The database may move that some day: then it redirects. */
+/** Returns the partition of a node. If the mapping ever changes, the server redirects. */
 export function partitionOf(cid: string, partitionCount: number): number {
-  let bits = 0n; // 4 bytes that all CIDs begin with, 32 of the digest, and 2 bits
+  let bits = 0n; // a 4-byte CID prefix, a 32-byte digest, and 2 bits of padding
   for (const letter of cid.slice(1)) bits = (bits << 5n) | BigInt(BASE32.indexOf(letter));
   const id = (bits >> (24n * 8n + 2n)) & 0xffff_ffff_ffff_ffffn;
   return Number(id % BigInt(partitionCount));
 }
 const BASE32 = "abcdefghijklmnopqrstuvwxyz234567";
 
-/** How long to wait after so many tries in vain. */
+/** Returns the exponential backoff, with jitter, after `tries` failed attempts. */
 export function pauseMs(tries: number): number {
   return Math.min(PAUSE_MS * 2 ** tries, PAUSE_MS_MAX) * (0.5 + Math.random() / 2);
 }
 
 /**
- * The addresses of a cluster: which of them answer, and who leads which partition.
+ * The client's view of a cluster: server addresses, their health, and partition leaders.
  *
- * Those `given` are asked in turn; those that nodes name only where they lead, or when none of `given`
- * answers.
+ * The `given` addresses are used round-robin. Discovered servers are used only as partition
+ * leaders, or when none of `given` responds.
  */
 export class Cluster {
-  /** Empty: not known yet. */
+  /** Empty until the cluster has been discovered. */
   id = "";
   partitionCount = 0;
-  /** Whether we can read who leads. Browsers hide redirects to another origin. */
+  /** False if redirects to the leader are unreadable. Browsers hide cross-origin redirects. */
   seesRedirects = true;
 
   readonly #given: readonly string[];
@@ -67,7 +67,7 @@ export class Cluster {
   readonly #scheme: string;
   readonly #leaders = new Map<number, string>();
   readonly #reached = new Set<string>();
-  /** How often in a row a node was silent, and until when nobody asks it. */
+  /** Per URL: the number of consecutive failures, and the time until which it is skipped. */
   readonly #silent = new Map<string, { times: number; until: number }>();
   #turn: number;
 
@@ -80,7 +80,7 @@ export class Cluster {
     this.#turn = Math.floor(Math.random() * this.#given.length);
   }
 
-  /** What `GET /v1/status` says. */
+  /** Updates this view from a `GET /v1/status` response. */
   learn({ cluster_id, partitions, membership }: ClusterStatus): void {
     this.id = cluster_id ?? "";
     this.partitionCount = partitions.partition_count;
@@ -88,21 +88,22 @@ export class Cluster {
   }
 
   /**
-   * Whether it is certain that this is a node of the cluster. Nodes name addresses of their own network:
-   * from here nobody may be there, or a node of another cluster.
+   * Returns true if `url` is known to be a server of this cluster. Servers advertise addresses on
+   * their own network. From the client, such an address may be unreachable or belong to another
+   * cluster.
    */
   knows(url: string): boolean {
     return this.#given.includes(url) || this.#reached.has(url);
   }
 
-  /** The URL of a node that another one speaks of. */
+  /** Records an address that another server advertised, and returns its URL. */
   name(address: string): string {
     const url = this.#urlOf(address);
     this.#named.add(url);
     return url;
   }
 
-  /** The next one that answers; when none is known to, the next of all. */
+  /** Picks the next responsive server round-robin, or the next of all if none is responsive. */
   any(now: number): string {
     const all = [...new Set([...this.#given, ...this.#named])];
     const answering = [this.#given, all].map((urls) =>
@@ -113,12 +114,12 @@ export class Cluster {
     return urls[this.#turn % urls.length] as string;
   }
 
-  /** Whether somebody is left to be asked at once. */
+  /** Returns true if any server can be tried immediately. */
   hasOthers(now: number): boolean {
     return [...this.#given, ...this.#named].some((url) => this.answers(url, now));
   }
 
-  /** Whether there is no reason to think that it does not. */
+  /** Returns true unless `url` is being skipped after a failure. */
   answers(url: string, now: number): boolean {
     return (this.#silent.get(url)?.until ?? now) <= now;
   }
@@ -129,7 +130,7 @@ export class Cluster {
   }
 
   wasSilent(url: string, now: number): void {
-    // All requests that were on their way say so, and it is one silence.
+    // All in-flight requests report the same failure; count it once.
     if (!this.answers(url, now)) return;
     const times = this.#silent.get(url)?.times ?? 0;
     const silence = this.knows(url)
@@ -138,7 +139,7 @@ export class Cluster {
     this.#silent.set(url, { times: times + 1, until: now + silence });
   }
 
-  /** Who led the partition of `cid` when it was last heard of. */
+  /** Returns the last known leader of the partition of `cid`. */
   leaderOf(cid: string): string | undefined {
     return this.partitionCount
       ? this.#leaders.get(partitionOf(cid, this.partitionCount))
@@ -157,42 +158,45 @@ export class Cluster {
 
 export interface Place {
   readonly url: string;
-  /** Whether the node shall pass the request on to the leader, rather than name it. */
+  /** If true, the server forwards the request to the leader instead of redirecting. */
   readonly forward: boolean;
-  /** How long it may take. */
+  /** The server-side timeout of this attempt. */
   readonly answerMs: number;
 }
 
-/** What decides where a request goes, and how often. */
+/** The routing and retry policy of a request. */
 export interface Routed {
-  /** Whose leader is asked, where that helps. */
+  /** If set, the request is routed to the leader of this CID's partition. */
   readonly cid?: string | undefined;
-  /** Harmless when it is executed twice, or has a key under which it is not. */
+  /** True if the request is idempotent, either by nature or through its idempotency key. */
   readonly isRepeatable: boolean;
   readonly idempotencyKey?: string;
 }
 
-/** Why an attempt has failed. */
+/** A failed attempt. */
 export interface Failure {
   readonly error: ProblemError | Unreachable;
-  /** The pause that the node asks for. */
+  /** The retry delay that the server requested. */
   readonly retryAfterMs?: number;
-  /** Whether a node that did not answer may have got the request. */
+  /** True if the request may have reached a server that did not respond. */
   readonly wasSent?: boolean;
 }
 
-/** See the module. After `deadline` no other attempt is made. */
+/**
+ * Retry state of one request: chooses the server and the backoff for each attempt. No attempt
+ * starts after `deadline`.
+ */
 export class Attempts {
   readonly #cluster: Cluster;
   readonly #request: Routed;
   #deadline: number;
   #leader: string | undefined;
   #url = "";
-  /** Since the last pause: two nodes may each think that the other one leads. */
+  /** Redirect targets since the last backoff. Two servers may redirect to each other. */
   readonly #wereNamed = new Set<string>();
   #pauses = 0;
   #answerMs = ANSWER_MS;
-  /** An attempt may have been executed without our knowledge. */
+  /** True if an earlier attempt may have been executed. */
   #mayHaveHappened = false;
 
   constructor(cluster: Cluster, request: Routed, deadline: number) {
@@ -202,7 +206,7 @@ export class Attempts {
     this.#leader = request.cid === undefined ? undefined : cluster.leaderOf(request.cid);
   }
 
-  /** Who is asked next. */
+  /** Chooses the server for the next attempt. */
   next(now: number): Place {
     const answerMs = Math.min(this.#answerMs, ANSWER_MS_MAX, this.#deadline - now);
     const leader = this.#leader;
@@ -215,20 +219,20 @@ export class Attempts {
     };
   }
 
-  /** Only a node can tell where something new belongs; and a leader may be out of our reach. */
+  /** False for a new entity, which only a server can place, or an unreachable leader. */
   #canFindLeader(): boolean {
     const { cid } = this.#request;
     return cid !== undefined && this.#leader === undefined && this.#cluster.seesRedirects;
   }
 
-  /** All is well. A stream that breaks later has until `deadline` to go on. */
+  /** Records a success. A stream that breaks later has until `deadline` to reconnect. */
   succeeded(deadline: number): void {
     this.#cluster.answered(this.#url);
     this.#deadline = deadline;
     this.#pauses = 0;
   }
 
-  /** The milliseconds until it is tried again. Throws the error when it is not. */
+  /** Returns the milliseconds to wait before retrying, or throws the error if there is no retry. */
   failed({ error, retryAfterMs = 0, wasSent = false }: Failure, now: number): number {
     this.#mayHaveHappened ||= wasSent || error instanceof Timeout;
     if (error instanceof Unreachable || error instanceof Unavailable) {
@@ -241,7 +245,7 @@ export class Attempts {
     return this.#pause(error, retryAfterMs, now);
   }
 
-  /** Whether it says anything that we did not know. */
+  /** Records a redirect, and returns true if it contains new information. */
   #isNews({ problem }: NotLeader): boolean {
     if (problem.leader === undefined) {
       const isNews = this.#cluster.seesRedirects;

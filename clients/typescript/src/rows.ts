@@ -1,4 +1,4 @@
-/** What queries find, to be walked through or asked for a page at a time. */
+/** Lazy query results, with iteration and pagination. */
 
 import { Truncated } from "./errors.js";
 import type { Ask, Page, Traverse } from "./queries.js";
@@ -14,24 +14,23 @@ import type {
 } from "./schema.js";
 
 const PAGE_ROWS = 1_000;
-/** Of an answer without pages. */
+/** Row limit of a response that is not paginated. */
 const ROWS_MAX = 10_000;
 
-/** Where a page begins, and how long it is. */
+/** The start and size of a page. */
 export interface Cut {
   readonly cursor: string | null;
   readonly limit: number;
 }
 
-/** Asks for one page. */
+/** A function that fetches one page. */
 export type AskPage<Row> = (cut: Cut) => Promise<Page<Row>>;
 
 /**
- * What a query finds. Nothing is asked before you walk through it with `for await`, which goes through
- * all pages, in one snapshot of the graph, or call one of its methods.
+ * Lazy query result. No request is sent until you iterate with `for await` or call a method.
  *
- * Throws {@link Truncated} behind the last row that came, if a bound of the database has cut the
- * others.
+ * Iteration reads all pages from one snapshot. If a server limit cut the result short, it throws
+ * {@link Truncated} after the last row.
  */
 export class Rows<Row> implements AsyncIterable<Row> {
   readonly #ask: AskPage<Row>;
@@ -58,17 +57,17 @@ export class Rows<Row> implements AsyncIterable<Row> {
     }
   }
 
-  /** One page; its `cursor` asks for the next: for who shows them one at a time. */
+  /** Fetches one page, which includes the `cursor` of the next page. */
   page({ cursor = null, limit = 100 }: Partial<Cut> = {}): Promise<Page<Row>> {
     return this.#ask({ cursor, limit: Math.min(limit, this.#pageRows) });
   }
 
-  /** The first row, or undefined where there is none. */
+  /** Returns the first row, or undefined if the result is empty. */
   async first(): Promise<Row | undefined> {
     return (await this.page({ limit: 1 }))[0];
   }
 
-  /** All rows at once. */
+  /** Returns all rows as an array. */
   async all(): Promise<Row[]> {
     const rows: Row[] = [];
     for await (const row of this) rows.push(row);
@@ -76,7 +75,7 @@ export class Rows<Row> implements AsyncIterable<Row> {
   }
 }
 
-/** Nodes or edges that satisfy a condition. */
+/** Query result of the nodes or edges that satisfy a condition. */
 export class Found<Row extends Node | Edge> extends Rows<Row> {
   readonly #ask: Ask;
   readonly #query: FindNodes | FindEdges;
@@ -87,12 +86,12 @@ export class Found<Row extends Node | Edge> extends Rows<Row> {
     this.#query = query;
   }
 
-  /** How many there are, without reading them where an index can tell. Throws {@link Truncated}. */
+  /** Counts the matches, using only an index where possible. Throws {@link Truncated}. */
   async count(): Promise<number> {
     return (await this.#count(null))[0]?.count ?? 0;
   }
 
-  /** How many there are of each value of a property, or by `"@label"`. */
+  /** Counts the matches grouped by a property, or by label with `"@label"`. */
   countBy(group: string): Promise<Counted[]> {
     return this.#count(group);
   }
@@ -106,7 +105,7 @@ export class Found<Row extends Node | Edge> extends Rows<Row> {
   }
 }
 
-/** The nodes that are reached, each once, at its smallest depth, and what else there is to know. */
+/** Traversal result. Iteration yields each reached node once, at its minimum depth. */
 export class Traversal extends Rows<TraversedNode> {
   readonly #ask: Ask;
   readonly #query: Traverse;
@@ -119,7 +118,7 @@ export class Traversal extends Rows<TraversedNode> {
     this.#limit = limit;
   }
 
-  /** The edges that are followed. */
+  /** Returns the traversed edges. */
   edges(): Rows<TraversedEdge> {
     const ask: AskPage<TraversedEdge> = ({ limit }) =>
       this.#ask({ ...this.#query, return: "edges", limit });
@@ -127,8 +126,8 @@ export class Traversal extends Rows<TraversedNode> {
   }
 
   /**
-   * All of it, ready to be drawn: the nodes of the start, the edges that are followed, and the nodes at
-   * their ends. Throws {@link Truncated} if there are more edges than the limit, or 10,000.
+   * Returns the traversed subgraph: the start nodes, the edges followed and their end nodes.
+   * Without a limit, throws {@link Truncated} if there are more than 10,000 edges.
    */
   async graph(): Promise<Graph> {
     const limit = this.#limit ?? ROWS_MAX;
@@ -137,7 +136,7 @@ export class Traversal extends Rows<TraversedNode> {
     return page[0] ?? { nodes: [], edges: [] };
   }
 
-  /** How many nodes are reached; there is no limit to that. */
+  /** Counts the reached nodes. The row limit does not apply. */
   async count(): Promise<number> {
     const page = await this.#ask({ ...this.#query, return: "count" });
     if (page.truncated) throw new Truncated(page.bound);

@@ -1,4 +1,4 @@
-/** Backups: where to, how old, how far the one under way is; and a new one. For administrators. */
+/** Backup administration: targets, age, progress, and a form to start a backup. */
 
 import { useSignal } from "@preact/signals";
 import type { Backup, BackupJob, BackupJobsAnswer } from "kotoba-client";
@@ -31,7 +31,7 @@ export function Backups() {
     let timer = 0;
     let isShown = true;
     const look = async (): Promise<void> => {
-      // That nobody answers, the band above says.
+      // The health banner reports connection failures.
       if (!document.hidden) await list().catch(() => undefined);
       if (isShown) timer = setTimeout(() => void look(), EVERY_MS);
     };

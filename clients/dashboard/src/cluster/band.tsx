@@ -1,4 +1,4 @@
-/** Is it well? The first that people see, and who leads how much. */
+/** Health banner: the cluster's overall status and its leader distribution. */
 
 import type { ComponentChild, ComponentChildren } from "preact";
 import { LostIcon, StoppedIcon, WarningIcon, WellIcon } from "../icons.js";
@@ -6,10 +6,10 @@ import { clock, type Cluster, cluster, isLost, issues, refresh, seenAt } from ".
 import { shown } from "./shown.js";
 import { homeOf, isSilent, type Verdict, verdictOf } from "./verdict.js";
 
-/** More have no room beside the sentence. */
+/** The maximum number of servers that fit beside the status text. */
 const SHARES_MAX = 5;
 
-/** `children` stand in place of who leads. */
+/** The banner. `children`, if given, replace the leader distribution. */
 export function Band({ children }: { children?: ComponentChildren }) {
   const known = cluster.value;
   if (known === undefined) {
@@ -96,7 +96,7 @@ function Lost({ known }: { known: Cluster }) {
   );
 }
 
-/** Who leads how much, and from whom it was taken over. */
+/** Shows how many partitions each server leads, including those taken over from failed servers. */
 function Shares({ known: { members, partitions } }: { known: Cluster }) {
   if (members.length > SHARES_MAX) return null;
   const silent = new Set(members.filter(isSilent).map(({ node_id }) => node_id));
@@ -130,7 +130,7 @@ function Shares({ known: { members, partitions } }: { known: Cluster }) {
   );
 }
 
-/** One for each partition. */
+/** Draws one cell per partition. */
 function Cells({ count, taken }: { count: number; taken: number }) {
   return (
     <span class="cells" aria-hidden="true">

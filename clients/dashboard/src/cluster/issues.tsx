@@ -1,4 +1,4 @@
-/** What is wrong, and what to do about it, in the words of the cluster itself. */
+/** Issues panel: the problems that the cluster reports, and their remedies. */
 
 import type { Issue } from "kotoba-client";
 import { WarningIcon } from "../icons.js";

@@ -1,4 +1,4 @@
-/** API keys: who may come in. For administrators. */
+/** API key administration. */
 
 import { signal, useSignal } from "@preact/signals";
 import type { CreatedKey, Key, KeyRole, KeysAnswer } from "kotoba-client";
@@ -6,7 +6,7 @@ import { useEffect } from "preact/hooks";
 import { apiKey, client, useKey } from "../client.js";
 import { Command, Confirm } from "../parts.js";
 
-/** Shown once. Until somebody has kept it the page stays, also where it needs this key by now. */
+/** A new key, shown only once. It blocks the sign-in page until the user confirms saving it. */
 export const madeKey = signal<CreatedKey>();
 
 const ROLES: readonly KeyRole[] = ["reader", "writer", "admin"];
@@ -27,7 +27,7 @@ export function Keys() {
     madeKey.value = (await client.request("POST", "/v1/keys", {
       body: { name, role },
     })) as CreatedKey;
-    // With the first one the cluster is closed: this page needs it, too.
+    // The first key enables authentication, so this page cannot list keys without it.
     if (apiKey === undefined) return;
     await list();
   };

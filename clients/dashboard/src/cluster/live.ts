@@ -1,4 +1,4 @@
-/** The cluster as it is now: asked for each second, and at once when something happens. */
+/** Live cluster state, polled every second and refreshed immediately on cluster events. */
 
 import { batch, computed, signal } from "@preact/signals";
 import {
@@ -18,7 +18,7 @@ import { apiKey, client, onTrouble } from "../client.js";
 
 const EVERY_MS = 1_000;
 const EXAMINED_EVERY_MS = 4_000;
-/** Longer than it takes a node to answer, shorter than somebody waits. */
+/** Poll timeout: longer than a normal response, but short enough to show a failure promptly. */
 const PATIENCE_MS = 2_500;
 const HANDOVER_MS = 900;
 const HAPPENED_MAX = 200;
@@ -27,15 +27,15 @@ export interface Cluster {
   readonly status: ClusterStatus;
   readonly members: readonly ListedMember[];
   readonly partitions: readonly Partition[];
-  /** Of these partitions, those that have had no leader for a while: to hand one over takes a moment. */
+  /** Partitions that have been leaderless for longer than a leader transfer takes. */
   readonly leaderless: readonly Partition[];
 }
 
-/** Undefined until somebody has answered for the first time. */
+/** Undefined until the first response. */
 export const cluster = signal<Cluster>();
-/** When it was so: milliseconds, as of {@link clock}. */
+/** The time of the last successful poll, in milliseconds, comparable to {@link clock}. */
 export const seenAt = signal(0);
-/** What is wrong, as its members say: the worst first. */
+/** The issues that the servers report, most severe first. */
 export const issues = signal<readonly Issue[]>([]);
 export const isMovingPaused = computed(() =>
   issues.value.some(({ code }) => code === "rebalancing_paused"),
@@ -43,14 +43,14 @@ export const isMovingPaused = computed(() =>
 export const clock = signal(Date.now());
 export const isLost = signal(false);
 export const wantsKey = signal(false);
-/** Newest first; for as long as the page is open. */
+/** Cluster events since the page was opened, newest first. */
 export const happened = signal<readonly ClusterEvent[]>([]);
 
 export const refresh = oneAtATime(look);
-/** Slower: all members are asked how they are, also those that are dead. */
+/** Refreshes the issues. This is slower because it queries every server, including dead ones. */
 export const examine = oneAtATime(lookCloser);
 
-/** Who calls while it is under way has it done once more. */
+/** Serializes calls to `act`. Calls made while it is running cause one more run. */
 function oneAtATime(act: () => Promise<void>): () => Promise<void> {
   let isBusy = false;
   let isAsked = false;
@@ -91,7 +91,7 @@ async function read(): Promise<Cluster> {
   return { status, members: members.members, partitions: partitions.partitions, leaderless };
 }
 
-/** Since when partitions have no leader. */
+/** The time at which each leaderless partition was first seen without a leader. */
 let since: ReadonlyMap<number, number> = new Map();
 
 function lastingly(leaderless: readonly Partition[]): Partition[] {
@@ -106,11 +106,11 @@ async function lookCloser(): Promise<void> {
     const answer = (await asked.request("GET", "/v1/issues")) as IssuesAnswer;
     issues.value = answer.issues;
   } catch (error) {
-    if (!(error instanceof KotobaError)) throw error; // look() says that nobody answers
+    if (!(error instanceof KotobaError)) throw error; // look() reports connection failures
   }
 }
 
-/** Something has happened in the cluster: it is seen at once, and then looked at. */
+/** Applies a cluster event to the local state immediately, then refreshes from the cluster. */
 export function note(event: ClusterEvent): void {
   happened.value = [event, ...happened.value].slice(0, HAPPENED_MAX);
   if (cluster.value !== undefined) cluster.value = after(event, cluster.value);
@@ -153,7 +153,7 @@ export function watchCluster(): void {
   document.addEventListener("visibilitychange", () => void refresh());
 }
 
-/** Whether this page may do what only administrators may, as far as it is known. */
+/** True if this page is known to have administrator rights. */
 export const isAdmin = signal(apiKey === undefined);
 
 export async function findRole(): Promise<void> {

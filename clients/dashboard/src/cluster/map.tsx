@@ -1,4 +1,4 @@
-/** Members in their zones, and where each partition lives. */
+/** Replica placement map: servers by zone, and the partitions on each. */
 
 import type { ListedMember, Partition } from "kotoba-client";
 import { number } from "../parts.js";

@@ -1,4 +1,4 @@
-/** One member: what has become of it, and what to do. */
+/** Panel for one server: its state, recent events, advice and actions. */
 
 import { useSignal } from "@preact/signals";
 import type { ListedMember } from "kotoba-client";
@@ -56,7 +56,7 @@ export function MemberPanel({ member }: { member: ListedMember }) {
 
 function Advice({ member }: { member: ListedMember }) {
   const { node_id, address } = member;
-  // That it is silent is what this panel is about.
+  // The panel already shows that the server is unresponsive.
   const others = issues.value.filter(
     ({ code, nodes }) => code !== "member_silent" && nodes.includes(node_id),
   );
@@ -76,7 +76,7 @@ function Advice({ member }: { member: ListedMember }) {
   );
 }
 
-/** One address is enough: its owner knows the others. */
+/** Builds the command that starts a server. One peer is enough to discover the others. */
 export function startCommand(
   node: string,
   address: string,

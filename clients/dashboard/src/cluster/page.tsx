@@ -1,4 +1,4 @@
-/** The cluster as what it is: its members, what they have, what they do, and what happened to them. */
+/** Cluster page: servers, replica placement, write rates and recent events. */
 
 import { signal, useSignal } from "@preact/signals";
 import type { ListedMember, Partition } from "kotoba-client";
@@ -54,7 +54,7 @@ export function ClusterPage() {
 
 const isAdding = signal(false);
 
-/** For the band above. */
+/** Administrator actions, shown in the health banner. */
 export function ClusterActions() {
   const isPaused = isMovingPaused.value;
   const pause = async (): Promise<void> => {
@@ -78,7 +78,7 @@ export function ClusterActions() {
   );
 }
 
-/** What there is to say before the map. */
+/** Notices shown above the placement map. */
 function Notes({ known: { members } }: { known: Cluster }) {
   return (
     <div class="notes">
@@ -144,7 +144,7 @@ function PartitionCard({ partition }: { partition: Partition | undefined }) {
   );
 }
 
-/** This member knows it of the partitions that it has. */
+/** Formats a log index. A server knows it only for the partitions that it hosts. */
 function entriesText(entries: number | null): string {
   return entries ? number(entries) : "–";
 }

@@ -1,4 +1,4 @@
-/** Beside both pages: what has become of a member, or all that is wrong. */
+/** Side panel on both pages, showing either one server or the list of issues. */
 
 import type { ListedMember } from "kotoba-client";
 import { IssuesPanel } from "./issues.js";
@@ -16,7 +16,7 @@ export function isPanelOpen(): boolean {
   return shown.value === "issues" || shownMember() !== undefined;
 }
 
-/** As it is by now. */
+/** Returns the current state of the selected server. */
 function shownMember(): ListedMember | undefined {
   const subject = shown.value;
   if (subject === undefined || subject === "issues") return undefined;

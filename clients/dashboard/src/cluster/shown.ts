@@ -1,5 +1,5 @@
 import { signal } from "@preact/signals";
 import type { ListedMember } from "kotoba-client";
 
-/** What the cluster's panel tells of: a member, or all that is wrong. */
+/** The subject of the cluster side panel: one server, or the list of issues. */
 export const shown = signal<Pick<ListedMember, "member_id"> | "issues">();

@@ -1,4 +1,4 @@
-/** Events as sentences; what happened many times at once is one of them. */
+/** Formats cluster events as sentences, merging bursts of similar events. */
 
 import type { ClusterEvent, ClusterEventType } from "kotoba-client";
 
@@ -45,7 +45,7 @@ const TROUBLE: readonly ClusterEventType[] = [
   "BackupFailed",
 ];
 
-/** Newest first, as `events` are. */
+/** Returns the sentences newest first, in the same order as `events`. */
 export function sayEvents(events: readonly ClusterEvent[]): Said[] {
   const groups: ClusterEvent[][] = [];
   for (const event of events) {
@@ -65,7 +65,7 @@ export function sayEvents(events: readonly ClusterEvent[]): Said[] {
   });
 }
 
-/** Only where there are very many of them does it not matter which. */
+/** Only frequent event types are merged, since their individual details matter little. */
 function belongTogether(one: ClusterEvent, other: ClusterEvent): boolean {
   if (one.type === "BackupFinished") return other.type === one.type;
   return (

@@ -1,18 +1,18 @@
-/** Is it well? In one sentence, and another one that says what that means. */
+/** Health summary: reduces the cluster state to a headline and an explanation. */
 
 import type { Issue, IssueCode, ListedMember, Partition } from "kotoba-client";
 import type { Cluster } from "./live.js";
 
 export interface Verdict {
-  /** `worry`: it goes on, but somebody should see to it. `stopped`: it does not. */
+  /** `worry`: the cluster works but needs attention. `stopped`: some or all of it does not. */
   readonly tone: "well" | "worry" | "stopped";
   readonly title: string;
   readonly text: string;
-  /** Whom alone it is about. */
+  /** The affected server, if there is exactly one. */
   readonly member?: ListedMember | undefined;
 }
 
-/** What {@link Cluster} shows sooner. */
+/** Issues that the polled {@link Cluster} state reveals sooner. */
 const SEEN_ANYWAY: readonly IssueCode[] = ["no_cluster_leader", "partition_without_leader"];
 
 export function verdictOf(cluster: Cluster, issues: readonly Issue[]): Verdict {
@@ -57,7 +57,7 @@ export function isSilent({ heard, state }: ListedMember): boolean {
   return heard !== "active" && state !== "removed";
 }
 
-/** Who would lead it if all were well. */
+/** Returns the partition's preferred leader. */
 export function homeOf({ preferred, leader }: Partition): string | null {
   return preferred[0] ?? leader;
 }
@@ -116,7 +116,7 @@ function silentOnes({ partitions }: Cluster, silent: readonly ListedMember[]): V
   };
 }
 
-/** How many more of its voters may fail. */
+/** Returns how many more voters the partition can lose and keep its quorum. */
 function spareOf({ replicas }: Partition, gone: ReadonlySet<string>): number {
   const voters = replicas.filter(({ role }) => role !== "learner");
   const left = voters.filter(({ node_id }) => !gone.has(node_id)).length;
@@ -144,7 +144,7 @@ function list(names: readonly string[], word = "and"): string {
   return names.length < 2 ? last : `${names.slice(0, -1).join(", ")} ${word} ${last}`;
 }
 
-/** From one that begins and ends in the middle of something. */
+/** Turns a fragment into a sentence, with a capital letter and a full stop. */
 export function sentence(text: string): string {
   return `${text.charAt(0).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`;
 }

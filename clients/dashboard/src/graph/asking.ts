@@ -1,4 +1,4 @@
-/** From a query in the box to its answer: rows, and a picture of them. */
+/** Query execution: runs the query box's text and stores the result rows and their graph. */
 
 import { batch, signal } from "@preact/signals";
 import {
@@ -23,7 +23,7 @@ import { remember } from "./history.js";
 import { lineOf } from "./json.js";
 import { isEdge } from "./names.js";
 
-/** So many neighbours come by a double click. */
+/** The maximum number of neighbours that a double click adds. */
 const NEIGHBOURS_MAX = 60;
 
 export interface Answer {
@@ -32,7 +32,7 @@ export interface Answer {
   readonly cursor: string | null;
   readonly truncated: boolean;
   readonly statistics: Statistics;
-  /** Of nodes that the rows only name by their CIDs. */
+  /** Nodes that the rows reference only by CID. */
   readonly known: ReadonlyMap<string, Node>;
 }
 
@@ -41,26 +41,26 @@ export type View = "picture" | "table" | "plan" | "json";
 export interface Mistake {
   readonly where?: string | undefined;
   readonly why: string;
-  /** In the text of a statement, from 1. */
+  /** The 1-based position in the statement. */
   readonly place?: { readonly line: number; readonly column: number } | undefined;
 }
 
 export const text = signal("");
-/** What the text asks, in words, where somebody has said it so. */
+/** A plain-language description of the query, if it has one. */
 export const question = signal<string>();
 export const answer = signal<Answer>();
-/** In its place, where a statement of Cypher was asked. */
+/** The result of a Cypher statement, set instead of `answer`. */
 export const table = signal<Table>();
-/** What came of a write. */
+/** The type of the last write operation. */
 export const written = signal<string>();
 export const mistakes = signal<readonly Mistake[]>([]);
 export const view = signal<View>("picture");
 export const asking = signal<AbortController>();
 
-/** Whether the last answer had no picture. What comes after it may have one. */
+/** True if the last result had no graph view. The next result may switch back to it. */
 let wasPictureless = false;
 
-/** Have the query in the box, and run it. */
+/** Puts the query into the query box and runs it. */
 export function ask(query: object | string, words?: string): Promise<void> {
   text.value = typeof query === "string" ? query : lineOf(query);
   question.value = words;
@@ -88,7 +88,7 @@ export async function run(): Promise<void> {
 async function state(statement: string, signal: AbortSignal): Promise<void> {
   const rows = await client.using({ signal }).cypher(statement);
   const entities = entitiesIn(rows);
-  // Who asks for edges wants these, and not all others between their ends too.
+  // If the result contains edges, show only those, not all edges between their end nodes.
   const graph = await graphOfEntities(entities, { joined: !entities.some(isEdge) });
   if (signal.aborted) return;
   batch(() => {
@@ -98,7 +98,7 @@ async function state(statement: string, signal: AbortSignal): Promise<void> {
     const isDrawn = rows.columns.every((column) => rows.some((row) => hasEntities(row[column])));
     show(rows.plan ? "plan" : isDrawn && entities.length ? undefined : "table");
   });
-  // The feed does not say which labels a node had before.
+  // The changefeed does not report a node's previous labels.
   const { labels_added, labels_removed, indexes_added, indexes_removed } = rows.statistics;
   if (labels_added + labels_removed + indexes_added + indexes_removed) void countAll();
 }
@@ -107,7 +107,7 @@ function hasEntities(value: unknown): boolean {
   return entitiesIn([value]).length > 0;
 }
 
-/** The view that an answer without a picture needs; else the one that somebody has chosen. */
+/** Switches to the view that a result without a graph needs, or else keeps the user's choice. */
 function show(needed: View | undefined): void {
   if (needed !== undefined) view.value = needed;
   else if (wasPictureless && view.value !== "json") view.value = "picture";
@@ -144,7 +144,7 @@ async function read(query: Query, signal: AbortSignal): Promise<void> {
   });
 }
 
-/** The next page, under those that are there. */
+/** Fetches the next page and appends it to the result. */
 export async function more(): Promise<void> {
   const last = answer.peek();
   if (last?.cursor == null) return;
@@ -159,7 +159,7 @@ export async function more(): Promise<void> {
   if (graph !== undefined) extend(graph);
 }
 
-/** Add what is next to a node, or only what is by these edges. */
+/** Adds a node's neighbours to the graph view, optionally filtered by edge label and direction. */
 export async function expand(
   cid: string,
   { label, direction = "both" }: { readonly label?: string; readonly direction?: Direction } = {},
@@ -172,7 +172,7 @@ export async function expand(
   extend({ nodes: graph.nodes, edges: [...graph.edges, ...edges] });
 }
 
-/** Put a node into the picture, as it is found by its name. */
+/** Adds a node, such as a search result, to the graph view and selects it. */
 export async function reveal(node: Node): Promise<void> {
   if (!drawing.peek().nodes.has(node.cid)) {
     const known = [...drawing.peek().nodes.values()];

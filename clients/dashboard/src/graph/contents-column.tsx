@@ -1,4 +1,4 @@
-/** What is in it: labels with their counts. A click shows some. */
+/** Sidebar with labels, their counts, and indexes. Clicking a label shows a sample. */
 
 import type { Index } from "kotoba-client";
 import { number } from "../parts.js";

@@ -1,4 +1,4 @@
-/** What is in the graph: labels with their counts, which follow the changes. */
+/** Node and edge counts per label, kept up to date from the changefeed. */
 
 import { batch, computed, signal } from "@preact/signals";
 import type { Change, Index } from "kotoba-client";
@@ -6,11 +6,11 @@ import { client } from "../client.js";
 import { introduce } from "./looks.js";
 import { learnNaming } from "./names.js";
 
-/** Of so many labels so many nodes are looked at, for what names them. */
+/** How many labels, and nodes per label, are sampled to find the display name property. */
 const SAMPLED_LABELS_MAX = 12;
 const SAMPLED_NODES = 20;
 
-/** No object: a label may be called `constructor`. */
+/** A Map rather than an object, because a label may be named `constructor`. */
 type Counts = ReadonlyMap<string, number>;
 
 const nodeCounts = signal<Counts>();
@@ -18,7 +18,7 @@ const edgeCounts = signal<Counts>();
 export const nodeTotal = signal<number>();
 export const indexes = signal<readonly Index[]>([]);
 
-/** Largest first; undefined until they are counted. */
+/** Sorted by descending count. Undefined until the first count completes. */
 export const nodeLabels = computed(() => sorted(nodeCounts.value));
 export const edgeLabels = computed(() => sorted(edgeCounts.value));
 export const edgeTotal = computed(() =>
@@ -26,9 +26,9 @@ export const edgeTotal = computed(() =>
 );
 export const isEmpty = computed(() => nodeTotal.value === 0);
 
-/** Changes that come while counting is under way are counted after it. */
+/** Changes received during a count. They are applied after it. */
 let waiting: Change[] | undefined;
-/** What was written until then is in the counts; its events may still be on their way. */
+/** The snapshot timestamp of the counts. Events up to it may still arrive and are ignored. */
 let countedAt = "";
 
 export async function countAll(): Promise<void> {
@@ -42,7 +42,7 @@ export async function countAll(): Promise<void> {
       client.indexes(),
       ...[...countsOf(nodes).keys()].slice(0, SAMPLED_LABELS_MAX).map(findNaming),
     ]);
-    // The rarest of them are what the others hang on: they have the first colours.
+    // The rarest labels tend to be hubs, so they get the first colours.
     introduce([...countsOf(nodes).keys()].reverse());
     batch(() => {
       nodeCounts.value = countsOf(nodes);
@@ -63,7 +63,7 @@ async function findNaming(label: string): Promise<void> {
   learnNaming(label, await client.findNodes([label]).page({ limit: SAMPLED_NODES }));
 }
 
-/** Creations and deletions; which labels a node had before an update its event does not say. */
+/** Applies creations and deletions. Update events lack the previous labels and are ignored. */
 export function recount(changes: readonly Change[]): void {
   if (waiting !== undefined) {
     waiting.push(...changes);

@@ -1,4 +1,4 @@
-/** What a Cypher statement answers: its rows, and its plan. */
+/** Result table and query plan of a Cypher statement. */
 
 import { useSignal } from "@preact/signals";
 import { isEdge, isNode, isPath, type Path, type PlanStep, type Table } from "kotoba-client";
@@ -11,7 +11,7 @@ import { lineOf, temporalText } from "./json.js";
 import { EdgeSymbol } from "./looks.js";
 import { More, NodeButton, ROWS } from "./table.js";
 
-/** Of a list in a cell; the JSON has all. */
+/** The maximum number of list items in a cell. The JSON view shows all of them. */
 const ITEMS_MAX = 20;
 
 export function CypherTable({ table }: { table: Table }) {
@@ -106,7 +106,7 @@ function Walk({ path: { nodes, edges } }: { path: Path }) {
   );
 }
 
-/** Rows flow upwards, along lines that are as thick as they are many. */
+/** The plan tree. Rows flow upwards, and line thickness reflects the row count. */
 export function Plan({ plan }: { plan: PlanStep }) {
   return (
     <div class="plan" tabIndex={0} role="region" aria-label="The plan">

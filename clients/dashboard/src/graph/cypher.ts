@@ -1,9 +1,9 @@
-/** Cypher for people: which text is some, its colours, and what is in its answer. */
+/** Cypher support: detection, syntax highlighting and result inspection. */
 
 import { type Entity, isEdge, isNode, isPath, type Table } from "kotoba-client";
 import type { Token } from "./json.js";
 
-/** No statement begins as JSON does. */
+/** Distinguishes Cypher from JSON by the first character. */
 export function isCypher(text: string): boolean {
   return /^\s*[^\s{["]/.test(text);
 }
@@ -28,12 +28,12 @@ function kindOf(token: string): Token["kind"] {
   return KEYWORDS.has(token.toLowerCase()) ? "keyword" : "other";
 }
 
-/** A label, a type or a property, as it may stand in a statement. */
+/** Quotes a label, type or property name for use in a statement, if necessary. */
 export function quoted(name: string): string {
   return /^[\p{L}_][\p{L}\d_]*$/u.test(name) ? name : `\`${name.replaceAll("`", "``")}\``;
 }
 
-/** The nodes and edges in these values, however deep in lists and maps; each once. */
+/** Returns the distinct nodes and edges in these values, at any depth of lists and maps. */
 export function entitiesIn(values: readonly unknown[]): Entity[] {
   const found = new Map<string, Entity>();
   const look = (value: unknown): void => {
@@ -46,7 +46,7 @@ export function entitiesIn(values: readonly unknown[]): Entity[] {
   return [...found.values()];
 }
 
-/** `2 nodes created, 1 property set`; empty where nothing was changed. */
+/** Summarizes the changes, as in `2 nodes created, 1 property set`. Empty if there are none. */
 export function changesOf({ statistics }: Table): string {
   const { scanned, elapsed_ms, consistency, ...changes } = statistics;
   return Object.entries(changes)

@@ -1,4 +1,4 @@
-/** What is known of the selected node beyond what is drawn: all its edges, and where it lives. */
+/** Details of the selected node: all its edges and its partition. */
 
 import { effect, signal } from "@preact/signals";
 import { type Edge, KotobaError, type Node, type PartitionOfKey } from "kotoba-client";
@@ -6,7 +6,7 @@ import { client } from "../client.js";
 import { selectedEntity } from "./drawing.js";
 import { isEdge } from "./names.js";
 
-/** More are counted as "1,000+". */
+/** Larger counts are shown as "1,000+". */
 const EDGES_MAX = 1_000;
 
 export interface Details {
@@ -39,6 +39,6 @@ export async function load(cid: string): Promise<void> {
     ]);
     details.value = { cid, edges, hasMore: edges.cursor !== null, place };
   } catch (error) {
-    if (!(error instanceof KotobaError)) throw error; // the health says what is wrong
+    if (!(error instanceof KotobaError)) throw error; // the health banner reports it
   }
 }

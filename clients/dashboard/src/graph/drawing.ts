@@ -1,21 +1,21 @@
-/** What the picture shows, and what is selected in it. */
+/** State of the graph view: the displayed nodes and edges, and the selection. */
 
 import { computed, signal } from "@preact/signals";
 import type { Change, Edge, Entity, Graph, Node } from "kotoba-client";
 import { isEdge } from "./names.js";
 
-/** More than these nobody can tell apart. */
+/** The maximum number of nodes to draw. More would be illegible. */
 export const DRAWN_MAX = 2_000;
 
 export interface Drawing {
   readonly nodes: ReadonlyMap<string, Node>;
   readonly edges: ReadonlyMap<string, Edge>;
-  /** Another number: all places are found anew. The same: what is there stays where it is. */
+  /** A new value triggers a full layout. Otherwise existing nodes keep their positions. */
   readonly edition: number;
 }
 
 export const drawing = signal<Drawing>({ nodes: new Map(), edges: new Map(), edition: 0 });
-/** The CID of a node or an edge. */
+/** The CID of the selected node or edge. */
 export const selected = signal<string>();
 
 export const selectedEntity = computed<Entity | undefined>(() => {
@@ -24,7 +24,7 @@ export const selectedEntity = computed<Entity | undefined>(() => {
   return nodes.get(cid) ?? edges.get(cid);
 });
 
-/** Another picture; what is selected stays, if it is in it. */
+/** Replaces the displayed graph. The selection is kept if it is still present. */
 export function draw(graph: Graph): void {
   const nodes = byCid(graph.nodes.slice(0, DRAWN_MAX));
   const { edition } = drawing.peek();
@@ -32,7 +32,7 @@ export function draw(graph: Graph): void {
   if (selectedEntity.peek() === undefined) selected.value = undefined;
 }
 
-/** More of it; what is there stays where it is. */
+/** Adds to the displayed graph without moving existing nodes. */
 export function extend(graph: Graph): void {
   const known = drawing.peek();
   const nodes = new Map([...known.nodes, ...byCid(graph.nodes)].slice(0, DRAWN_MAX));
@@ -48,7 +48,7 @@ export function remove(cid: string): void {
   if (selected.peek() === cid) selected.value = undefined;
 }
 
-/** Show an entity as it is by now. */
+/** Replaces a displayed entity with its current version. */
 export function renew(entity: Entity): void {
   const { nodes, edges, edition } = drawing.peek();
   drawing.value = isEdge(entity)
@@ -56,7 +56,7 @@ export function renew(entity: Entity): void {
     : { nodes: new Map(nodes).set(entity.cid, entity), edges, edition };
 }
 
-/** Keep the picture true to what was written, with the new edges between its nodes. */
+/** Applies changefeed events to the displayed graph, including new edges between its nodes. */
 export function follow(changes: readonly Change[]): void {
   const known = drawing.peek();
   const joining = changes.flatMap(({ op, entity }) =>
@@ -84,7 +84,7 @@ function byCid<One extends Entity>(entities: readonly One[]): Map<string, One> {
   return new Map(entities.map((one) => [one.cid, one]));
 }
 
-/** An edge is drawn where both of its ends are. */
+/** Returns the edges that have both end nodes in `nodes`. */
 function within(nodes: ReadonlyMap<string, Node>, edges: readonly Edge[]): Map<string, Edge> {
   return byCid(edges.filter((edge) => nodes.has(edge.source_cid) && nodes.has(edge.target_cid)));
 }

@@ -1,4 +1,4 @@
-/** Changes the labels and properties of a node, or the properties of an edge. */
+/** Editor for a node's labels and properties, or an edge's properties. */
 
 import { useSignal } from "@preact/signals";
 import { type Entity, KotobaError, PreconditionFailed, type Value } from "kotoba-client";
@@ -17,7 +17,7 @@ interface Field {
 }
 
 export function Editor({ entity: newest, onDone }: { entity: Entity; onDone: () => void }) {
-  // The version that the fields were filled from: to name a later one would undo what it changed.
+  // Keep the version that filled the form. Saving against a later one would undo its changes.
   const entity = useSignal(newest).value;
   const fields = useSignal<readonly Field[]>(fieldsOf(entity));
   const labels = useSignal(isEdge(entity) ? "" : entity.labels.join(", "));
@@ -118,7 +118,7 @@ function newField(fields: readonly Field[]): Field {
   return { id: Math.max(-1, ...fields.map(({ id }) => id)) + 1, name: "", value: "" };
 }
 
-/** A text stands for itself, unless it would be read as something else, or lose its line ends. */
+/** Shows a string unquoted, unless it would parse as another type or lose its line breaks. */
 function fieldText(value: unknown): string {
   return typeof value === "string" && valueOf(value) === value && !/[\r\n]/.test(value)
     ? value
@@ -133,7 +133,7 @@ function valueOf(text: string): Value {
   }
 }
 
-/** Only what is other than before; what was taken out is null. */
+/** Writes only the changed properties. Removed ones are sent as null. */
 async function write(entity: Entity, fields: readonly Field[], labels: string): Promise<void> {
   const wanted = new Map(
     fields.filter(({ name }) => name).map(({ name, value }) => [name, valueOf(value)]),
@@ -152,7 +152,7 @@ async function write(entity: Entity, fields: readonly Field[], labels: string): 
     renew(await client.getEdge(entity.cid, { source: entity.source_cid }));
     return;
   }
-  const isRelabelled = labels !== entity.labels.join(", "); // a label may have a comma in it
+  const isRelabelled = labels !== entity.labels.join(", "); // a label may contain a comma
   const named = labels
     .split(",")
     .map((label) => label.trim())

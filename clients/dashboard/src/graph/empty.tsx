@@ -1,4 +1,4 @@
-/** Where there is nothing yet: three ways to begin. */
+/** Empty state of the graph page, with three ways to add data. */
 
 import { useSignal } from "@preact/signals";
 import { Command } from "../parts.js";

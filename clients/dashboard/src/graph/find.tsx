@@ -1,4 +1,4 @@
-/** Find a node by how it is called. */
+/** Search box that finds a node by name. */
 
 import { useSignal } from "@preact/signals";
 import { KotobaError, type Node, type Where } from "kotoba-client";
@@ -99,7 +99,7 @@ export function Find() {
   );
 }
 
-/** Names that begin so come first, then those that have it within. */
+/** Returns prefix matches first, then substring matches. */
 async function findByName(text: string, signal: AbortSignal): Promise<Node[]> {
   const asked = client.using({ signal });
   const where = (op: "starts_with" | "contains"): Where => ({

@@ -1,4 +1,4 @@
-/** What there is to draw of an answer. */
+/** Converts query results into graphs to draw. */
 
 import type {
   Counted,
@@ -18,7 +18,7 @@ import { isEdge } from "./names.js";
 
 const EDGES_MAX = 5_000;
 
-/** Undefined where rows are numbers. */
+/** Returns the graph of a result, or undefined for counts. */
 export async function graphOf(query: Query, rows: readonly Row[]): Promise<Graph | undefined> {
   switch (query.kind) {
     case "count":
@@ -43,7 +43,7 @@ async function graphOfTraversal(
   return graph as unknown as Graph;
 }
 
-/** Edges with the nodes at their ends; nodes, where they are to be `joined`, with the edges between. */
+/** Adds the end nodes of edges and, if `joined`, the edges between the nodes. */
 export async function graphOfEntities(
   entities: readonly Entity[],
   { joined = true } = {},
@@ -74,7 +74,7 @@ export async function edgesAmong(nodes: readonly Node[], all: readonly Node[]): 
     .filter(({ source_cid, target_cid }) => have.has(source_cid) && have.has(target_cid));
 }
 
-/** Groups by `@source` and `@target` are CIDs. */
+/** Fetches the nodes of count groups that are CIDs, as with `@source` and `@target`. */
 export async function nodesCounted(rows: readonly Row[]): Promise<Node[]> {
   const groups = (rows as Counted[]).slice(0, 1_000).map(({ group }) => String(group ?? ""));
   const cids = groups.filter((group) => /^bafyrei[a-z2-7]{52}$/.test(group));

@@ -1,9 +1,9 @@
-/** The queries that were run with this browser, newest first. */
+/** Query history of this browser, newest first. */
 
 import { signal } from "@preact/signals";
 import { apiKey } from "../client.js";
 
-/** What was asked with a key is not for who comes without it: it goes when the key does. */
+/** Queries run with an API key are private to it, so they are cleared along with the key. */
 const kept = apiKey === undefined ? localStorage : sessionStorage;
 const HISTORY = "kotoba.history";
 const HISTORY_MAX = 30;

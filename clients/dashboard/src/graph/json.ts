@@ -1,10 +1,10 @@
-/** JSON for people: spaces where they help the eye, and what `JSON` would falsify kept. */
+/** JSON pretty-printing and highlighting. Preserves values that `JSON` would corrupt. */
 
 import { toJson } from "kotoba-client/json";
 
 const WIDTH = 88;
 
-/** On one line where it fits. */
+/** Formats a value, on one line if it fits. */
 export function textOf(value: unknown, indent = "", width = WIDTH): string {
   const line = lineOf(value);
   if (line.length + indent.length <= width || !isOpen(value)) return line;
@@ -29,7 +29,7 @@ export function lineOf(value: unknown): string {
 
 const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
 
-/** Of a date, a time or a duration, or a list of them; else undefined. */
+/** Formats a temporal value or a list of them. Returns undefined for other values. */
 export function temporalText(value: unknown): string | undefined {
   if (Array.isArray(value)) {
     const texts = value.map(temporalText);
@@ -55,7 +55,7 @@ export interface Token {
 
 const TOKEN = /"(?:[^"\\]|\\.)*"?(\s*:)?|[^"]+/g;
 
-/** For colours. */
+/** Tokenizes JSON for syntax highlighting. */
 export function tokensOf(json: string): Token[] {
   return [...json.matchAll(TOKEN)].map(([text, colon]) => ({
     kind: text.startsWith('"') ? (colon ? "name" : "text") : "other",

@@ -1,9 +1,9 @@
-/** How a label looks, everywhere: a colour and a shape that say the same; lines of edges. */
+/** Label styles: a colour and shape for each node label, a dash pattern for each edge label. */
 
 import { signal } from "@preact/signals";
 import { colours } from "../theme.js";
 
-/** As Cytoscape calls them, with the same in a box of 12 by 12. */
+/** Cytoscape shape names, each with an equivalent SVG path in a 12 by 12 box. */
 const SHAPES = [
   { name: "ellipse", path: "M6 1.2a4.8 4.8 0 1 0 0 9.6a4.8 4.8 0 1 0 0-9.6z" },
   {
@@ -16,7 +16,7 @@ const SHAPES = [
   { name: "hexagon", path: "M3.2 1.2h5.6L11.6 6l-2.8 4.8H3.2L.4 6z" },
 ] as const;
 
-/** Dashes and gaps; an empty one is a whole line. */
+/** Dash and gap lengths. An empty pattern is a solid line. */
 const DASHES: readonly (readonly number[])[] = [
   [],
   [2, 2.5],
@@ -32,7 +32,7 @@ export interface Look {
   readonly path: string;
 }
 
-/** Labels get what is left in the order in which they come, and keep it. */
+/** Labels are assigned styles in order of first appearance, and keep them. */
 const nodeLabels: string[] = [];
 const edgeLabels = signal<readonly string[]>([]);
 
@@ -48,12 +48,12 @@ function placeOfEdge(label: string): number {
   return edgeLabels.value.length - 1;
 }
 
-/** The edges that a first picture is full of have a whole line. */
+/** Assigns the solid line to this label, which dominates the initial graph. */
 export function drawPlainly(label: string): void {
   edgeLabels.value = [label, ...edgeLabels.value.filter((one) => one !== label)];
 }
 
-/** Give them their looks, before anything is drawn. */
+/** Assigns styles to these labels before anything is drawn. */
 export function introduce(labels: readonly string[]): void {
   labels.forEach(placeOfNode);
 }
@@ -65,7 +65,7 @@ export function lookOf(label: string | undefined): Look {
 
 export function lookAt(place: number): Look {
   const all = colours().labels;
-  // Where there are more labels than colours, the same colour has another shape.
+  // With more labels than colours, a reused colour gets a different shape.
   const shape = SHAPES[(place + Math.floor(place / all.length)) % SHAPES.length] ?? SHAPES[0];
   const colour = all[place % all.length] ?? colours().text;
   return { colour, shape: shape.name, path: shape.path };

@@ -1,15 +1,15 @@
-/** What people call a node: never by its CID, where it has a name. */
+/** Display names of nodes. The CID is used only if no property is suitable. */
 
 import type { Edge, Entity, Node } from "kotoba-client";
 
-/** Properties that are likely to be a name, the best first. */
+/** Common name properties, in order of preference. */
 const USUAL = ["name", "title", "label", "username", "email"];
-/** As `Name`, `first_name` or `movieTitle`. */
+/** Matches properties such as `Name`, `first_name` or `movieTitle`. */
 const NAME_LIKE = /(name|title)$/i;
-/** A longer text describes a node, and does not name it. */
+/** Longer strings are treated as descriptions, not names. */
 const NAME_LENGTH_MAX = 60;
 
-/** What names the nodes of a label, as far as some of them have shown. */
+/** The name property of each label, inferred from a sample of its nodes. */
 const learned = new Map<string, string>();
 
 export function nameOf(node: Node): string {
@@ -17,24 +17,24 @@ export function nameOf(node: Node): string {
   return property === undefined ? shortCid(node.cid) : String(node.properties[property]);
 }
 
-/** The property that names this node. */
+/** Returns the property that holds this node's display name. */
 export function namingOf(node: Node): string | undefined {
   const likely = [...USUAL, ...node.labels.flatMap((label) => learned.get(label) ?? [])];
   return likely.find((property) => isName(node.properties[property])) ?? mostTelling([node]);
 }
 
-/** Where to look for a name. */
+/** Returns the properties to search for a name. */
 export function namings(): string[] {
   return [...new Set([...USUAL, ...learned.values()])];
 }
 
-/** People's own files call their columns as they like. */
+/** Infers a label's name property from a sample, because imported columns have arbitrary names. */
 export function learnNaming(label: string, some: readonly Node[]): void {
   const property = mostTelling(some);
   if (property !== undefined) learned.set(label, property);
 }
 
-/** The property that tells most of these nodes apart. */
+/** Returns the property that best distinguishes these nodes. */
 function mostTelling(nodes: readonly Node[]): string | undefined {
   const all = new Set(nodes.flatMap(({ properties }) => Object.keys(properties)));
   let best: { property?: string; worth: number } = { worth: 0 };
@@ -46,7 +46,7 @@ function mostTelling(nodes: readonly Node[]): string | undefined {
   return best.property;
 }
 
-/** Words say more than ids, and ids more than dates and amounts. */
+/** Scores a value as a name: words rank above ids, and ids above dates and amounts. */
 function worthOf(property: string, value: string | number): number {
   const text = String(value);
   if (NAME_LIKE.test(property)) return 8;

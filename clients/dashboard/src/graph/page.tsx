@@ -1,4 +1,4 @@
-/** The graph: what is in it, a query, its answer, and what is selected. */
+/** Graph page: label sidebar, query box, result and selection panel. */
 
 import { useEffect } from "preact/hooks";
 import { ClusterPanel, isPanelOpen } from "../cluster/panel.js";
@@ -72,7 +72,7 @@ function AnswerPart() {
             {textOf(rows)}
           </pre>
         )}
-        {/* Stays while others are looked at: it has places that somebody knows by now. */}
+        {/* Stays mounted behind the other views, to preserve the layout. */}
         <div class="holder" hidden={isNothing || view.value !== "picture"}>
           <Picture />
         </div>

@@ -1,4 +1,4 @@
-/** The box for queries: what can be asked, what is wrong with it, and what was asked before. */
+/** Query editor, with error messages, examples and history. */
 
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
@@ -82,7 +82,7 @@ export function QueryBox() {
   );
 }
 
-/** The same text below the field, whose own is invisible. */
+/** Highlighted copy of the JSON, drawn behind the textarea, whose own text is transparent. */
 function Coloured({ json }: { json: string }) {
   const labels = new Set(nodeLabels.value?.map(([label]) => JSON.stringify(label)));
   return (
@@ -96,7 +96,7 @@ function Coloured({ json }: { json: string }) {
   );
 }
 
-/** As that; the word at which a mistake is has a line below it. */
+/** Like {@link Coloured}, for Cypher. The token at an error position is underlined. */
 function Statement({ text }: { text: string }) {
   const place = mistakes.value[0]?.place;
   const wrong = place && offsetOf(text, place.line, place.column);
@@ -117,7 +117,7 @@ function Statement({ text }: { text: string }) {
   );
 }
 
-/** A column counts characters, of which some take two places in a string. */
+/** Converts a position to a string offset. Columns count code points, not UTF-16 units. */
 function offsetOf(text: string, line: number, column: number): number {
   const lines = text.split("\n");
   const before = [...(lines[line - 1] ?? "")].slice(0, column - 1).join("");

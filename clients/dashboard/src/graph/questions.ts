@@ -1,4 +1,4 @@
-/** Questions that run here and now: made from the labels and the nodes that there are. */
+/** Initial query and suggested queries, built from the labels and nodes in the graph. */
 
 import { signal } from "@preact/signals";
 import type { Node, NodeRef } from "kotoba-client";
@@ -15,11 +15,11 @@ export interface Question {
   readonly query: object;
 }
 
-/** A graph of so many nodes is shown as a whole. */
+/** A graph with at most this many nodes is shown in full. */
 const WHOLE_MAX = 60;
-/** Edges of a label that are looked at for a first picture. */
+/** Edge labels with more edges than this are not considered for the initial view. */
 const GROUPED_MAX = 10_000;
-/** A node with so many edges makes a picture that says something. */
+/** The preferred degree of the node at the centre of the initial view. */
 const FRIENDS = 14;
 const SAMPLE = 60;
 const LOOK_MS = 2_000;
@@ -28,15 +28,15 @@ const FIRST_WRITE = '{"op": "create_node", "labels": ["Person"], "properties": {
 export const questions = signal<readonly Question[]>([]);
 
 /**
- * Until somebody asks or selects something: the first picture, and another one each time that the
- * nodes or the edges have doubled, as they do while a first import is under way.
+ * Shows the initial view, and refreshes it whenever the node or edge count doubles, as during a
+ * first import. Stops once the user edits the query or selects something.
  */
 export async function beginByItself(): Promise<void> {
   let [own, before] = ["", { nodes: -1, edges: -1 }];
   while (text.peek() === own && selected.peek() === undefined) {
     const now = { nodes: nodeTotal.peek() ?? 0, edges: edgeTotal.peek() ?? 0 };
     if (now.nodes > 2 * before.nodes || now.edges > 2 * before.edges) {
-      if (before.nodes >= 0) await countAll(); // there may be indexes by now
+      if (before.nodes >= 0) await countAll(); // indexes may have been created since
       if (text.peek() !== own) return;
       own = await begin();
       before = now;
@@ -45,7 +45,7 @@ export async function beginByItself(): Promise<void> {
   }
 }
 
-/** A first picture, and what else could be asked. Returns the text that it has for the box. */
+/** Shows the initial view and builds the suggestions. Returns the query text. */
 export async function begin(): Promise<string> {
   if (isEmpty.peek()) {
     text.value = FIRST_WRITE;
@@ -61,7 +61,7 @@ export async function begin(): Promise<string> {
     centre === undefined
       ? [{ kind: "find_nodes", limit: WHOLE_MAX }, "What is in it?"]
       : [aroundQuery(centre.node, centre.label), `What is around ${nameOf(centre.node)}?`];
-  // Somebody may have been faster.
+  // The user may have entered a query in the meantime.
   if (text.peek() === before) await ask(query, words);
   questions.value = [
     ...pathQuestion(drawing.peek()),
@@ -70,7 +70,7 @@ export async function begin(): Promise<string> {
   return lineOf(query);
 }
 
-/** Some of the nodes with this label, and the edges between them. */
+/** Shows a sample of the nodes with this label, and the edges between them. */
 export function askForNodes(label: string): Promise<void> {
   return ask({ kind: "find_nodes", labels: [label], limit: SAMPLE }, `Some of ${label}`);
 }
@@ -79,7 +79,7 @@ export function askForEdges(label: string): Promise<void> {
   return ask({ kind: "find_edges", label, limit: SAMPLE }, `Some of ${label}`);
 }
 
-/** By its own key where it has one, which people can read. */
+/** Refers to a node by a unique key if it has one, which is more readable than a CID. */
 export function referenceTo(node: Node): NodeRef {
   for (const { label, properties, unique, state } of indexes.peek()) {
     if (!unique || state !== "ready" || !node.labels.includes(label)) continue;
@@ -102,7 +102,7 @@ function aroundQuery(node: Node, label: string): object {
   };
 }
 
-/** A node in the middle of things: of the edges that tie most together, one with some friends. */
+/** Picks a node of moderate degree, using the edge label with the most edges per target. */
 async function findCentre(): Promise<{ node: Node; label: string } | undefined> {
   const candidates = (edgeLabels.peek() ?? [])
     .filter(([, count]) => count <= GROUPED_MAX)
@@ -128,7 +128,7 @@ function countQuestion(label: string | undefined): Question[] {
   return [{ words: `Where do most ${label} lead?`, query }];
 }
 
-/** Between the two that are farthest apart in the picture. */
+/** Suggests a shortest path between the two displayed nodes that are farthest apart. */
 function pathQuestion({ nodes, edges }: Drawing): Question[] {
   const next = new Map<string, string[]>();
   for (const { source_cid, target_cid } of edges.values()) {
@@ -150,7 +150,7 @@ function pathQuestion({ nodes, edges }: Drawing): Question[] {
   ];
 }
 
-/** The last one that is reached, breadth first. */
+/** Returns the last node that a breadth-first search reaches, and its distance. */
 function walk(
   source: string,
   next: ReadonlyMap<string, readonly string[]>,

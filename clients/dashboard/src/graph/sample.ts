@@ -1,4 +1,4 @@
-/** A small graph for who has none yet: people, projects, and who works on what. */
+/** Sample graph of people and projects, for an empty database. */
 
 import { signal } from "@preact/signals";
 import type { Operation } from "kotoba-client";
@@ -7,7 +7,7 @@ import { countAll } from "./contents.js";
 
 const KEPT = "kotoba.sample";
 
-/** With their places in a drawing of 320 by 250. */
+/** Names with their positions in a 320 by 250 drawing. */
 export const PEOPLE = {
   Ada: [50, 56],
   Grace: [162, 32],
@@ -36,10 +36,10 @@ export const KNOWS: readonly (readonly [Person, Person])[] = [
   ["Grace", "Linus"],
 ];
 
-/** The nodes of it that this browser has loaded, and can take out again. */
+/** The CIDs of the sample nodes that this browser loaded and can remove again. */
 export const sample = signal<readonly string[]>([]);
 
-/** Somebody may have deleted some; and there may be another cluster at this address by now. */
+/** Checks which sample nodes still exist. They may be deleted, or the cluster replaced. */
 export async function findSample(): Promise<void> {
   const kept = JSON.parse(localStorage.getItem(KEPT) ?? "[]") as string[];
   if (kept.length) keep((await client.getMany(kept)).map(({ cid }) => cid));

@@ -1,4 +1,4 @@
-/** The selected node or edge: what it says, what is next to it, and how to change it. */
+/** Panel for the selected node or edge: properties, neighbours and edit actions. */
 
 import { useSignal } from "@preact/signals";
 import type { Edge, Entity } from "kotoba-client";
@@ -132,7 +132,7 @@ function groupsOf(cid: string, edges: readonly Edge[]): Group[] {
     .sort((a, b) => a.label.localeCompare(b.label) || Number(b.isIn) - Number(a.isIn));
 }
 
-/** A click adds those that are not there yet, and names them. */
+/** A group of neighbours. A click adds the missing ones to the graph view and lists them. */
 function GroupRow({
   cid,
   group: { label, isIn, edges },

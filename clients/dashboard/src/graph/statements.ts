@@ -1,4 +1,4 @@
-/** Statements of Cypher to begin with, made from the labels that there are. */
+/** Example Cypher statements, built from the labels in the graph. */
 
 import { computed } from "@preact/signals";
 import { edgeLabels, nodeLabels } from "./contents.js";
@@ -7,7 +7,7 @@ import { quoted } from "./cypher.js";
 export interface Example {
   readonly words: string;
   readonly statement: string;
-  /** Then it is put into the box, and not run by itself. */
+  /** If true, the statement is put into the query box but not run. */
   readonly writes?: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** The answer as a table: the same as the picture, for eyes and for screen readers. */
+/** Table view of a result, which is also the accessible alternative to the graph view. */
 
 import { useSignal } from "@preact/signals";
 import type {
@@ -21,7 +21,7 @@ import { EdgeSymbol, NodeSymbol } from "./looks.js";
 import { isEdge, nameOf, namingOf, shortCid } from "./names.js";
 
 const COLUMNS_MAX = 8;
-/** At a time. */
+/** The number of rows rendered at a time. */
 export const ROWS = 500;
 
 export function Table() {
@@ -152,11 +152,11 @@ function entitiesOf(row: Row): Entity[] {
   return [row as Entity];
 }
 
-/** Those that most of them have. */
+/** Returns the most common properties. */
 function columnsOf(entities: readonly Entity[]): string[] {
   const uses = new Map<string, number>();
   for (const entity of entities) {
-    const naming = isEdge(entity) ? undefined : namingOf(entity); // it heads the row
+    const naming = isEdge(entity) ? undefined : namingOf(entity); // the row header
     for (const name of Object.keys(entity.properties)) {
       if (name !== naming) uses.set(name, (uses.get(name) ?? 0) + 1);
     }

@@ -1,4 +1,4 @@
-/** What a node was before. */
+/** Version history of a node. */
 
 import { useSignal } from "@preact/signals";
 import type { Version } from "kotoba-client";

@@ -1,4 +1,4 @@
-/** What is written now: every change comes here once, and goes on to whoever shows something of it. */
+/** Changefeed subscription: receives each change once and distributes it to the views. */
 
 import { batch, signal } from "@preact/signals";
 import {
@@ -13,10 +13,10 @@ import { cluster, note } from "../cluster/live.js";
 import { nodeTotal, recount } from "../graph/contents.js";
 import { follow } from "../graph/drawing.js";
 
-/** Of the charts. */
+/** The time span of the charts. */
 export const SECONDS = 300;
 const LATEST_MAX = 50;
-/** Nobody reads faster; and a thousand changes cost no more than one. */
+/** Changes are batched over this interval, which bounds the rendering cost. */
 const TOGETHER_MS = 150;
 const PAUSE_MS = 1_000;
 
@@ -25,13 +25,13 @@ export interface Seen {
   readonly at: number;
 }
 
-/** Newest first. */
+/** The latest changes, newest first. */
 export const latest = signal<readonly Seen[]>([]);
 export const isPaused = signal(false);
-/** Grows with each look at the clock or change, for who reads {@link rateOf}. */
+/** Incremented every second, so that components that read {@link rateOf} re-render. */
 export const beat = signal(0);
 
-/** Changes in each of the last seconds, of one member's partitions or (`""`) of all. */
+/** Ring buffers of changes per second, for each leader and (under `""`) for the whole cluster. */
 class Rates {
   readonly #counts = new Map<string, Uint32Array>();
   #second = Math.floor(Date.now() / 1_000);
@@ -50,7 +50,7 @@ class Rates {
     return counts;
   }
 
-  /** Forget the seconds that are over five minutes ago. */
+  /** Advances the clock, clearing slots older than five minutes. */
   turn(): void {
     const now = Math.floor(Date.now() / 1_000);
     for (let second = Math.max(this.#second + 1, now - SECONDS + 1); second <= now; second += 1) {
@@ -59,7 +59,7 @@ class Rates {
     this.#second = now;
   }
 
-  /** The oldest first; the second that is not over yet is left out. */
+  /** Returns the counts oldest first, without the current, incomplete second. */
   inOrder(name: string): number[] {
     const counts = this.of(name);
     return Array.from(
@@ -71,12 +71,12 @@ class Rates {
 
 const rates = new Rates();
 
-/** Each second's changes, the newest last. */
+/** Returns the number of changes in each second, newest last. */
 export function rateOf(member = ""): number[] {
   return rates.inOrder(member);
 }
 
-/** Changes a second, as of the last few. */
+/** Returns the changes per second, averaged over the last five seconds. */
 export function rateNow(member = ""): number {
   const recent = rateOf(member).slice(-5);
   return recent.reduce((sum, one) => sum + one, 0) / recent.length;
@@ -118,7 +118,7 @@ function tell(): void {
   batch(() => {
     recount(changes);
     follow(changes);
-    // Labels get their looks in the order in which they are counted.
+    // Wait for the counts, because they determine the order in which labels get their styles.
     if (isPaused.value || nodeTotal.peek() === undefined) return;
     const seen = changes
       .slice(-LATEST_MAX)

@@ -1,4 +1,4 @@
-/** One line over the last five minutes. */
+/** Line chart of the last five minutes. */
 
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
@@ -9,7 +9,7 @@ export interface ChartProps {
   readonly values: readonly (number | null)[];
   readonly label: string;
   readonly isFilled?: boolean;
-  /** Times in seconds from now, where something happened, and whether it was bad. */
+  /** Event markers, positioned in seconds relative to now. */
   readonly marks?: readonly Mark[];
 }
 
@@ -84,7 +84,7 @@ function optionsOf(
   } as uPlot.Options;
 }
 
-/** A line where it happened, and what it was: on the side where there is room, or not at all. */
+/** Draws a vertical line for each event, with its label on whichever side has room, if any. */
 function drawMarks(plot: uPlot, marks: readonly Mark[]): void {
   const { ctx, bbox } = plot;
   const { trouble, text } = colours();
@@ -115,5 +115,5 @@ function drawMarks(plot: uPlot, marks: readonly Mark[]): void {
   ctx.restore();
 }
 
-/** From here to there, in pixels of the canvas. */
+/** A horizontal interval in canvas pixels. */
 type Span = readonly [number, number];

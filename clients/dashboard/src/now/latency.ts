@@ -1,4 +1,4 @@
-/** How long this member takes for requests to the graph, by what it counts for Prometheus. */
+/** The p99 latency of graph requests on this server, computed from its Prometheus histogram. */
 
 import { signal } from "@preact/signals";
 import { KotobaError } from "kotoba-client";
@@ -12,7 +12,7 @@ const GRAPH = /^\/v1\/(operations|transactions|query|nodes|edges)/;
 const BUCKET =
   /^kotoba_http_request_duration_seconds_bucket\{le="([^"]+)",route="([^"]+)"\} (\S+)$/gm;
 
-/** Milliseconds, the newest last; null where nobody asked for anything. */
+/** Latencies in milliseconds, newest last. Null marks an interval without requests. */
 export const latencies = signal<readonly (number | null)[]>(Array(SHOWN).fill(null));
 export const latency = signal<number | null>(null);
 
@@ -29,12 +29,12 @@ export function watchLatency(): void {
   setInterval(() => {
     if (document.hidden) return;
     look().catch((error: unknown) => {
-      if (!(error instanceof KotobaError)) throw error; // the health says what is wrong
+      if (!(error instanceof KotobaError)) throw error; // the health banner reports it
     });
   }, EVERY_S * 1_000);
 }
 
-/** Requests that took at most so many seconds. */
+/** Returns cumulative request counts by bucket upper bound, in seconds. */
 function countsIn(metrics: string): Map<number, number> {
   const counts = new Map<number, number>();
   for (const [, bound, route = "", count] of metrics.matchAll(BUCKET)) {
@@ -45,7 +45,7 @@ function countsIn(metrics: string): Map<number, number> {
   return counts;
 }
 
-/** As Prometheus does: in proportion, within the bucket where it lies. */
+/** Estimates the quantile as Prometheus does, by linear interpolation within the bucket. */
 function quantileOf(
   before: ReadonlyMap<number, number>,
   now: ReadonlyMap<number, number>,

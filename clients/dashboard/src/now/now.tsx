@@ -1,4 +1,4 @@
-/** What happens now: how much is written, how fast, and what it is. */
+/** Live activity panel: write rate, latency and the latest changes. */
 
 import { cluster, happened } from "../cluster/live.js";
 import { sayEvents } from "../cluster/story.js";
@@ -52,7 +52,7 @@ export function Now() {
   );
 }
 
-/** Only trouble and its end: the rest would hide the line. */
+/** Marks only server failures and recoveries. More markers would obscure the chart. */
 function marks(): Mark[] {
   return sayEvents(
     happened.value.filter(({ type }) => type === "NodeSuspected" || type === "NodeRecovered"),

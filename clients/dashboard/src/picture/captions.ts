@@ -1,6 +1,6 @@
-/** Where captions stand: beside their nodes, where the fewest edges run, and none upon another. */
+/** Caption placement: beside each node, without overlaps, crossing as few edges as possible. */
 
-/** All in pixels of the screen. */
+/** A node to caption. All values are in screen pixels. */
 export interface Captioned {
   readonly x: number;
   readonly y: number;
@@ -21,7 +21,7 @@ export interface Room {
   readonly height: number;
 }
 
-/** -1, 0, 1: left, middle, right; above, middle, below. */
+/** A direction. -1, 0 and 1 mean left, centre and right for x; above, middle and below for y. */
 export interface Side {
   readonly x: -1 | 0 | 1;
   readonly y: -1 | 0 | 1;
@@ -36,9 +36,9 @@ interface Box {
 
 export const GAP = 5;
 const HEIGHT = 15;
-/** On its left and its right. */
+/** Horizontal padding of a caption. */
 const SPACE = 3;
-/** Below and above read best. */
+/** Candidate positions. Below and above are the most readable. */
 const SIDES: readonly (Side & { readonly cost: number })[] = [
   { x: 0, y: 1, cost: 0 },
   { x: 0, y: -1, cost: 0.2 },
@@ -52,7 +52,10 @@ const SIDES: readonly (Side & { readonly cost: number })[] = [
 const OVERLAP = 100;
 const CELL = 80;
 
-/** For each of the first nodes, which are in order of importance, its side; undefined where there is no room. */
+/**
+ * Returns the caption side for each of the first `most` nodes, or undefined if there is no room.
+ * `nodes` must be sorted by importance.
+ */
 export function placeCaptions(
   nodes: readonly Captioned[],
   lines: readonly Line[],
@@ -85,7 +88,7 @@ export function placeCaptions(
 }
 
 function boxOf({ x, y, radius, width }: Captioned, side: Side): Box {
-  // Diagonal ones come closer, for the node is round.
+  // Diagonal captions can sit closer because the node is round.
   const reach = side.x && side.y ? radius * 0.5 : radius + GAP;
   const middle = {
     x: x + side.x * (reach + width / 2),
@@ -99,12 +102,12 @@ function boxOf({ x, y, radius, width }: Captioned, side: Side): Box {
   };
 }
 
-/** How many edges run through the box. */
+/** Counts the edges that cross the box. */
 function costOf(box: Box, lines: readonly Line[]): number {
   return lines.filter(([from, to]) => crosses(box, from, to)).length;
 }
 
-/** Whether a line runs through a box (Liang and Barsky). */
+/** Tests whether a line segment crosses a box (Liang-Barsky clipping). */
 function crosses(box: Box, from: Point, to: Point): boolean {
   const [dx, dy] = [to.x - from.x, to.y - from.y];
   let [enters, leaves] = [0, 1];
@@ -121,7 +124,7 @@ function crosses(box: Box, from: Point, to: Point): boolean {
   return enters < leaves;
 }
 
-/** Boxes by where they are. */
+/** A spatial hash of boxes, for overlap tests. */
 class Grid {
   readonly #cells = new Map<string, Box[]>();
 

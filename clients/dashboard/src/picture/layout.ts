@@ -1,33 +1,33 @@
 /**
- * Where nodes are drawn: so far from each other as they are apart in the graph. That is the stress model, solved
- * by stochastic gradient descent: Zheng, Pawar and Goodman, "Graph Drawing by Stochastic Gradient Descent", 2018.
+ * Graph layout by stress minimization: distances on screen approximate distances in the graph.
  *
- * The same graph gives the same places.
+ * It uses stochastic gradient descent: Zheng, Pawar and Goodman, "Graph Drawing by Stochastic
+ * Gradient Descent", 2018. The layout is deterministic.
  */
 
 export interface Task {
-  /** How many nodes. */
+  /** The number of nodes. */
   readonly count: number;
-  /** The two ends of each edge, one after the other, by the number of the node. */
+  /** The node indexes of each edge's two ends, as consecutive pairs. */
   readonly ends: Uint32Array;
-  /** What there is room for, in pixels. */
+  /** The available area, in pixels. */
   readonly width: number;
   readonly height: number;
-  /** x and y of nodes that stay where they are; NaN for those that are looked for. */
+  /** The x and y of each pinned node, and NaN for nodes to be placed. */
   readonly places?: Float64Array | undefined;
 }
 
 const ROUNDS = 30;
-/** In a round. Of a large graph all edges are looked at, and of the other pairs so many at random. */
+/** Node pairs sampled per round. In a large graph, edges are also processed in their own pass. */
 const PAIRS_MAX = 150_000;
-/** The length of an edge that suits captions. */
+/** An edge length that leaves room for captions. */
 const EDGE_PX = 105;
-/** The least room for a node of a large graph. */
+/** The minimum space per node in a large graph. */
 const ROOM_PX = 26;
 const EDGE_PX_MAX = 170;
 const EPSILON = 0.1;
 
-/** x and y of each node, around 0. */
+/** Returns the x and y of each node, centred on the origin. */
 export function layOut(task: Task): Float64Array {
   const { count, ends, places } = task;
   const isFixed = Array.from(
@@ -46,7 +46,7 @@ export function layOut(task: Task): Float64Array {
   return isNew ? fit(found, task) : found.map((one) => one * EDGE_PX);
 }
 
-/** A generator with a seed of its own (mulberry32). */
+/** Returns a pseudorandom generator with a fixed seed (mulberry32). */
 function randomNumbers(): () => number {
   let state = 7;
   return () => {
@@ -57,7 +57,7 @@ function randomNumbers(): () => number {
   };
 }
 
-/** Steps between all pairs, breadth first. Who is not reached is a little farther than the farthest. */
+/** Computes all-pairs hop counts by BFS. Unreachable pairs get a modest finite distance. */
 function distancesOf(count: number, ends: Uint32Array): Uint16Array {
   const next: number[][] = Array.from({ length: count }, () => []);
   for (let i = 0; i < ends.length; i += 2) {
@@ -83,7 +83,7 @@ function distancesOf(count: number, ends: Uint32Array): Uint16Array {
   return distances.map((one, i) => one || (i % (count + 1) ? apart : 0));
 }
 
-/** Equation 5 of the paper, with its schedule of steps: from the largest distance to the smallest. */
+/** Equation 5 of the paper, with its step size schedule from the largest distance to the least. */
 function descend(
   places: Float64Array,
   distances: Uint16Array,
@@ -103,7 +103,7 @@ function descend(
     const wanted = distances[pair] ?? 1;
     const x = (places[2 * a] ?? 0) - (places[2 * b] ?? 0);
     const y = (places[2 * a + 1] ?? 0) - (places[2 * b + 1] ?? 0);
-    const length = Math.sqrt(x * x + y * y) || 1e-6; // Math.hypot takes ten times as long
+    const length = Math.sqrt(x * x + y * y) || 1e-6; // Math.hypot is ten times slower
     const share = isFixed[a] || isFixed[b] ? 1 : 0.5;
     const step = (Math.min(rate / wanted ** 2, 1) * share * (length - wanted)) / length;
     if (!isFixed[a]) move(places, a, -step * x, -step * y);
@@ -116,7 +116,7 @@ function descend(
   }
 }
 
-/** All two that are not both fixed, each as one number. */
+/** Returns all node pairs that are not both pinned, each encoded as one number. */
 function pairsOf(isFixed: readonly boolean[]): Uint32Array {
   const pairs: number[] = [];
   for (let a = 0; a < isFixed.length; a += 1) {
@@ -127,7 +127,7 @@ function pairsOf(isFixed: readonly boolean[]): Uint32Array {
   return Uint32Array.from(pairs);
 }
 
-/** So many of them as a round takes, in random order. */
+/** Samples the pairs for one round, in random order. */
 function draw(pairs: Uint32Array, random: () => number): Uint32Array {
   const count = Math.min(pairs.length, PAIRS_MAX);
   for (let i = 0; i < count; i += 1) {
@@ -144,7 +144,7 @@ function move(places: Float64Array, node: number, x: number, y: number): void {
   places[2 * node + 1] = (places[2 * node + 1] ?? 0) + y;
 }
 
-/** Turned so that it is as wide or high as the room, and stretched to fill it. */
+/** Rotates the layout to match the orientation of the area, and scales it to fill the area. */
 function fit(places: Float64Array, { count, width, height }: Task): Float64Array {
   const turned = turn(places, width >= height);
   const [x, y] = [0, 1].map((axis) => rangeOf(turned, axis)) as [Range, Range];
@@ -152,7 +152,7 @@ function fit(places: Float64Array, { count, width, height }: Task): Float64Array
   const scaleOf = ({ size }: Range, room: number): number =>
     size < 1e-3 ? EDGE_PX : Math.min((room * grown) / size, EDGE_PX_MAX * grown);
   const scales = [scaleOf(x, width), scaleOf(y, height)] as const;
-  // Stretched too far it would look like something else.
+  // Limit uneven scaling, which would distort the layout.
   const most = 1.9 * Math.min(...scales);
   return turned.map((one, i) => {
     const range = i % 2 ? y : x;
@@ -174,7 +174,7 @@ function rangeOf(places: Float64Array, axis: number): Range {
   return { middle: (least + most) / 2, size: most - least };
 }
 
-/** The longest way through it (its first principal component) lies flat, or stands upright. */
+/** Rotates the layout so that its first principal component is horizontal or vertical. */
 function turn(places: Float64Array, isFlat: boolean): Float64Array {
   const count = places.length / 2;
   let [xx, xy, yy, mx, my] = [0, 0, 0, 0, 0];

@@ -1,4 +1,4 @@
-/** Finds places without holding up the page. */
+/** Web worker that computes the layout off the main thread. */
 
 import { layOut, type Task } from "./layout.js";
 

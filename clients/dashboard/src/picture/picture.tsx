@@ -1,4 +1,4 @@
-/** The picture in its place, with its buttons and keys. */
+/** Graph view component, with zoom buttons and keyboard navigation. */
 
 import { effect } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";

@@ -1,4 +1,4 @@
-/** What Cytoscape is told of colours and lines. */
+/** Cytoscape stylesheet. */
 
 import type { NodeSingular, StylesheetJson } from "cytoscape";
 import { colours } from "../theme.js";

@@ -1,4 +1,4 @@
-/** The picture on the screen: what Cytoscape draws of a drawing, and what people do with it. */
+/** Graph rendering and interaction with Cytoscape. */
 
 import cytoscape, { type Core, type ElementDefinition, type NodeSingular } from "cytoscape";
 import type { Edge, Node } from "kotoba-client";
@@ -11,13 +11,13 @@ import type { Task } from "./layout.js";
 import { FONT, styleOf } from "./style.js";
 
 const FONT_PX = 12;
-/** Of the nodes in sight, so many have a chance. */
+/** The maximum number of visible nodes that are considered for a caption. */
 const CAPTIONS_MAX = 400;
 const CAPTION_CHARACTERS_MAX = 34;
 const MARGIN_PX = 36;
-/** Cytoscape takes a click exactly on the middle line of a diamond for one beside it. */
+/** Works around Cytoscape missing clicks exactly on the centre line of a diamond. */
 const OFF_GRID_PX = 0.3;
-/** Below the picture there are its buttons. */
+/** Space for the buttons below the graph. */
 const BUTTONS_PX = 16;
 const NARROW_PX = 480;
 const DETAILED_MAX = 400;
@@ -39,7 +39,7 @@ export class View {
   #selected: string | undefined;
   #hovered: string | undefined;
   #settling = 0;
-  /** Until somebody moves it. */
+  /** True until the user pans or zooms. */
   #isFitted = true;
 
   constructor(container: HTMLElement, handlers: Handlers) {
@@ -61,7 +61,7 @@ export class View {
     this.#core.destroy();
   }
 
-  /** Show it. What is there keeps its place, unless it is another edition. */
+  /** Renders the drawing. Existing nodes keep their positions unless the edition has changed. */
   async show(drawing: Drawing): Promise<void> {
     const isOther = drawing.edition !== this.#drawing.edition;
     this.#drawing = drawing;
@@ -71,13 +71,13 @@ export class View {
       this.#core.getElementById(cid).empty(),
     );
     const places = isOther || isMissing ? await this.#find(drawing, task, isOther) : undefined;
-    if (task !== this.#task) return; // there is a newer one
+    if (task !== this.#task) return; // superseded by a newer drawing
     this.#core.batch(() => this.#update(drawing, places));
     if (places !== undefined) this.fit(!isOther);
     this.focus(this.#selected);
   }
 
-  /** Emphasise one, and what it is joined to. */
+  /** Highlights an element and its neighbours. */
   focus(cid: string | undefined): void {
     this.#selected = cid;
     this.#emphasise(this.#hovered ?? cid);
@@ -112,7 +112,7 @@ export class View {
     this.#core.zoom({ level, renderedPosition: middle });
   }
 
-  /** The neighbour in this direction; where nothing is selected, the node with most edges. */
+  /** Returns the neighbour in this direction, or the highest-degree node if nothing is selected. */
   step(x: number, y: number): string | undefined {
     const from = this.#core.getElementById(this.#selected ?? "");
     if (from.empty())
@@ -136,7 +136,7 @@ export class View {
     return best?.cid;
   }
 
-  /** Other colours. */
+  /** Redraws after a theme change. */
   repaint(): void {
     this.#core.style(styleOf());
     this.#core.batch(() => this.#update(this.#drawing));
@@ -154,7 +154,7 @@ export class View {
     view.on("resize", () => (this.#isFitted ? this.fit(false) : this.#settle()));
   }
 
-  /** On the left and on the right there are captions, too. */
+  /** The horizontal margin, which leaves room for captions. */
   get #margin(): number {
     return this.#core.width() < NARROW_PX ? MARGIN_PX : 2 * MARGIN_PX;
   }
@@ -163,7 +163,7 @@ export class View {
     this.#hovered = cid;
     const container = this.#core.container();
     if (container) container.style.cursor = cid === undefined ? "" : "pointer";
-    // With each step of the mouse a large picture would be painted anew.
+    // Skip hover highlighting in a large graph, where each mouse move would force a repaint.
     if (this.#core.nodes().length <= DETAILED_MAX) this.#emphasise(cid ?? this.#selected);
   }
 
@@ -241,7 +241,7 @@ export class View {
     });
   }
 
-  /** Captions are set once the picture stands still. */
+  /** Places the captions once the view has stopped moving. */
   #settle(): void {
     clearTimeout(this.#settling);
     this.#settling = window.setTimeout(() => this.#caption(), SETTLED_MS);
@@ -252,7 +252,7 @@ export class View {
     if (view.destroyed()) return;
     const zoom = view.zoom();
     const { x1, x2, y1, y2 } = view.extent();
-    // On a phone there is no room for the others.
+    // On a phone, only highlighted nodes have room for captions.
     const isNarrow = view.width() < NARROW_PX && view.nodes(".near").nonempty();
     const inSight = view.nodes().filter((node) => {
       const { x, y } = node.position();
@@ -277,7 +277,7 @@ export class View {
     });
   }
 
-  /** What captions keep out of the way of; among very many edges they cannot. */
+  /** Returns the edges that captions should avoid, or none if there are too many. */
   #lines(): Line[] {
     const edges = this.#core.edges();
     if (edges.length > DETAILED_MAX) return [];
@@ -287,7 +287,7 @@ export class View {
     ]);
   }
 
-  /** To measure a name takes longer than all else. */
+  /** Measures the name only if `isNamed`, because measuring text is the dominant cost. */
   #captioned(node: NodeSingular, isNamed: boolean): Captioned {
     const { x, y } = node.renderedPosition();
     const weight = node.hasClass("chosen") ? 600 : 400;
@@ -301,7 +301,7 @@ export class View {
   }
 }
 
-/** Who is captioned first. */
+/** Returns the caption priority of a node. */
 function weightOf(node: NodeSingular): number {
   return (
     node.degree(false) +
@@ -343,7 +343,7 @@ function edgeData({ cid, label, source_cid, target_cid }: Edge) {
   };
 }
 
-/** As large on the screen at every zoom. */
+/** Returns caption style data, scaled to the same screen size at every zoom level. */
 function captionData(side: Side | undefined, size: number, zoom: number) {
   if (side === undefined) return { caption: "" };
   const isDiagonal = side.x !== 0 && side.y !== 0;
