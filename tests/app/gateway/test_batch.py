@@ -330,7 +330,7 @@ def test_as_many_links_and_bytes_as_an_entity_may_have_are_no_very_many_values()
 
 @pytest.mark.parametrize("item", [[], {}, {"/": {"bytes": "AA"}}])
 def test_very_many_objects_in_a_list_are_refused_before_they_are_parsed(item) -> None:
-    with pytest.raises(TooLarge, match="64000 objects"):
+    with pytest.raises(TooLarge, match="64000 JSON objects"):
         refuse_very_many_values(json.dumps({**NODE, "properties": {"a": [item] * 64_000}}).encode())
 
 
