@@ -1,4 +1,4 @@
-"""A database that keeps what it is asked in a list, and answers from a few dictionaries."""
+"""A fake database for gateway tests that records its requests."""
 
 from __future__ import annotations
 

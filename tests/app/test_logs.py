@@ -1,4 +1,4 @@
-"""A log that people and programs can trust."""
+"""Tests of the log formats."""
 
 from __future__ import annotations
 

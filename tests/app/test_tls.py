@@ -1,4 +1,4 @@
-"""The files of a node's TLS: which are good, which are not, and what happens when they change."""
+"""Tests of the validation and reloading of TLS files."""
 
 from __future__ import annotations
 

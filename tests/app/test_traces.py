@@ -1,4 +1,4 @@
-"""Where a node sends its traces. ``tests/process/test_traces.py`` has a collector for them."""
+"""Tests of trace export settings. ``tests/process/test_traces.py`` runs a collector."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the settings of a machine mean for each of its nodes."""
+"""Tests how ``--processes`` derives the settings of each server on a machine."""
 
 from __future__ import annotations
 

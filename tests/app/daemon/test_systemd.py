@@ -1,4 +1,4 @@
-"""What systemd hears. ``tests/test_production.py`` has a whole node that tells it."""
+"""Tests of the notifications to systemd. ``tests/test_production.py`` runs a whole server."""
 
 from __future__ import annotations
 

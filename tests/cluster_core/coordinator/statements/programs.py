@@ -1,4 +1,4 @@
-"""Statements that are functions of a store: they test it whatever plans the language makes."""
+"""Test statements written as functions of a store, independent of the planner."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Deleting all nodes, or all with a label, while others write."""
+"""Tests of bulk delete under concurrent writes."""
 
 from __future__ import annotations
 

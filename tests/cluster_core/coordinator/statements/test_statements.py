@@ -1,4 +1,4 @@
-"""Statements at one node: commits, keys, transactions, limits."""
+"""Tests of statements on one server: commits, idempotency keys, transactions and limits."""
 
 from __future__ import annotations
 

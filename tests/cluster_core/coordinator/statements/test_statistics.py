@@ -1,4 +1,4 @@
-"""What is guessed from a sample is near what there is."""
+"""Tests that sampled planner statistics are close to the true counts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A statement sees of its own changes exactly what the next one sees once they are committed."""
+"""Model test of read-your-writes: a statement sees its changes as the next one will."""
 
 from __future__ import annotations
 
