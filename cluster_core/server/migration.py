@@ -84,7 +84,7 @@ from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import APPLIED_STATE, applied_state
 from cluster_core.storage import RocksEngine, keys
-from cluster_core.storage.log_records import suspect_headers
+from cluster_core.storage.log_records import prefix_checksums, suspect_headers
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.placement.initial import Places
 from cluster_core.topology.placement.ring import place
@@ -279,21 +279,8 @@ def _check_log_headers(wal: Path) -> None:
     It takes a wrong length in the last block for a torn write, and drops the records that follow.
     On the type of a recycled log, which format 1 never wrote, it loops forever."""
     for header in suspect_headers(wal):
-        if header.is_foreign or _has_record(header.cut_content or b"", header.checksum):
+        if header.is_foreign or header.checksum in prefix_checksums(header.cut_content or b""):
             raise _damaged(f"{wal.name} has a bad record header")
-
-
-def _has_record(content: bytes, checksum: int) -> bool:
-    """Return True if some prefix of ``content`` has this checksum, RocksDB's masked CRC-32C."""
-    state = 0xFFFFFFFF
-    for byte in content:
-        state ^= byte
-        for _ in range(8):
-            state = (state >> 1) ^ (0x82F63B78 if state & 1 else 0)
-        crc = state ^ 0xFFFFFFFF
-        if ((crc >> 15 | crc << 17) + 0xA282EAD8) & 0xFFFFFFFF == checksum:
-            return True
-    return False
 
 
 class _OldStore:

@@ -162,6 +162,15 @@ def test_a_damaged_record_type_is_detected(crashed, bit):
     assert 350 < len(contents(salvaged(crashed)[0])) < 400
 
 
+@pytest.mark.parametrize("field", range(6))
+def test_a_damaged_checksum_or_length_leaves_the_log_unchanged(crashed, field):
+    log = largest(crashed, "*.log")
+    flip(log, log.stat().st_size // 32768 * 32768 + field)
+    content = log.read_bytes()
+    assert is_detected(crashed)
+    assert log.read_bytes() == content
+
+
 @pytest.mark.parametrize("tail", ["cut", "zeros", "garbage", "hole"])
 async def test_a_torn_unsynced_tail_opens(tmp_path, tail):
     engine = RocksEngine(tmp_path / "live")

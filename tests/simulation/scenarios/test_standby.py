@@ -79,7 +79,7 @@ def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
         source, follower = pair.first.nodes[0], pair.second.nodes[1]
         vertex = (await create(source, n=0)).digest
         await _follow(pair)
-        with pytest.raises(ReadOnly, match="follows https://node1:1"):
+        with pytest.raises(ReadOnly, match="standby of https://node1:1"):
             await update(follower, vertex, n=9)
         written = (await update(source, vertex, n=1)).timestamp
         found = await ask(follower, Get(cids=(vertex,)))
