@@ -85,6 +85,7 @@ def test_aliases_import_nothing_ahead_of_time():
     assert loaded == [f"cluster_core.compat{name}" for name in ("", ".aliases", ".importer")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("files", [["main.py"], ["__init__.py", "main.py"]])
 @pytest.mark.parametrize("imports", ["app.main, kotoba_server", "kotoba_server, app.main"])
 def test_a_programs_own_app_package_is_left_alone(tmp_path, files, imports):
@@ -100,6 +101,7 @@ def test_a_programs_own_app_module_is_left_alone(tmp_path):
     assert run_python("-m", "app", cwd=tmp_path) == "user\n"
 
 
+@pytest.mark.slow
 def test_the_old_package_name_works_where_nothing_else_has_it(tmp_path):
     run_python("-c", "from app import HttpTransport, create_app", cwd=tmp_path)
     assert run_python("-m", "app", "--version", cwd=tmp_path).strip() == version(

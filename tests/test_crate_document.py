@@ -52,6 +52,7 @@ def test_every_setting_that_is_named_is_there() -> None:
     assert named >= 9
 
 
+@pytest.mark.slow
 def test_everything_that_can_be_asked_is_there() -> None:
     for theirs, ours, over_http, command, _ in rows_of("What can be asked"):
         if ours == "none":

@@ -47,6 +47,7 @@ def disarm(command: Any) -> None:
     command.callback = None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", commands())
 def test_our_commands_are_understood(
     text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

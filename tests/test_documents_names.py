@@ -22,6 +22,7 @@ FOLDERS: Final = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
 def test_every_file_that_is_named_exists(document: Path) -> None:
     text = document.read_text(encoding="utf-8")

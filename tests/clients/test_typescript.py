@@ -84,6 +84,7 @@ def test_its_files_are_formatted() -> None:
     run("node", prettier, "--check", ".", cwd=SOURCE)
 
 
+@pytest.mark.slow
 def test_the_package_has_what_it_needs(project: Path) -> None:
     package = project / "node_modules" / "kotoba-client"
     described = json.loads((package / "package.json").read_text())

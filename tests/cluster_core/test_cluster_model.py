@@ -275,6 +275,7 @@ class Comparer:
             assert [row.entity for row in told] == self.model.versions[vertex][::-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_node_and_the_model_give_the_same_answers(seed: int) -> None:
     config = replace(ClusterConfig(partition_count=4), limits=LIMITS)

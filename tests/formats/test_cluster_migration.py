@@ -73,6 +73,7 @@ def graph_pairs(engine, group):
     return [pair for pair in kept_pairs(engine, group, horizon) if pair[0][2:3] != keys.STATE]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_the_cluster_converges_with_every_acknowledged_write(tmp_path, name):
     facts = json.loads((unpack(name, tmp_path) / "facts.json").read_text())

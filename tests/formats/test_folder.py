@@ -19,6 +19,7 @@ TABLES = (
 ) + (keys.UNIQUE + keys.CHANGE + keys.DEDUPE + keys.ANSWER + keys.INTENT + keys.RECORD + keys.STATE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FORMATS)
 async def test_all_of_it_is_read(tmp_path: Path, name: str) -> None:
     async with opened(unpack(name, tmp_path)) as node:

@@ -108,6 +108,7 @@ async def _answer_to(port: int, pieces: list[bytes]) -> bytes | None:
         writer.close()
 
 
+@pytest.mark.slow
 async def test_whole_requests_and_those_in_pieces_get_the_same_answers() -> None:
     server = EmbeddedServer(_echo)
     (port,) = free_ports(1)

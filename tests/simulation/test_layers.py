@@ -34,6 +34,7 @@ def files(folder: Path) -> list[Path]:
     return sorted(folder.rglob("*.py"))
 
 
+@pytest.mark.slow
 def test_nobody_imports_a_test() -> None:
     """Code that two tests share belongs in a module of its own, for example in ``schedules/``."""
     found = [

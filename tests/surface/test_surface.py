@@ -63,6 +63,7 @@ def current():
     return describe({parts[1] for parts in keys if parts[0] == "python" and len(parts) == 2})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", sorted(RELEASES))
 def test_nothing_of_a_release_is_removed_or_newly_required(release, current):
     found = breaks(RELEASES[release], current)

@@ -153,6 +153,7 @@ async def test_a_node_that_is_cut_off_gives_no_rows_but_those_of_what_is_committ
     assert await writer.ask(ALL) == [OK]
 
 
+@pytest.mark.slow
 async def test_a_key_has_the_same_limits_as_over_http() -> None:
     async with serving_bolt(limited(key_reads_max=1)) as port:
         first, second = await port.client("writer"), await port.client("writer")
@@ -306,6 +307,7 @@ async def test_where_places_are_short_strangers_go_first_and_transactions_stay(
         assert await holding.ask((COMMIT,)) == [OK]
 
 
+@pytest.mark.slow
 async def test_who_does_not_read_his_answers_gets_no_more_of_them() -> None:
     gateway = limited(key_bytes_per_s_max=1 << 40)
     async with serving_bolt(gateway) as port:

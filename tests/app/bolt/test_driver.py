@@ -60,6 +60,7 @@ async def test_the_password_is_the_api_key(url: str, driver: AsyncDriver) -> Non
             await without.verify_connectivity()
 
 
+@pytest.mark.slow
 async def test_values_come_back_as_they_went_and_mean_the_same(driver: AsyncDriver) -> None:
     assert await value_of(driver, "RETURN $all", all=VALUES) == VALUES
     assert await value_of(driver, "RETURN [one IN $all | toString(one)]", all=VALUES[8:]) == [

@@ -48,6 +48,7 @@ async def run(runner, statement):
     return await (await runner.run(statement)).values()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "code", "fragment"),
     [

@@ -138,6 +138,7 @@ async def test_an_index_of_many_links_has_pages(
     assert len(blocks[header["roots"][0]]["nodes"]) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blocks_max", [1, 2])
 async def test_an_archive_is_the_same_however_its_blocks_come(
     graph: FakeNode, monkeypatch: pytest.MonkeyPatch, blocks_max: int

@@ -311,6 +311,7 @@ async def test_nodes_that_all_failed_are_not_tried_again_before_an_unfinished_fi
     assert [report.written for report in reports] == [1, 1, 3]
 
 
+@pytest.mark.slow
 async def test_names_are_given_alike_in_every_attempt(node: FakeNode, tmp_path: Path) -> None:
     node.failing = lambda one: "invalid_request" if one["properties"].get("age") == 99 else None
     # Each name comes again in the chunk after the next, while the first may be on its way.
@@ -398,6 +399,7 @@ async def test_what_is_long_as_json_goes_in_several_batches(
     assert lines == [2, 4, 5, 7, 8, 10, 11], "chunks of three rows, batches of two"
 
 
+@pytest.mark.slow
 async def test_batches_are_cut_alike_in_every_attempt(
     node: FakeNode, tmp_path: Path, wide: Source
 ) -> None:

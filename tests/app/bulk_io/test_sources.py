@@ -76,6 +76,7 @@ def test_a_usual_row_is_what_it_would_be_field_by_field(
     assert rows(tmp_path, text, **how) == quickly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.csv", "a.csv.gz"])
 @pytest.mark.parametrize(("rows_max", "bytes_max"), [(1, 99), (99, 1), (9_000, 60_000), (7, 40)])
 def test_rows_that_are_made_together_are_cut_as_if_one_by_one(

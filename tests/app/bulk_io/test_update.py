@@ -93,6 +93,7 @@ def test_only_what_the_file_changed_is_written(
     assert node.keys == [], "merges need no Idempotency-Keys"
 
 
+@pytest.mark.slow
 def test_an_empty_field_removes_the_property_and_a_missing_column_does_not(
     node: FakeNode, folder: Folder
 ) -> None:
@@ -106,6 +107,7 @@ def test_an_empty_field_removes_the_property_and_a_missing_column_does_not(
     assert {"name": "Dora", "age": 4} in [one.content for one in node.merged.values()]
 
 
+@pytest.mark.slow
 def test_the_same_command_goes_on_after_an_interruption_and_begins_anew_after_the_end(
     node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -123,6 +125,7 @@ def test_the_same_command_goes_on_after_an_interruption_and_begins_anew_after_th
     assert sorted(path.name for path in folder.iterdir()) == ["knows.csv", "people.csv"]
 
 
+@pytest.mark.slow
 def test_what_is_left_of_another_file_is_forgotten(node: FakeNode, folder: Folder) -> None:
     node.failing = lambda one: "internal" if one["key"]["id"] == "p7" else None
     with pytest.raises(CommandFailed):
@@ -133,6 +136,7 @@ def test_what_is_left_of_another_file_is_forgotten(node: FakeNode, folder: Folde
     assert {"name": "Person 0", "age": 99} in [one.content for one in node.merged.values()]
 
 
+@pytest.mark.slow
 def test_a_batch_whose_answer_is_lost_is_sent_again(
     node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -159,6 +163,7 @@ def test_an_index_that_is_built_is_waited_for(
     assert not node.merged
 
 
+@pytest.mark.slow
 def test_without_a_unique_index_it_says_what_to_type(node: FakeNode, folder: Folder) -> None:
     node.indexes = []
     with pytest.raises(CommandFailed, match=r"if id does, add --node-key Person=id, which"):

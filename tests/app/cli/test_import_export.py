@@ -64,6 +64,7 @@ def test_bad_rows_are_listed_and_the_exit_code_tells(
     }
 
 
+@pytest.mark.slow
 def test_once_more_does_nothing_and_again_does_everything(
     node: FakeNode, knows: Path, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -204,6 +205,7 @@ def test_a_cluster_that_takes_nothing_is_exit_code_1(
     assert "no_leader: it is no_leader" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_after_a_full_disk_the_same_command_goes_on(
     node: FakeNode, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

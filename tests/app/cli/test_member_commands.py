@@ -201,6 +201,7 @@ def test_a_node_that_hears_few_others_may_be_the_one_that_is_cut_off(
     assert lines[2] == "  kotoba --url http://node2:8080 members"
 
 
+@pytest.mark.slow
 @respx.mock
 def test_a_member_is_removed_kept_and_changed(capsys: pytest.CaptureFixture[str]) -> None:
     path = f"{URL}/v1/members/node3"

@@ -59,6 +59,7 @@ def test_a_local_cluster_keeps_its_logs_and_its_secret_to_itself(tmp_path: Path)
         assert not open_ones(folder)
 
 
+@pytest.mark.slow
 def test_what_import_and_export_write_is_closed_to_others(tmp_path: Path, node: FakeNode) -> None:
     people, state = tmp_path / "people.csv", tmp_path / "state"
     people.write_text(":ID,age:int\np1,1\np2,x\n")

@@ -47,6 +47,7 @@ def cluster_of(store: Store) -> str:
     return asyncio.run(look())
 
 
+@pytest.mark.slow
 def test_one_command_is_enough_for_one_survivor(
     nodes: list[Store], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -71,6 +72,7 @@ def test_one_command_is_enough_for_one_survivor(
     assert "nothing is lost: node1 can go on" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_several_survivors_follow_one_plan(
     nodes: list[Store], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -133,6 +135,7 @@ def with_address(remains: str, name: str, address: str) -> str:
     return json.dumps(found)
 
 
+@pytest.mark.slow
 def test_nobody_is_given_up_who_lives(
     nodes: list[Store], tmp_path: Path, living: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -31,6 +31,7 @@ HEAVY: Final = {
 COMMANDS: Final = ["--version", "--help", "status", "issues", "members", "partitions", "keys list"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_nothing_heavy_is_imported(command: str) -> None:
     program = (

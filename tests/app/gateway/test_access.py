@@ -54,6 +54,7 @@ def database(database: FakeDatabase) -> FakeDatabase:
     return database
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "path"), OPERATIONS)
 async def test_every_route_lets_in_its_role_and_those_above(
     client: httpx.AsyncClient, method: str, path: str
@@ -569,6 +570,7 @@ async def test_nobody_forges_a_line(gateway: Gateway, caplog: pytest.LogCaptureF
     assert len(line["path"]) < 500
 
 
+@pytest.mark.slow
 async def test_a_flood_of_refusals_gives_few_lines_and_one_count(
     client: httpx.AsyncClient, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

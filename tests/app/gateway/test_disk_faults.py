@@ -60,6 +60,7 @@ async def answers(client: httpx.AsyncClient, *operations: dict[str, Any]) -> str
     return "\n".join(f"{answer.status_code} {answer.headers} {answer.text}" for answer in told)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["No space left on device", "Input/output error"])
 async def test_no_answer_says_where_a_broken_disk_is(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, fault: str

@@ -287,12 +287,14 @@ async def test_the_pages_load_nothing_from_elsewhere(client: httpx.AsyncClient, 
         assert "javascript" in script.headers["content-type"]
 
 
+@pytest.mark.slow
 async def test_the_document_is_served(client: httpx.AsyncClient, document: dict[str, Any]) -> None:
     answer = await client.get("/openapi.json")
     assert answer.json() == document
     assert answer.headers["cache-control"] == "no-store"
 
 
+@pytest.mark.slow
 async def test_the_document_is_made_beside_the_loop(
     client: httpx.AsyncClient, gateway: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -114,6 +114,7 @@ async def test_a_page_runs_its_own_scripts_only(client: httpx.AsyncClient, path:
     assert page.headers["referrer-policy"] == "same-origin"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [path for method, path in ROUTES if method == "GET"])
 async def test_nothing_is_done_by_get(
     client: httpx.AsyncClient, database: FakeDatabase, monkeypatch: pytest.MonkeyPatch, path: str

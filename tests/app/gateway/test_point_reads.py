@@ -130,6 +130,7 @@ async def test_the_answer_is_the_same_to_the_byte(
     assert counted["/v1/nodes/{cid}", "GET", 200] == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("after", "headers", "host", "status"),
     [

@@ -167,6 +167,7 @@ def part(body: bytes, *, more_body: bool = False) -> dict[str, Any]:
 PLAIN = (start((b"content-length", b"2")), part(b"ok"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "answer",
     [

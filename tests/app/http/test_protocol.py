@@ -118,6 +118,7 @@ class Stuck:
         await send({"type": "http.response.body", "body": bytes(size)})
 
 
+@pytest.mark.slow
 async def test_a_server_that_stops_begins_nothing_more_and_waits_for_no_reader() -> None:
     app = Stuck()
     server = EmbeddedServer(app)

@@ -25,6 +25,7 @@ from tests.app.peers.nodes import SECRET, Node, closing, exchange, known, pair, 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
 
 
+@pytest.mark.slow
 async def test_another_secret_is_refused_and_said_once(caplog: pytest.LogCaptureFixture) -> None:
     a, b = Node("a", secret="one"), Node("b", secret="other")
     async with closing(a, b):
@@ -120,6 +121,7 @@ async def test_another_cluster_is_refused(caplog: pytest.LogCaptureFixture) -> N
         assert "c1" not in caplog.text
 
 
+@pytest.mark.slow
 async def test_a_peer_that_is_gone_is_told_of_once(caplog: pytest.LogCaptureFixture) -> None:
     """However its loss shows: a stream that ends, then connections that are refused."""
     caplog.set_level(logging.INFO, "kotoba.transport")
@@ -248,6 +250,7 @@ async def test_frames_of_an_older_stream_are_dropped() -> None:
         assert a.frames == [("b", b"one"), ("b", b"two")]
 
 
+@pytest.mark.slow
 async def test_hellos_of_somebody_else_part_nobody() -> None:
     async with pair() as (a, b):
         member, wiped, stranger = (

@@ -84,6 +84,7 @@ def trusting(folder: Path, stem: str | None = None) -> ssl.SSLContext:
     return context
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_nodes_meet_and_call_each_other(folder: Path) -> None:
     a, b = TlsNode("a", folder), TlsNode("b", folder)
@@ -125,6 +126,7 @@ async def test_any_certificate_of_the_authority_is_not_enough_for_a_peer(folder:
             assert not await knock(a, trusting(folder, stem))
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_who_lets_wait_for_his_handshake_makes_room_for_a_peer(
     folder: Path, monkeypatch: pytest.MonkeyPatch
@@ -156,6 +158,7 @@ async def test_a_member_cannot_be_another_one(
         assert a.events == ["b up"]
 
 
+@pytest.mark.slow
 async def test_nothing_is_sent_to_a_member_at_the_place_of_another(
     folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -89,6 +89,7 @@ async def test_three_nodes_form_a_mesh() -> None:
         assert nodes[1].frames == []
 
 
+@pytest.mark.slow
 async def test_idle_streams_stay_up() -> None:
     async with pair() as (a, b):
         await asyncio.sleep(3 * QUICK.tick_ms * QUICK.election_ticks / 1000)
@@ -96,6 +97,7 @@ async def test_idle_streams_stay_up() -> None:
         assert b.events == ["a up"]
 
 
+@pytest.mark.slow
 async def test_a_busy_process_does_not_take_its_peers_for_silent() -> None:
     async with pair() as (a, b):
         time.sleep(0.5)  # noqa: ASYNC251 (the loop stands still: that is the point)
@@ -185,6 +187,7 @@ async def test_a_cut_connection_is_noticed_by_both_ends_and_mended() -> None:
         assert b.events == ["a up", "a down", "a up"]
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_a_peer_that_is_silent_is_down_and_what_it_said_before_is_dropped() -> None:
     a, b = Node("a"), Node("b")
@@ -288,6 +291,7 @@ async def test_a_call_answers_or_raises_what_the_other_side_raised() -> None:
         assert "id" in broken.value.extra
 
 
+@pytest.mark.slow
 async def test_a_call_to_nobody_and_to_somebody_slow_is_unreachable() -> None:
     a, b = Node("a"), Node("b")
 
@@ -396,6 +400,7 @@ async def test_a_node_that_has_started_again_can_be_asked_something_large() -> N
         assert await a.transport.call(b.address, "x", large, timeout=5) == b"x"
 
 
+@pytest.mark.slow
 async def test_a_node_stops_although_a_client_holds_a_request_open() -> None:
     a = Node("a")
 

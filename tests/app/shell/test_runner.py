@@ -68,6 +68,7 @@ def test_a_script_ends_at_its_first_mistake_and_points_at_it(
     assert capsys.readouterr().err == "kotoba: SyntaxError: no m (line 4)\n    wrong\n    ^\n"
 
 
+@pytest.mark.slow
 def test_a_parameter_is_json_or_else_a_string(asked: list[Any]) -> None:
     given = ["a=1", "b=Ada = 1", 'c=[1.0, "2"]', "d="]
     assert (

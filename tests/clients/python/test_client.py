@@ -80,6 +80,7 @@ def test_an_entity_is_changed_and_remembered(db: Client) -> None:
         db.get_node(ann.cid)
 
 
+@pytest.mark.slow
 def test_an_edge_is_changed_with_and_without_its_source(db: Client, line: list[str]) -> None:
     made = db.create_edge("LIKES", line[0], line[2], {"much": 1})
     db.update_edge(made.cid, {"much": 2})
@@ -206,6 +207,7 @@ def test_another_cluster_at_an_address_that_nodes_name_is_left_alone(db: Client)
             assert stranger.find_nodes().count() == 0
 
 
+@pytest.mark.slow
 def test_a_key_stands_wherever_a_cid_does(db: Client, label: str) -> None:
     db.create_index(label, "name", unique=True)
     ann = ByKey(label, {"name": "Ann"})

@@ -69,6 +69,7 @@ async def test_what_was_there_and_what_comes_is_found(cluster: KotobaCluster) ->
     assert await count(cluster, 3) == (80, "Person.age")
 
 
+@pytest.mark.slow
 async def test_writes_go_on_while_it_is_built(cluster: KotobaCluster) -> None:
     digests = await execute(cluster, [CreateNode(("Person",), {"age": 1}) for _ in range(600)])
     changed = asyncio.create_task(
@@ -111,6 +112,7 @@ async def test_declaring_again_changes_nothing(cluster: KotobaCluster) -> None:
     assert len(await cluster.indexes()) == 1
 
 
+@pytest.mark.slow
 async def test_a_dropped_index_leaves_nothing_and_may_be_declared_anew(
     cluster: KotobaCluster,
 ) -> None:

@@ -144,6 +144,7 @@ def test_the_newest_format_is_that_of_the_newest_cluster_version() -> None:
     assert data_format.format_of(SPOKEN.oldest) == data_format.FORMAT_AT_START
 
 
+@pytest.mark.slow
 async def test_the_format_rises_with_the_cluster_version(tmp_path, monkeypatch) -> None:
     async def run_next_release():
         cluster = KotobaCluster("node1", ClusterConfig(partition_count=1), data_dir=tmp_path)

@@ -15,6 +15,7 @@ from tests.cluster_core.single_node import single_node
 HEAVY = "RETURN range(1, 40000) = range(1, 40000)"
 
 
+@pytest.mark.slow
 async def test_heavy_pieces_of_many_statements_do_not_add_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -65,6 +65,7 @@ async def test_every_element_is_found_by_its_id_or_its_cid(cluster, pattern):
         assert await rows(cluster, f"{match} WHERE id(x) >= 0 RETURN count(x)") == [[COUNT]]
 
 
+@pytest.mark.slow
 async def test_a_lookup_does_not_scan_the_graph(cluster):
     ((number,),) = await rows(cluster, "MATCH (a:A {i: 1}) RETURN id(a)")
     for pattern, count in (("(x)", 1), ("()-[x]->()", 0)):

@@ -60,6 +60,7 @@ def test_an_edge_survives_its_block(
     assert exact(content["properties"]) == exact(without_nulls(drawn))
 
 
+@pytest.mark.slow
 @given(labels, properties, st.randoms(use_true_random=False))
 def test_the_order_of_the_request_makes_no_difference(
     drawn_labels: tuple[str, ...], drawn: dict[str, Value], random: object

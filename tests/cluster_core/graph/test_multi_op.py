@@ -194,6 +194,7 @@ def test_together_is_the_same_as_one_after_the_other(
     assert alive(together) == before
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(plan=plans())
 def test_locks_are_the_strongest_of_all_parts(plan: list[tuple[str, int, int, int]]) -> None:

@@ -187,6 +187,7 @@ def test_a_fingerprint_ignores_order_and_hints_and_nothing_else() -> None:
 # Placing
 
 
+@pytest.mark.slow
 @given(creations, st.integers(1, 32), st.text(max_size=5), st.integers(0, 9))
 def test_every_retry_under_a_key_makes_the_same_entity(
     operation: CreateNode | CreateEdge, partition_count: int, key: str, index: int

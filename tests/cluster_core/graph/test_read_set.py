@@ -38,6 +38,7 @@ conditions: st.SearchStrategy[Where] = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(conditions, min_size=1, max_size=3), st.dictionaries(names, values))
 def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], found: Any) -> None:
     notes = ReadTracker(1)

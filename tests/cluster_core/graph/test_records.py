@@ -57,6 +57,7 @@ def test_a_new_vertex_survives_its_record(
     assert isinstance(travelled, Vertex)
 
 
+@pytest.mark.slow
 @given(names, digests, digests, properties, timestamps)
 def test_a_new_edge_survives_its_record(
     label: str, source: bytes, target: bytes, drawn: dict[str, Value], timestamp: int
@@ -74,6 +75,7 @@ def test_a_new_edge_survives_its_record(
     assert decode_entity(encode_message(edge)) == edge
 
 
+@pytest.mark.slow
 @given(names, digests, digests, digests, properties, timestamps, timestamps)
 def test_a_later_version_knows_its_entity_and_when_that_was_created(
     label: str,

@@ -324,6 +324,7 @@ def _groups(entity: Vertex | Edge, group_by: str | None) -> list[Value]:
 # Edges and paths
 
 
+@pytest.mark.slow
 @random_graph_test
 async def test_neighbours_pages_through_the_edges_of_a_vertex(
     cluster: TwoNodes, data: st.DataObject

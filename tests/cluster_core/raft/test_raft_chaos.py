@@ -29,6 +29,7 @@ def unrest_of(seed: int) -> int:
     return 1 + seed % 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", range(min(8, SEEDS)))
 def test_raft_keeps_its_promises(block: int) -> None:
     for seed in range(FIRST + block, FIRST + SEEDS, 8):

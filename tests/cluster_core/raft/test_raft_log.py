@@ -227,6 +227,7 @@ def test_the_last_entry_of_at_most_a_term_is_found_by_bisection(
     assert log.last_at_most(index, term) == expected
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_the_window_and_the_store_never_disagree_with_a_plain_list(data: st.DataObject) -> None:
     """Random appends, conflicts, reports and applies, against a list as the model."""

@@ -160,6 +160,7 @@ def test_a_reading_is_of_the_moment_of_the_checkpoint_and_takes_its_share() -> N
     run(scenario())
 
 
+@pytest.mark.slow
 def test_where_comparing_all_takes_longer_than_the_interval_each_has_its_turn() -> None:
     async def scenario() -> None:
         leader = Leader(interval_ms=1_000)

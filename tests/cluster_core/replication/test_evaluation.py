@@ -103,6 +103,7 @@ def test_dead_edges_are_passed_over_in_portions_up_to_the_first_live_one() -> No
     assert evaluation.edges(OUT, 10) == [edge(3), edge(15)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(200))
 def test_whatever_was_passed_over_all_live_edges_are_seen(seed: int) -> None:
     """Edges come and go, are in flight and applied, while others pass over the dead ones."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -53,6 +54,7 @@ def priority_of(transaction: bytes) -> tuple[int, bytes]:
     return 9 - int(transaction), transaction
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.booleans(), st.sampled_from(TRANSACTIONS), LOCKS), max_size=20),
     LOCKS,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -41,6 +42,7 @@ def rank(value: Value) -> tuple[int, object]:
     return 6, tuple(map(rank, value))
 
 
+@pytest.mark.slow
 @given(st.lists(VALUES, max_size=8))
 def test_values_sort_as_their_keys(values: list[Value]) -> None:
     by_key = [rank(value) for value in sorted(values, key=order_key)]

@@ -125,6 +125,7 @@ def test_what_was_deleted_key_by_key_leaves_the_disk(engine: RocksEngine, store:
     wait(lambda: table_bytes(store) < 2 * MIB)
 
 
+@pytest.mark.slow
 def test_closing_while_it_tidies_up_loses_nothing(store: Path) -> None:
     engine = RocksEngine(store, write_buffer_bytes=64 * MIB)
     write(engine, DATA, 32 * MIB)

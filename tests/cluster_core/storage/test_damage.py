@@ -132,6 +132,7 @@ def test_damage_to_a_data_file_is_detected(crashed, pattern, damage, count):
         assert is_detected(copy), "the first attempt has destroyed the evidence"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", [*SIDECARS, "OPTIONS-*", "IDENTITY", "rocksdict-config.json"])
 @pytest.mark.parametrize(("damage", "count"), [(flip_a_bit, 3), (truncate, 1), (delete, 1)])
 def test_damage_to_any_other_file_is_harmless(crashed, pattern, damage, count):
@@ -377,6 +378,7 @@ def test_a_damaged_store_is_locked_quarantined_and_then_deleted(crashed):
     assert (crashed / "notes.txt").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("with_successor", [False, True])
 async def test_moving_a_store_aside_can_be_interrupted_at_any_rename(
     crashed, monkeypatch, with_successor

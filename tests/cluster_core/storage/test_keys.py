@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -48,6 +49,7 @@ def test_an_edge_lies_below_its_vertex_and_label(
             assert bound <= key < keys.after(bound)
 
 
+@pytest.mark.slow
 @given(groups, digests, labels, labels, digests, digests)
 def test_no_adjacency_key_is_a_prefix_of_another(
     group: int, digest: bytes, one: str, two: str, edge: bytes, other: bytes

@@ -34,6 +34,7 @@ change = st.one_of(
 step = st.one_of(st.just("sync"), st.just("crash"), st.lists(change, max_size=4))
 
 
+@pytest.mark.slow
 @given(st.lists(step, max_size=30), st.integers(0, 2**32))
 def test_a_crash_keeps_what_was_synced_and_a_prefix_of_the_rest(
     steps: list[str | list[tuple[str, bytes, bytes]]], seed: int

@@ -298,6 +298,7 @@ def test_a_small_disk_has_a_small_reserve(tmp_path: Path, monkeypatch: pytest.Mo
         engine.close()
 
 
+@pytest.mark.slow
 def test_closing_lets_go_of_everything(tmp_path: Path) -> None:
     for _ in range(3):
         engine = RocksEngine(tmp_path / "store")

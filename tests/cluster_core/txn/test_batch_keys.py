@@ -74,6 +74,7 @@ async def test_creations_of_a_batch_share_one_entry_in_each_partition(
     assert remembered(cluster) == of_batches(1) + 1, "a bundle needs only the entry of its key"
 
 
+@pytest.mark.slow
 async def test_a_batch_sent_again_makes_nothing_twice_and_gets_the_first_answers(
     cluster: KotobaCluster,
 ) -> None:

@@ -168,6 +168,7 @@ async def test_what_cannot_be_deleted_keeps_its_edges(cluster: KotobaCluster) ->
         await cluster.execute_operation(DeleteNode(b"n" * 32, detach=True))
 
 
+@pytest.mark.slow
 async def test_a_retry_under_the_same_key_gives_the_first_answer(cluster: KotobaCluster) -> None:
     hub, _ = await hub_with(cluster, LIMITS.transaction_detach_edges_max + 10)
     operation = DeleteNode(hub, detach=True)
@@ -175,6 +176,7 @@ async def test_a_retry_under_the_same_key_gives_the_first_answer(cluster: Kotoba
     assert await cluster.execute_operation(operation, idempotency_key="once") == first
 
 
+@pytest.mark.slow
 async def test_too_many_edges_are_refused_by_name(cluster: KotobaCluster) -> None:
     hub, _ = await hub_with(cluster, EDGES + 11)
     with pytest.raises(TooLarge, match="detach_edges_max") as caught:
@@ -199,6 +201,7 @@ async def test_in_a_batch_it_is_one_of_many(cluster: KotobaCluster) -> None:
     assert not found.rows
 
 
+@pytest.mark.slow
 async def test_edges_that_were_deleted_before_hold_nobody_up(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

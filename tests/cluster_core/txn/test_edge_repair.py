@@ -89,6 +89,7 @@ async def until(node: KotobaCluster, holds: Callable[[Replica], bool]) -> None:
     pytest.fail("it never came to that")
 
 
+@pytest.mark.slow
 async def test_a_half_that_is_still_an_intent_is_mended_too() -> None:
     resolve, disk = IntentResolver.resolve, MemoryDisk()
 
@@ -110,6 +111,7 @@ async def test_a_half_that_is_still_an_intent_is_mended_too() -> None:
             assert halves(node.engine) == (set(), set())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("half", ["entry", "edge", "target"])
 async def test_the_half_at_the_source_decides_while_there_is_a_target(half: str) -> None:
     disk = MemoryDisk()

@@ -393,6 +393,7 @@ def _any_action(source: random.Random, value: int) -> Any:
     return Write(value) if kind == 1 else CompareAndSet(source.randrange(4), value)
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.randoms(use_true_random=False), st.integers(1, 5), st.integers(0, 30))
 def test_what_a_real_register_does_is_always_linearizable(
@@ -453,6 +454,7 @@ def _corrupt(source: random.Random, operations: list[Operation]) -> list[Operati
     return changed
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.randoms(use_true_random=False), st.integers(1, 4), st.integers(1, 5))
 def test_the_search_agrees_with_trying_everything(

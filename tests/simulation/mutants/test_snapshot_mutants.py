@@ -36,6 +36,7 @@ def test_a_replacement_without_its_mark_is_found(monkeypatch: pytest.MonkeyPatch
     assert_found(2, lambda seed: play_trial(seed, partial(crash_the_receiver, "half-replaced")))
 
 
+@pytest.mark.slow
 def test_a_snapshot_that_nobody_verifies_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     async def whatever(self: Staging, chunks: int, digest: bytes) -> bool:
         return True
@@ -46,6 +47,7 @@ def test_a_snapshot_that_nobody_verifies_is_found(monkeypatch: pytest.MonkeyPatc
     assert_found(5, lambda seed: play_trial(seed, damage_a_chunk))
 
 
+@pytest.mark.slow
 def test_a_log_that_is_truncated_under_a_transfer_is_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -59,6 +61,7 @@ def test_a_log_that_is_truncated_under_a_transfer_is_found(
     assert_found(1, lambda seed: play_trial(seed, write_more_than_a_log_keeps))
 
 
+@pytest.mark.slow
 def test_chunks_that_are_answered_before_they_are_durable_are_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -90,6 +90,7 @@ async def revoke_two_at_once(world: World) -> None:
         assert sum(key is not None for key in left) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_of_two_last_admin_keys_that_are_revoked_at_once_one_stays(seed: int) -> None:
     play(seed, revoke_two_at_once, config=SHUT)

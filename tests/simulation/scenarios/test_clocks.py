@@ -72,6 +72,7 @@ def test_a_clock_that_is_set_an_hour_ahead_is_not_followed() -> None:
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_a_cluster_is_founded_beside_a_node_whose_clock_is_far_ahead() -> None:
     async def scenario(world: World) -> None:
         Watch(world)
@@ -92,6 +93,7 @@ def test_a_cluster_is_founded_beside_a_node_whose_clock_is_far_ahead() -> None:
     play(2, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_node_whose_clock_is_an_hour_behind_is_as_good_as_any(seed: int) -> None:
     async def scenario(world: World) -> None:
@@ -115,6 +117,7 @@ def test_reads_of_what_is_to_come_do_not_push_the_clocks_ahead() -> None:
     play(1, ask_for_what_is_to_come)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_one_faulty_clock_does_not_end_time(seed: int) -> None:
     play(seed, hear_of_the_end_of_time)
@@ -137,6 +140,7 @@ def test_a_read_of_what_is_to_come_waits_until_it_has() -> None:
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_what_came_while_a_node_was_away_is_not_called_the_future() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)

@@ -69,6 +69,7 @@ def test_an_assertion_in_a_task_fails_the_run_even_where_errors_are_expected(mon
         play(1, scenario)
 
 
+@pytest.mark.slow
 def test_a_panic_in_the_flush_loop_stops_the_server_and_does_not_blame_its_disk(monkeypatch):
     async def scenario(world):
         group, vertex = next(iter((await at_home(world)).items()))

@@ -47,6 +47,7 @@ def test_schedule(schedule, nodes, seed):
     play(seed, schedule, nodes=nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (1, 3), (2, 5)])
 def test_every_read_at_a_damaged_server_is_answered_until_it_is_repaired(seed, nodes):
     async def scenario(world):
@@ -76,6 +77,7 @@ def _reasons(node):
     return health_of(node.cluster.observed).reasons
 
 
+@pytest.mark.slow
 def test_the_scrub_starts_a_repair_that_keeps_the_zone_and_the_share_of_the_server():
     async def scenario(world):
         watch = Watch(world)
@@ -94,6 +96,7 @@ def test_the_scrub_starts_a_repair_that_keeps_the_zone_and_the_share_of_the_serv
     play(0, scenario)
 
 
+@pytest.mark.slow
 def test_a_server_on_an_old_copy_of_its_folder_is_replaced_when_a_leader_exposes_it():
     async def scenario(world):
         vertices = await at_home(world)
@@ -114,6 +117,7 @@ def test_a_server_on_an_old_copy_of_its_folder_is_replaced_when_a_leader_exposes
     play(0, scenario)
 
 
+@pytest.mark.slow
 def test_a_store_that_a_leader_has_exposed_stays_out_of_use_after_a_restart():
     async def scenario(world):
         vertices = await at_home(world)
@@ -141,6 +145,7 @@ def test_a_store_that_a_leader_has_exposed_stays_out_of_use_after_a_restart():
     play(0, scenario)
 
 
+@pytest.mark.slow
 def test_a_second_damage_does_not_discard_a_quarantine_that_a_partition_may_need():
     async def scenario(world):
         group = next(iter(await at_home(world)))
@@ -160,6 +165,7 @@ def test_a_second_damage_does_not_discard_a_quarantine_that_a_partition_may_need
     play(0, scenario, nodes=5)
 
 
+@pytest.mark.slow
 def test_a_repair_continues_once_the_disk_lets_the_store_be_moved():
     async def scenario(world):
         await at_home(world)
@@ -176,6 +182,7 @@ def test_a_repair_continues_once_the_disk_lets_the_store_be_moved():
     play(0, scenario)
 
 
+@pytest.mark.slow
 def test_the_quarantine_is_deleted_although_an_older_leader_drops_the_damage_field(monkeypatch):
     remove = MemberList.remove
 
@@ -194,6 +201,7 @@ def test_the_quarantine_is_deleted_although_an_older_leader_drops_the_damage_fie
     play(0, scenario)
 
 
+@pytest.mark.slow
 def test_a_server_that_starts_on_a_damaged_store_admits_no_request_without_a_key():
     """A request that is admitted now may have a slow body, and run after the repair."""
 
@@ -219,6 +227,7 @@ def test_a_server_that_starts_on_a_damaged_store_admits_no_request_without_a_key
     play(0, scenario)
 
 
+@pytest.mark.slow
 def test_a_server_that_rejoins_lets_nobody_in_without_a_key():
     """Its new store knows no keys yet, and reads that it admits meanwhile are answered later."""
 

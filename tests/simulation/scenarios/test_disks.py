@@ -88,6 +88,7 @@ def run(scenario: Scenario, seed: int, *, complaint: str = "", **how: Any) -> No
     assert not world.failures, "\n".join(world.failures)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_full_disks_refuse_writes_keep_reads_and_clear_themselves(seed: int) -> None:
     async def scenario(world: World) -> None:
@@ -117,6 +118,7 @@ def test_full_disks_refuse_writes_keep_reads_and_clear_themselves(seed: int) -> 
     run(scenario, seed)
 
 
+@pytest.mark.slow
 def test_leaderships_leave_a_full_disk_and_no_write_is_refused() -> None:
     async def scenario(world: World) -> None:
         full = world.nodes[0]
@@ -133,6 +135,7 @@ def test_leaderships_leave_a_full_disk_and_no_write_is_refused() -> None:
     run(scenario, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [4, 5, 6, 7])
 def test_a_node_that_could_not_write_rebuilds_itself_from_its_disk(seed: int) -> None:
     """The outcome of a failed write is unknown, so only the state on disk counts afterwards."""
@@ -184,6 +187,7 @@ def test_all_disks_filled_to_the_last_byte_lose_nothing() -> None:
     run(scenario, 8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("free_bytes", [0, RESERVE_BYTES // 4])
 def test_a_node_that_starts_on_a_full_disk_waits_and_comes_back(free_bytes: int) -> None:
     async def scenario(world: World) -> None:
@@ -243,6 +247,7 @@ def test_a_disk_that_stands_still_costs_its_node_the_leaderships_and_no_write() 
     run(scenario, 11)
 
 
+@pytest.mark.slow
 def test_a_failed_sync_is_final_for_the_process_which_passes_requests_on() -> None:
     async def scenario(world: World) -> None:
         broken, other = world.nodes[0], world.nodes[1]

@@ -97,6 +97,7 @@ def test_a_restart_does_not_make_it_forget() -> None:
     play_compared(4, restart_who_differs)
 
 
+@pytest.mark.slow
 def test_without_a_quorum_that_agrees_nobody_is_accused() -> None:
     play_compared(5, differ_without_a_quorum)
 

@@ -11,6 +11,7 @@ from tests.simulation.schedules import edge_batches
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", edge_batches.__all__)
 def test_each_edge_of_a_batch_has_its_own_outcome(name: str) -> None:
     play(1, getattr(edge_batches, name))

@@ -63,6 +63,7 @@ def out_of_work(nodes: list[SimNode], groups: list[GroupId]) -> bool:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_graceful_stop_leaves_no_group_without_leader(seed: int) -> None:
     """This includes a group whose leadership is being transferred to the stopping server."""
@@ -83,6 +84,7 @@ def test_one_election_a_group_where_votes_wait_for_slow_disks() -> None:
     assert elections[1] >= 0.95 * elections.total(), elections
 
 
+@pytest.mark.slow
 def test_no_election_without_a_fault_where_nodes_are_slow() -> None:
     """On a saturated machine everything takes up to 0.3 s longer, but no leader is deposed."""
 

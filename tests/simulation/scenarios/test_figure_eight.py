@@ -10,6 +10,7 @@ from tests.simulation.schedules.figure_eight import EACH_ALONE, figure_eight
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_an_entry_of_an_old_term_is_not_committed_by_counting(seed: int) -> None:
     play(seed, figure_eight, config=EACH_ALONE)

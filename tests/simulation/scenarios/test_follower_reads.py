@@ -104,6 +104,7 @@ def test_an_answer_never_takes_a_session_back() -> None:
     play(2, scenario)
 
 
+@pytest.mark.slow
 def test_what_is_closed_is_served_without_a_leader_in_reach() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -176,6 +177,7 @@ def test_a_bounded_staleness_is_served_here_where_it_can_be() -> None:
     play(4, scenario)
 
 
+@pytest.mark.slow
 def test_it_is_as_well_in_a_cluster_that_has_become_smaller() -> None:
     async def scenario(world: World) -> None:
         watch = Watch(world)
@@ -209,6 +211,7 @@ async def nothing_more(world: World, node: SimNode) -> None:
     pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mishap", [nothing_more, stands_still, is_set_back, is_set_ahead])
 def test_a_node_that_is_cut_off_knows_how_old_its_snapshot_is(
     mishap: Callable[[World, SimNode], Awaitable[None]],
@@ -216,10 +219,12 @@ def test_a_node_that_is_cut_off_knows_how_old_its_snapshot_is(
     play(10, partial(read_what_grew_old, mishap=mishap))
 
 
+@pytest.mark.slow
 def test_a_node_that_restarts_while_it_is_cut_off_calls_nothing_fresh() -> None:
     play(10, restart_while_cut_off)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 def test_clocks_that_are_behind_make_nothing_younger(count: int) -> None:
     """For an hour, these servers' timestamps advance only when they receive messages."""
@@ -278,6 +283,7 @@ def test_pages_of_an_eventual_read_lose_and_double_nothing(query: FindNodes) -> 
     play(11, scenario)
 
 
+@pytest.mark.slow
 def test_a_node_that_is_cut_off_goes_on_turning_pages() -> None:
     """It pages through the last closed snapshot.
 
@@ -319,6 +325,7 @@ def test_a_single_node_has_all_that_was_written_on_its_pages() -> None:
     play(13, scenario, nodes=1)
 
 
+@pytest.mark.slow
 def test_what_is_elsewhere_is_read_at_whoever_is_left_of_its_nodes() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -364,6 +371,7 @@ SHORT: Final = replace(
 )
 
 
+@pytest.mark.slow
 def test_the_past_is_kept_for_its_retention_and_then_gone_everywhere() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
@@ -394,6 +402,7 @@ def test_the_past_is_kept_for_its_retention_and_then_gone_everywhere() -> None:
     play(6, scenario, config=SHORT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "query", [FindNodes(limit=3), FindNodes(limit=3, order_by=(OrderBy("n"),))]
 )
@@ -431,6 +440,7 @@ def test_pages_whose_snapshot_goes_while_they_are_turned_end_with_410_and_not_sh
     play(8, scenario, config=SHORT)
 
 
+@pytest.mark.slow
 def test_a_partition_without_a_leader_for_longer_than_history_is_kept_ends_no_eventual_read() -> (
     None
 ):
@@ -452,6 +462,7 @@ def test_a_partition_without_a_leader_for_longer_than_history_is_kept_ends_no_ev
     play(3, scenario, nodes=5, config=SHORT)
 
 
+@pytest.mark.slow
 def test_a_history_tells_what_is_kept_and_that_there_was_more() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)

@@ -25,5 +25,6 @@ def test_a_meta_leader_that_is_deaf_to_a_node_replaces_nothing() -> None:
     play(2, be_deaf_to_a_node, nodes=5, config=HASTY)
 
 
+@pytest.mark.slow
 def test_a_dead_node_is_replaced_and_no_other() -> None:
     play(3, replace_the_dead, nodes=5, config=HASTY)

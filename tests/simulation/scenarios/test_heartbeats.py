@@ -87,6 +87,7 @@ def test_groups_at_rest_say_nothing_keep_their_leaders_and_close_the_present(
     play(1, scenario, config=IDLE)
 
 
+@pytest.mark.slow
 def test_a_write_wakes_its_group_alone_and_that_goes_to_sleep_again() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
@@ -146,14 +147,17 @@ def test_a_leadership_that_is_given_up_at_rest_goes_to_another_node() -> None:
     play(1, give_up_a_leadership_at_rest, config=IDLE)
 
 
+@pytest.mark.slow
 def test_a_group_does_not_rest_on_what_no_quorum_has() -> None:
     play(1, rest_on_what_one_disk_has, config=IDLE)
 
 
+@pytest.mark.slow
 def test_a_leader_that_cannot_replicate_loses_what_it_would_write() -> None:
     play(1, write_what_nobody_hears, config=IDLE)
 
 
+@pytest.mark.slow
 def test_nodes_that_share_no_votes_say_less(heartbeats: Counter[tuple[NodeId, NodeId]]) -> None:
     async def scenario(world: World) -> None:
         await rest(world)
@@ -176,6 +180,7 @@ def test_nodes_that_share_no_votes_say_less(heartbeats: Counter[tuple[NodeId, No
     play(1, scenario, config=IDLE, nodes=9)
 
 
+@pytest.mark.slow
 def test_beats_may_be_lost() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
@@ -191,6 +196,7 @@ def test_beats_may_be_lost() -> None:
     play(1, scenario, config=IDLE)
 
 
+@pytest.mark.slow
 def test_who_sends_no_beats_is_told_what_is_closed_and_follows_heartbeats() -> None:
     """Simulates an older release without coalesced heartbeats, as during a rolling upgrade."""
 
@@ -221,6 +227,7 @@ def test_a_round_that_is_lost_is_asked_again_though_the_group_is_at_rest() -> No
     play(1, lose_a_round_at_rest, config=IDLE)
 
 
+@pytest.mark.slow
 def test_who_is_dead_lags_for_as_long_though_its_groups_sleep_now_and_then() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)

@@ -22,6 +22,7 @@ async def codes(node: SimNode) -> set[str]:
     return found
 
 
+@pytest.mark.slow
 def test_a_node_that_dies_and_comes_back() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
@@ -41,6 +42,7 @@ def test_a_node_that_dies_and_comes_back() -> None:
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_without_a_majority_it_still_answers() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
@@ -56,6 +58,7 @@ def test_without_a_majority_it_still_answers() -> None:
     play(2, scenario)
 
 
+@pytest.mark.slow
 def test_twins_of_a_unique_index() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)

@@ -28,6 +28,7 @@ async def loads(node: SimNode) -> dict[str, NodeLoad]:
     return {load.node_id: load for load in stats.nodes}
 
 
+@pytest.mark.slow
 def test_who_counts_as_more_nodes_gets_more_replicas() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
@@ -76,6 +77,7 @@ def holds(node: SimNode, name: str) -> list[int]:
     return [group for group, table in tables.items() if group and name in table.members.values()]
 
 
+@pytest.mark.slow
 def test_who_cannot_be_replaced_is_not_given_up() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
@@ -89,6 +91,7 @@ def test_who_cannot_be_replaced_is_not_given_up() -> None:
     play(3, scenario)
 
 
+@pytest.mark.slow
 def test_what_is_asked_for_begins_at_once_unless_it_is_paused() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)

@@ -49,6 +49,7 @@ async def until_rest(at: SimNode) -> None:
             await asyncio.sleep(0.1)
 
 
+@pytest.mark.slow
 def test_a_node_comes_and_goes_and_everybody_is_told() -> None:
     async def scenario(world: World) -> None:
         world.start_all()
@@ -126,6 +127,7 @@ def test_what_cannot_be_is_refused_in_a_sentence_and_changes_nothing() -> None:
     play(1, scenario, nodes=3)
 
 
+@pytest.mark.slow
 def test_leaders_follow_a_zone_and_a_pause_lasts() -> None:
     async def scenario(world: World) -> None:
         world.start_all()

@@ -51,6 +51,7 @@ class Motto:
         return b""
 
 
+@pytest.mark.slow
 def test_what_one_node_asks_for_all_nodes_know() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
@@ -82,6 +83,7 @@ def test_a_meta_leader_without_peers_answers_in_time() -> None:
     play(1, scenario)
 
 
+@pytest.mark.slow
 def test_without_a_majority_it_is_certain_that_nothing_was_decided() -> None:
     async def scenario(world: World) -> None:
         await settle(world)

@@ -23,6 +23,7 @@ def test_they_are_linearizable_through_all_faults(seed: int) -> None:
     assert PointReader(Whole(Plan(seconds=3)))(seed) > 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario",
     [

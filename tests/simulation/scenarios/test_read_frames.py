@@ -97,6 +97,7 @@ def test_a_snapshot_asks_nobody_without_voters(
     play(1, scenario, config=QUIET, nodes=5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2])
 def test_by_an_old_table_the_others_are_asked_too(
     count: int, asked: Counter[tuple[NodeId, str, NodeId]]
@@ -126,6 +127,7 @@ def test_a_node_that_a_voter_has_left_vouches_for_nobody() -> None:
     play(1, read_where_a_voter_has_left, config=LONG_TERMS, nodes=5)
 
 
+@pytest.mark.slow
 def test_who_reaches_all_of_a_partition_reads_though_they_do_not_reach_each_other() -> None:
     async def scenario(world: World) -> None:
         ((group, vertex),) = (await at_home(world)).items()

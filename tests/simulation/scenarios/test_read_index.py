@@ -45,6 +45,7 @@ async def read_at_a_leader_that_stood_still(world: World) -> Any:
     return await reading
 
 
+@pytest.mark.slow
 def test_a_leader_that_stood_still_is_not_believed() -> None:
     async def scenario(world: World) -> None:
         assert await read_at_a_leader_that_stood_still(world) == [1]

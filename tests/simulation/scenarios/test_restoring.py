@@ -83,10 +83,12 @@ def test_logs_are_short_only_while_all_keep_up() -> None:
     play(0, restoring.come_back_to_short_logs, config=restoring.LONG_LOGS)
 
 
+@pytest.mark.slow
 def test_a_snapshot_has_what_was_gathered() -> None:
     play(0, restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))]
 )
@@ -100,6 +102,7 @@ def test_tables_go_on_behind_the_last_whoever_leads(
     play(seed, restoring.crash_between_tables)
 
 
+@pytest.mark.slow
 def test_nothing_is_collected_before_all_is_there() -> None:
     play(0, restoring.bring_a_deletion_first, config=FORGETFUL)
 

@@ -104,6 +104,7 @@ def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
     play(0, in_pair(scenario), config=sources.FORGETFUL)
 
 
+@pytest.mark.slow
 def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:
     async def scenario(pair: Pair) -> None:
         await settle(pair.first)
@@ -158,6 +159,7 @@ def test_a_first_copy_that_does_not_get_on_pins_nothing_for_ever(
     play(0, in_pair(scenario), nodes=1, config=config)
 
 
+@pytest.mark.slow
 def test_keys_and_the_answers_of_batches_follow() -> None:
     admin, reader = (sha256(name).digest() for name in (b"admin", b"reader"))
 
@@ -187,6 +189,7 @@ def test_keys_and_the_answers_of_batches_follow() -> None:
     play(0, in_pair(scenario))
 
 
+@pytest.mark.slow
 def test_who_cannot_follow_is_told_why_and_stays_as_it_is() -> None:
     async def scenario(world: World) -> None:
         pair = Pair(world)

@@ -245,6 +245,7 @@ def test_a_retry_under_a_key_gives_the_first_answer() -> None:
     in_a_cluster(scenario)
 
 
+@pytest.mark.slow
 def test_write_skew_is_impossible() -> None:
     """Two transactions read both vertices and each writes one. At most one may commit."""
 

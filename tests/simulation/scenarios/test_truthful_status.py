@@ -135,6 +135,7 @@ def test_the_invariant_catches_a_status_that_counts_wanted_voters(monkeypatch):
         play(0, grow_replace_and_shrink, nodes=1, config=IN_ROUNDS)
 
 
+@pytest.mark.slow
 def test_a_restarted_server_is_not_healthy_before_its_replicas_have_caught_up():
     async def scenario(world):
         vertices = await at_home(world)

@@ -14,6 +14,7 @@ from tests.simulation.schedules.steps import at_home, execute, read, update
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 def test_its_retry_does_not_undo_a_later_write_however_old_the_vertex_is() -> None:
     async def scenario(world: World) -> None:
         vertex, *_ = (await at_home(world)).values()

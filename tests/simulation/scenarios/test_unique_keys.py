@@ -23,6 +23,7 @@ from tests.simulation.schedules.unique_keys import (
 pytestmark = pytest.mark.simulation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_twins_are_told_apart_before_an_index_is_ready(seed: int) -> None:
     play(seed, tell_twins_apart)
@@ -32,14 +33,17 @@ def test_what_is_deleted_while_an_index_is_built_has_no_key() -> None:
     play(1, delete_while_an_index_is_built)
 
 
+@pytest.mark.slow
 def test_a_partition_that_has_not_heard_of_an_index_is_in_nobodys_way() -> None:
     play(1, hear_late_of_an_index)
 
 
+@pytest.mark.slow
 def test_a_dropped_index_does_not_say_that_nobody_has_a_key() -> None:
     play(1, ask_by_a_dropped_index, nodes=5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_once", [1, index_backfill.CLEAR_MAX])
 def test_a_dropped_index_leaves_replicas_equal(
     at_once: int, monkeypatch: pytest.MonkeyPatch

@@ -17,6 +17,7 @@ BOTH = Protocols(SPOKEN.oldest, SPOKEN.newest + 1)
 LATER = Protocols(SPOKEN.newest + 1, SPOKEN.newest + 1)
 
 
+@pytest.mark.slow
 def test_nodes_are_updated_one_after_the_other() -> None:
     """Upgrade to a release that also supports the old protocol, then to one that does not."""
 
@@ -50,6 +51,7 @@ def test_who_skips_a_version_is_told_so() -> None:
     play(1, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize(
     "schedule", [upgrades.roll_back_while_down, upgrades.join_after_the_upgrade]

@@ -279,6 +279,7 @@ async def test_an_error_says_how_many_transactions_stay(cluster: KotobaCluster) 
     assert await count(cluster) == 2
 
 
+@pytest.mark.slow
 async def test_a_timeout_during_the_commit_of_a_batch_is_in_doubt_and_logs_nothing(
     cluster, monkeypatch, caplog
 ):

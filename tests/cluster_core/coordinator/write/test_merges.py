@@ -306,6 +306,7 @@ async def test_a_retry_is_answered_though_it_would_find_what_it_made(
     assert await cluster.execute_transaction(twice, idempotency_key="once") == first
 
 
+@pytest.mark.slow
 async def test_a_merge_that_changes_nothing_is_remembered(cluster: KotobaCluster) -> None:
     """The first try may still be under way when the second is answered, and the node deleted."""
     for number in range(20):  # in some of them node, key and request are of one partition
@@ -316,6 +317,7 @@ async def test_a_merge_that_changes_nothing_is_remembered(cluster: KotobaCluster
         assert await cluster.execute_operation(merge(email), idempotency_key=email) == first
 
 
+@pytest.mark.slow
 async def test_all_edges_that_are_there_are_found_at_once(cluster: KotobaCluster) -> None:
     nodes = [FindingOperation(merge(f"p{number}")) for number in range(151)]
     await cluster.execute_transaction(nodes)
@@ -447,6 +449,7 @@ async def test_a_merged_edge_has_its_key(cluster: KotobaCluster) -> None:
         assert then.properties["role"] == "author"
 
 
+@pytest.mark.slow
 async def test_a_key_that_is_held_keeps_no_other_merge_of_its_batch(cluster: KotobaCluster) -> None:
     (index,) = cluster.node.indexes.known()
     held, transaction = unique_key(index.id, ["ann"]), (1, b"undecided")

@@ -104,6 +104,7 @@ def test_a_forged_root_is_read_alike_at_one_look_and_part_by_part(
     assert quickly[0] == USUAL
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at", [5, 1 << 33, 1 << 60])
 def test_first_versions_are_cut_into_pages_that_have_their_rows(at: int) -> None:
     for rows in ([vertex("Ada", at)] * 5_001, [vertex("a" * (1 << 20), at)] * 17, []):

@@ -117,6 +117,7 @@ async def test_a_damaged_log_costs_the_writes_after_the_damage(tmp_path, capsys)
     assert "what was written after" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 async def test_a_copy_left_by_a_declined_recovery_is_not_used_once_the_store_has_changed(tmp_path):
     async with running(tmp_path):
         pass

@@ -44,6 +44,7 @@ def turns(merge: Merge) -> list[list[Pair]]:
 PAIRS = st.builds(pair_of, st.sampled_from([b"E", b"I", b"N", b"O", b"V"]), st.integers(0, 120))
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(PAIRS, max_size=40), max_size=6), st.none() | PAIRS)
 def test_a_merge_has_each_key_of_its_stretch_once(
     all_: list[list[Pair]], behind: Pair | None
