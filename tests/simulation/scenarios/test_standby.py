@@ -89,7 +89,7 @@ def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
         pair.cut()
         await update(source, vertex, n=2)
         await asyncio.sleep(5.0)  # longer than history is kept
-        with pytest.raises(Unavailable, match="has not reached the backup"):
+        with pytest.raises(Unavailable, match="has not yet reached the time"):
             await read(
                 follower, vertex, consistency="eventual", max_staleness_ms=900, timeout_ms=99
             )
