@@ -155,7 +155,7 @@ def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixt
     assert httpx.put(f"{url}/v1/loads/other").status_code == 409
     assert httpx.post(f"{url}/v1/loads/mine/finish", json={"sum": "0" * 64}).status_code == 202
     assert kotoba(url, "restore", "--watch") == 1
-    assert "stays closed: the sum" in capsys.readouterr().err
+    assert "stays closed: the checksum" in capsys.readouterr().err
     assert send("mine", page).status_code == 422
     assert kotoba(url, "restore", "--force") == 0
     assert len(found(url, "find_nodes")) == 1
