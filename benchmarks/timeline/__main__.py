@@ -24,7 +24,7 @@ def measure(connections: Sequence[int], seconds: int) -> dict[int, list[list[flo
     with closing(LocalCluster(3)) as cluster:
         files = [cluster.folder / f"{name}.stamps" for name in cluster.nodes]
         for node, file in zip(cluster.nodes.values(), files, strict=True):
-            module = node.command.index("app")
+            module = node.command.index("kotoba_server")
             node.command[module : module + 1] = ["benchmarks.timeline.node", str(file)]
         say("three nodes start, and warm up")
         cluster.start()

@@ -157,7 +157,7 @@ def test_a_follower_is_not_followed_and_its_backup_outlasts_its_target(
 
     source.cluster.pause("node1")
     follower.client.back_up(str(target))
-    follower.await_backup(target, "follows another")
+    follower.await_backup(target, "this standby has not reached")
     assert "is under way since" in follower.refuses("backup", target)
     target.rename(tmp_path / "away")
     source.cluster.resume("node1")

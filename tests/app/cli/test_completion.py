@@ -93,7 +93,7 @@ def test_the_tab_key(shell: str, url: str, tmp_path: Path) -> None:
     def press(line: str) -> list[str]:
         return proposed(shell, line, tmp_path)
 
-    assert press("kotoba sta") == ["status"]
+    assert sorted(press("kotoba sta")) == ["standby", "status"]
     assert press("kotoba members set node1 --role ") == ["voter", "witness"]
     assert press(f"kotoba --url {url} members remove ") == ["node1", "node2"]
     assert press(f"kotoba members remove node2 --url {url} --f") == ["--force"]
