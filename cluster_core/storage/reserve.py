@@ -41,13 +41,14 @@ class Reserve:
     def look(self, free: int) -> int:
         """Update ``has_room`` and return the bytes to hold. ``free`` excludes the reserve."""
         size, held = self.size, self.held
+        missing = size - held
         if self.has_room:
-            self.has_room = 2 * free >= size
+            # After a restart, space that was released from the reserve does not count as free.
+            self.has_room = 2 * (free - missing) >= size
         else:
             self.has_room = held == size and free >= size
         if free < self.slice_bytes:
             return max(0, held - self.slice_bytes)
-        missing = size - held
         return size if missing and free >= size + missing else held
 
     def before_opening(self, free: int) -> int:

@@ -18,6 +18,7 @@ from rocksdict import ReadOptions
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.storage import RocksEngine, rocks
+from cluster_core.storage.reserve import Reserve
 
 ROOT = Path(__file__).parents[3]
 
@@ -286,6 +287,12 @@ def test_a_store_on_a_full_disk_gives_up_its_reserve_before_it_opens(
     assert (tmp_path / "store" / "RESERVE").stat().st_size < 1 << 19
     put(engine, b"a")
     engine.close()
+
+
+def test_space_from_the_reserve_does_not_count_as_room_after_a_restart():
+    reserve = Reserve(size=100, held=40)
+    reserve.look(free=60)
+    assert not reserve.has_room
 
 
 def test_a_small_disk_has_a_small_reserve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
