@@ -37,8 +37,8 @@ LIES: Final[list[dict[str, Any]]] = [
     {"api_keys": [replace(KEY, id="a b")]},
     {"api_keys": [replace(KEY, name="a" * (1 << 20))]},
     {"api_keys": [replace(KEY, created_at=-(1 << 63))]},
-    {"tie": StandbyState(fenced_at=-(1 << 63))},
-    {"tie": StandbyState(refusal="no" * (1 << 20))},
+    {"standby_state": StandbyState(fenced_at=-(1 << 63))},
+    {"standby_state": StandbyState(refusal="no" * (1 << 20))},
 ]
 """Responses that decode, but that no real primary sends."""
 
