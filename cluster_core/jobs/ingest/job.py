@@ -56,7 +56,7 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
     """The checksum of the adjacency entries that edge records imply, minus that of those found."""
     dangling: int = 0
     """Adjacency entries whose vertex is missing."""
-    twins: tuple[int, ...] = ()
+    duplicates: tuple[int, ...] = ()
     """Unique indexes with duplicate keys."""
 
     def __add__(self, other: Tally) -> Tally:
@@ -69,7 +69,7 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
             self.edges + other.edges,
             (self.balance + other.balance) % _BALANCE,
             self.dangling + other.dangling,
-            tuple(sorted({*self.twins, *other.twins})),
+            tuple(sorted({*self.duplicates, *other.duplicates})),
         )
 
     def differences(self, total: bytes) -> str:

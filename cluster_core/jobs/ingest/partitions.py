@@ -94,7 +94,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_group: Final = msgspec.msgpack.Decoder(DataGroup).decode
 _decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
 _decode_parcel: Final = msgspec.msgpack.Decoder(list[KeyRun]).decode
-_decode_twins: Final = msgspec.msgpack.Decoder(list[int]).decode
+_decode_duplicates: Final = msgspec.msgpack.Decoder(list[int]).decode
 
 
 async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
@@ -221,7 +221,7 @@ class IngestPartitions:
         Contested keys are written in place; all others are stored for the external sort.
         """
         answers = await all_of(map(self._put, self._parcels(pieces)))
-        return tuple(sorted({index for twins in answers for index in twins}))
+        return tuple(sorted({index for duplicates in answers for index in duplicates}))
 
     def _parcels(self, pieces: list[KeyRun]) -> list[list[KeyRun]]:
         """Batch runs by leader, since a request costs as much as 200 keys."""
@@ -243,7 +243,7 @@ class IngestPartitions:
         await self._under_way[node].room(size)
         with self._under_way[node].taken(size):
             answers = await self._deliver(parcel)
-        return [index for answer in answers for index in decoded(answer, _decode_twins)]
+        return [index for answer in answers for index in decoded(answer, _decode_duplicates)]
 
     async def _deliver(self, parcel: list[KeyRun]) -> list[bytes]:
         """Send a batch. After a leader change each run is routed alone, and some arrive twice."""
@@ -258,7 +258,7 @@ class IngestPartitions:
         for piece in parcel:
             self.restoring(piece.group, piece.turn)[0].require_room()
         answers = await all_of(map(self._take, parcel))
-        return _encode([index for twins in answers for index in twins or ()])
+        return _encode([index for duplicates in answers for index in duplicates or ()])
 
     def _take(self, piece: KeyRun) -> Awaitable[list[int] | None]:
         if piece.is_contested:
@@ -277,15 +277,15 @@ class IngestPartitions:
         pairs = list(PairBatch.decode(piece.run))
         _require_own(piece.group, {key[:3] for key, _ in pairs}, _CONTESTED)
         replica, evaluation = self.restoring(piece.group, piece.turn)
-        draft, twins = self._draft(replica), set()
+        draft, duplicates = self._draft(replica), set()
         for key, value in pairs:
             there = evaluation.plain(key)
             if key[2:3] == keys.UNIQUE and there not in (None, value):
-                twins.add(index_of(key[3:]))
+                duplicates.add(index_of(key[3:]))
             elif there is None or (there != value and _is_later(value, there)):
                 draft.put(key, value)
         await (replica.propose(draft, within(TIMEOUT_S)) if draft else confirm(replica))
-        return sorted(twins)
+        return sorted(duplicates)
 
 
 def _require_empty(replica: Replica, evaluation: Evaluation) -> None:

@@ -138,8 +138,8 @@ class IngestVerifier:
         await confirmed  # a deposed leader may have missed segments
         if rest or table != _TABLES[-1]:
             self._passed.keep(step.group, passed)
-        twins = await self._partitions.put(pieces)
-        return _encode(_VerifyResult(tally + Tally(twins=twins), rest))
+        duplicates = await self._partitions.put(pieces)
+        return _encode(_VerifyResult(tally + Tally(duplicates=duplicates), rest))
 
     async def _count(
         self, evaluation: Evaluation, step: _VerifyRequest, passed: _Vertices

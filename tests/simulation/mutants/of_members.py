@@ -70,13 +70,13 @@ def computes_the_founding(patch: pytest.MonkeyPatch) -> None:
     """A joining server computes a different initial placement and uses it."""
     decode = bootstrap._decode_admission
 
-    def anew(body: bytes) -> bootstrap._Admission:
+    def mutated(body: bytes) -> bootstrap._Admission:
         admission = decode(body)
         meta, *partitions = admission.initial_cluster.groups
         initial_cluster = replace(admission.initial_cluster, groups=(meta, *reversed(partitions)))
         return replace(admission, initial_cluster=initial_cluster)
 
-    patch.setattr(bootstrap, "_decode_admission", anew)
+    patch.setattr(bootstrap, "_decode_admission", mutated)
 
 
 def joins_half_upgraded(patch: pytest.MonkeyPatch) -> None:
@@ -214,14 +214,14 @@ def erases_itself(patch: pytest.MonkeyPatch) -> None:
     """A removed server starts over as if its data folder were empty."""
     load = Identity.load
 
-    async def anew(engine: Engine, name: NodeName, random: Random) -> Identity:
+    async def mutated(engine: Engine, name: NodeName, random: Random) -> Identity:
         identity = await load(engine, name, random)
         if identity.own is not None and identity.own.state == "removed":
             identity.store_id = random.randbytes(16).hex()
             identity.proposed = identity.initial_cluster = identity.known = None
         return identity
 
-    patch.setattr(Identity, "load", anew)
+    patch.setattr(Identity, "load", mutated)
 
 
 MUTANTS = [

@@ -43,7 +43,7 @@ def forgets_its_proposal(patch: pytest.MonkeyPatch) -> None:
     """A store that has proposed a cluster may propose another after a restart."""
     begin = Bootstrap.__init__
 
-    def anew(
+    def mutated(
         self: Bootstrap,
         own: Profile,
         peers: Sequence[str],
@@ -52,7 +52,7 @@ def forgets_its_proposal(patch: pytest.MonkeyPatch) -> None:
     ) -> None:
         begin(self, own, peers, config, None)
 
-    patch.setattr(Bootstrap, "__init__", anew)
+    patch.setattr(Bootstrap, "__init__", mutated)
 
 
 def knows_a_disk_by_its_node(patch: pytest.MonkeyPatch) -> None:

@@ -63,10 +63,10 @@ def forgets_the_nonce_of_a_redirect(patch: pytest.MonkeyPatch) -> None:
     """The target of a redirect draws a new nonce."""
     item = Writes._item
 
-    def anew(self: Writes, operation: Operation, _: object = None) -> Item | None:
+    def mutated(self: Writes, operation: Operation, _: object = None) -> Item | None:
         return item(self, operation)
 
-    patch.setattr(Writes, "_item", anew)
+    patch.setattr(Writes, "_item", mutated)
 
 
 def creates_again_what_was_deleted(patch: pytest.MonkeyPatch) -> None:
@@ -106,13 +106,15 @@ def names_each_try_anew(patch: pytest.MonkeyPatch) -> None:
         operation: CreateNode | CreateEdge, principal: str, key: str, index: int, partitions: int
     ) -> Creation:
         home = keyed_partition(principal, key, index, partitions)
-        return place_creation(operation, principal, anew(key), index, partitions, partition=home)
+        return place_creation(
+            operation, principal, changed_key(key), index, partitions, partition=home
+        )
 
-    def anew(key: str) -> str:
+    def changed_key(key: str) -> str:
         return f"{key}, try {next(tries)}"
 
     def nonce(principal: str, key: str, index: int, attempt: int) -> bytes:
-        return entity_nonce(principal, anew(key), index, attempt)
+        return entity_nonce(principal, changed_key(key), index, attempt)
 
     patch.setattr(writes, "place_creation", place)
     patch.setattr(writes, "entity_nonce", nonce)

@@ -202,10 +202,10 @@ def grows_young_again(patch: pytest.MonkeyPatch) -> None:
     """Each attempt gets a new begin timestamp, so the loser is always the younger transaction."""
     begin = TwoPhaseCommit.begin
 
-    def anew(self: TwoPhaseCommit, request: Any, parts: Any, _: Timestamp) -> Transaction:
+    def mutated(self: TwoPhaseCommit, request: Any, parts: Any, _: Timestamp) -> Transaction:
         return begin(self, request, parts, self._clock.now())
 
-    patch.setattr(TwoPhaseCommit, "begin", anew)
+    patch.setattr(TwoPhaseCommit, "begin", mutated)
 
 
 def reads_at_its_moment(patch: pytest.MonkeyPatch) -> None:

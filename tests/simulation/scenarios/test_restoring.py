@@ -221,8 +221,8 @@ def test_a_unique_index_with_twins_is_conflicted_as_it_was() -> None:
         node = world.nodes[0]
         at = first_of_ms(node.clock.wall_ms())
         blocks = [first_node_block(["Thing"], {"key": 1}, bytes([n]) * 16) for n in (1, 2)]
-        twins: list[Row] = [created(block, at) for block in blocks]
-        await shelve(BackupRepository(world.target), None, at, twins)
+        duplicates: list[Row] = [created(block, at) for block in blocks]
+        await shelve(BackupRepository(world.target), None, at, duplicates)
         await begin(node)
         await come_to(world, "done")
         await asyncio.sleep(2)
