@@ -8,6 +8,7 @@ unsynced ones. To restart a server, open a new engine on the same disk.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
 from itertools import islice
@@ -325,6 +326,7 @@ class _MemoryScan:
     __slots__ = (
         "__weakref__",
         "_buffer",
+        "_copy",
         "_end",
         "_engine",
         "_last",
@@ -345,6 +347,8 @@ class _MemoryScan:
         self._last: bytes | None = None
         """The last key fetched. A seek never moves back past it."""
         self._rest: Iterator[_Pair] = self._walk(begin, end, (True, False))
+        self._copy: deque[_Pair] | None = None
+        """The pairs that ``_rest`` has yet to yield, once the scan is frozen."""
 
     def __iter__(self) -> _MemoryScan:
         return self
@@ -367,21 +371,19 @@ class _MemoryScan:
             self._buffer = iter([pair for pair in self._buffer if not self._is_before(pair, key)])
             return
         self._buffer = iter(())
-        self._rest = self._seek_rest(key)
+        if self._copy is not None:
+            while self._copy and self._is_before(self._copy[0], key):
+                self._copy.popleft()
+        elif self._reverse:
+            self._rest = self._walk(self._end, key, (True, True))
+        else:
+            self._rest = self._walk(key, self._end, (True, False))
 
     def freeze(self) -> None:
         """Copy the remaining pairs, because the map is about to change."""
-        self._rest = iter(list(self._rest))
-        self._pairs = None
+        self._copy = deque(self._rest)
+        self._rest = _drain(self._copy)
         self._engine._scans.discard(self)
-
-    def _seek_rest(self, key: bytes) -> Iterator[_Pair]:
-        if self._pairs is None:
-            rest = self._rest
-            return (pair for pair in rest if not self._is_before(pair, key))
-        if self._reverse:
-            return self._walk(self._end, key, (True, True))
-        return self._walk(key, self._end, (True, False))
 
     def _is_before(self, pair: _Pair, key: bytes) -> bool:
         return pair[0] > key if self._reverse else pair[0] < key
@@ -391,3 +393,8 @@ class _MemoryScan:
             return iter(())
         pairs = self._pairs
         return ((key, pairs[key]) for key in pairs.irange(begin, end, inclusive, self._reverse))
+
+
+def _drain(pairs: deque[_Pair]) -> Iterator[_Pair]:
+    while pairs:
+        yield pairs.popleft()

@@ -129,3 +129,13 @@ def test_rocks_reads_from_files_as_from_memory(engine: Engine) -> None:
     assert list(mvcc.scan_at(engine, BEGIN, END, 4)) == before
     assert [mvcc.read_at(engine, user_key, 2) for user_key in versions] == [(1, b"1")] * 300
     assert mvcc.newest(engine, edge("A", 301)) is None
+
+
+def test_a_scan_that_is_overtaken_by_a_write_skips_many_long_histories(engine: Engine) -> None:
+    history = dict.fromkeys(range(1, 65), b"x")
+    user_keys = [edge("A", number) for number in range(1_200)]
+    write(engine, dict.fromkeys(user_keys, history))
+    batches = mvcc.visible_batches(engine.scan(DATA, BEGIN, END), 99)
+    write(engine, {edge("B", 1): {70: b"later"}})
+    found = [key for _, visible in batches for key, _ in visible]
+    assert found == [keys.versioned(user_key, 64) for user_key in user_keys]
