@@ -25,13 +25,22 @@ class _Hook:
     would lose to the folder ``app/`` of a source checkout, which Python takes for a namespace.
     """
 
+    _is_searching = False
+    """Breaks the recursion with another finder that also asks all others. The import system holds
+    its global lock during a search, so one flag serves all threads.
+    """
+
     def find_spec(
         self, name: str, path: object = None, target: object = None
     ) -> "ModuleSpec | None":
-        if name != _OLD:
+        if name != _OLD or path is not None or self._is_searching:
             return None
         others = (one for one in sys.meta_path if one is not self and hasattr(one, "find_spec"))
-        found = next(filter(None, (one.find_spec(name, None) for one in others)), None)
+        self._is_searching = True
+        try:
+            found = next(filter(None, (one.find_spec(name, None) for one in others)), None)
+        finally:
+            self._is_searching = False
         if found is not None and not _is_source_folder(found):
             return found
         from importlib.machinery import ModuleSpec

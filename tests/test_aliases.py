@@ -101,6 +101,33 @@ def test_a_programs_own_app_module_is_left_alone(tmp_path):
     assert run_python("-m", "app", cwd=tmp_path) == "user\n"
 
 
+def run_with_hook(program, cwd):
+    """Run with the hook of this checkout; the installed one is a copy, and may be older."""
+    hook = f"import sys; sys.path.append({str(ROOT / 'app')!r}); import _kotoba_app_alias\n"
+    return run_python("-S", "-c", hook + textwrap.dedent(program), cwd=cwd)
+
+
+class DelegatingFinder:
+    """Asks all other finders, as the import hooks of tracers and debuggers do."""
+
+    def find_spec(self, name, path=None, target=None):
+        others = (one for one in sys.meta_path if one is not self)
+        return next(filter(None, (one.find_spec(name, path, target) for one in others)), None)
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_a_programs_own_app_is_found_beside_a_delegating_finder(tmp_path, position):
+    (tmp_path / "app.py").write_text("print('user')")
+    install = f"sys.meta_path.insert({position}, DelegatingFinder())"
+    program = f"{inspect.getsource(DelegatingFinder)}\n{install}\nimport app"
+    assert run_with_hook(program, tmp_path) == "user\n"
+
+
+def test_a_search_of_given_folders_for_app_is_left_to_other_finders(tmp_path):
+    program = "print(sys.meta_path[0].find_spec('app', ['elsewhere']))"
+    assert run_with_hook(program, tmp_path) == "None\n"
+
+
 @pytest.mark.slow
 def test_the_old_package_name_works_where_nothing_else_has_it(tmp_path):
     run_python("-c", "from app import HttpTransport, create_app", cwd=tmp_path)
@@ -229,6 +256,12 @@ def test_rows_compose(renamed_package):
     assert basket.size == basket.n == 3
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("shop.nothing")
+
+
+def test_rows_apply_beside_a_delegating_finder(renamed_package):
+    sys.meta_path.insert(1, DelegatingFinder())
+    cart = importlib.import_module("market.cart")
+    assert cart.Basket is cart.Cart
 
 
 def test_an_old_path_runs_as_a_program(renamed_package, capsys):

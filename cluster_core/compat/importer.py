@@ -38,6 +38,8 @@ class AliasFinder:
     ) -> None:
         self._modules = modules
         self._packages: set[str] = set()
+        self._searching: set[str] = set()
+        """Breaks the recursion with another finder that also asks all others."""
         self._patches: dict[str, list[Callable[[ModuleType], None]]] = {}
         # Parameters come first, so that an alias of a function accepts its old keywords too.
         for rows, patch in ((parameters, _add_parameters), (attributes, _add_attributes)):
@@ -68,10 +70,14 @@ class AliasFinder:
         if current != name:
             found = find_spec(current)
             return found and ModuleSpec(name, _AliasLoader(found), origin=found.origin)  # type: ignore[arg-type]
-        if name not in self._patches or name == root:
+        if name not in self._patches or name == root or name in self._searching:
             return None
         others = (finder for finder in sys.meta_path if finder is not self)
-        spec = next(filter(None, (one.find_spec(name, path, target) for one in others)), None)
+        self._searching.add(name)
+        try:
+            spec = next(filter(None, (one.find_spec(name, path, target) for one in others)), None)
+        finally:
+            self._searching.discard(name)
         if spec is not None:
             spec.loader = _PatchingLoader(spec.loader, self._patch)  # type: ignore[assignment]
         return spec
