@@ -14,7 +14,7 @@ from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.requests import time_of
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import backups
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.status import Pin
 
 __all__ = ["router"]
@@ -23,7 +23,6 @@ BODY_BYTES_MAX: Final = 4 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["backups"])
 
-_UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 _BODY: Final = ("invalid_request", "too_large", "unsupported_media_type")
 _PAGE: Final = "application/zstd"
 
@@ -36,7 +35,7 @@ _Name = Annotated[str, Path(examples=["audit"])]
     response_model=backups.BackupJob,
     status_code=202,
     response_description="Accepted. The new backup is the first in `backups`.",
-    responses=problems(*_BODY, "already_exists", "target_failed", *_UNAVAILABLE),
+    responses=problems(*_BODY, "already_exists", "target_failed", *UNAVAILABLE),
 )
 async def back_up(
     request: Annotated[backups.BackupRequest, Body(openapi_examples=backups.BACKUP_EXAMPLES)],
@@ -64,7 +63,7 @@ async def back_up(
     "/v1/backups",
     summary="List backup jobs",
     response_model=backups.BackupJobsAnswer,
-    responses=problems("invalid_request", *_UNAVAILABLE),
+    responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_backup_jobs(database: ServedDatabase) -> Response:
@@ -79,7 +78,7 @@ async def get_backup_jobs(database: ServedDatabase) -> Response:
     "/v1/backups/{id}",
     summary="Stop a backup job",
     response_model=backups.BackupJob,
-    responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def stop_backup_job(
@@ -93,7 +92,7 @@ async def stop_backup_job(
     "/v1/pins",
     summary="List pins",
     response_model=backups.PinsAnswer,
-    responses=problems("invalid_request", *_UNAVAILABLE),
+    responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_pins(database: ServedDatabase) -> Response:
@@ -105,7 +104,7 @@ async def get_pins(database: ServedDatabase) -> Response:
     "/v1/pins/{name}",
     summary="Get a pin",
     response_model=Pin,
-    responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_pin(name: _Name, database: ServedDatabase) -> Response:
@@ -120,7 +119,7 @@ async def get_pin(name: _Name, database: ServedDatabase) -> Response:
     "/v1/pins/{name}",
     summary="Pin history from a timestamp onwards",
     response_model=Pin,
-    responses=problems(*_BODY, "history_collected", *_UNAVAILABLE),
+    responses=problems(*_BODY, "history_collected", *UNAVAILABLE),
 )
 async def put_pin(
     name: _Name,
@@ -141,7 +140,7 @@ async def put_pin(
     "/v1/pins/{name}",
     summary="Remove a pin",
     response_model=Pin,
-    responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def remove_pin(name: _Name, database: ServedDatabase) -> Response:

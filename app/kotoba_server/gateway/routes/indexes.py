@@ -20,15 +20,13 @@ from kotoba_server.gateway.rendering import (
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import indexes as schemas
 from kotoba_server.gateway.schemas.indexes import DropParameters, Index, IndexesAnswer, IndexRequest
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
 
 __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 16 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["indexes"])
-
-_UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 
 
 @router.post(
@@ -45,7 +43,7 @@ _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "int
             "unsupported_media_type",
             "storage_full",
             "read_only",
-            *_UNAVAILABLE,
+            *UNAVAILABLE,
         ),
     },
 )
@@ -69,7 +67,7 @@ async def declare_index(
     "/v1/indexes",
     summary="List indexes",
     response_model=IndexesAnswer,
-    responses=problems("invalid_request", *_UNAVAILABLE),
+    responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_indexes(database: ServedDatabase) -> Response:
@@ -81,7 +79,7 @@ async def get_indexes(database: ServedDatabase) -> Response:
     "/v1/indexes/{label:text}/{property:text}",
     summary="Drop an index",
     response_model=Index,
-    responses=problems("invalid_request", "not_found", "storage_full", "read_only", *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", "storage_full", "read_only", *UNAVAILABLE),
 )
 async def drop_index(
     request: Request,

@@ -19,15 +19,13 @@ from kotoba_server.gateway.rendering import (
 )
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import keys as schemas
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
 
 __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 1 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["keys"])
-
-_UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 
 
 @router.post(
@@ -37,7 +35,7 @@ _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "int
     status_code=201,
     response_description="`key` is shown only this once.",
     responses=problems(
-        "invalid_request", "too_large", "unsupported_media_type", "storage_full", *_UNAVAILABLE
+        "invalid_request", "too_large", "unsupported_media_type", "storage_full", *UNAVAILABLE
     ),
 )
 async def create_key(
@@ -65,7 +63,7 @@ async def create_key(
     "/v1/keys",
     summary="List API keys",
     response_model=schemas.KeysAnswer,
-    responses=problems("invalid_request", *_UNAVAILABLE),
+    responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_keys(database: ServedDatabase) -> Response:
@@ -78,7 +76,7 @@ async def get_keys(database: ServedDatabase) -> Response:
     "/v1/keys/{id}",
     summary="Revoke an API key",
     response_model=schemas.Key,
-    responses=problems("invalid_request", "not_found", "storage_full", *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", "storage_full", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def revoke_key(

@@ -12,7 +12,7 @@ from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import members as schemas
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
 
 __all__ = ["router"]
 
@@ -20,7 +20,6 @@ BODY_BYTES_MAX: Final = 1 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
 
-_UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 _BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
 
 _Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `member_id`.")]
@@ -47,7 +46,7 @@ async def get_members(
     response_model=schemas.ListedMember,
     status_code=202,
     response_description="Accepted. The member leaves the list when its removal is complete.",
-    responses=problems("invalid_request", "not_found", "storage_full", *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", "storage_full", *UNAVAILABLE),
     dependencies=[Depends(given_once)],
 )
 async def remove_member(
@@ -68,7 +67,7 @@ async def remove_member(
     "/v1/members/{node_id}",
     summary="Change a member, or cancel its removal",
     response_model=schemas.ListedMember,
-    responses=problems("invalid_request", "not_found", "already_exists", *_BODY, *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", "already_exists", *_BODY, *UNAVAILABLE),
 )
 async def change_member(
     node_id: _Name,
@@ -97,7 +96,7 @@ async def change_member(
     "/v1/rebalance",
     summary="Get the rebalancing status",
     response_model=schemas.Rebalancing,
-    responses=problems("invalid_request", *_UNAVAILABLE),
+    responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_rebalancing(database: ServedDatabase) -> Response:
@@ -109,7 +108,7 @@ async def get_rebalancing(database: ServedDatabase) -> Response:
     "/v1/rebalance",
     summary="Pause rebalancing, or set the leader zones",
     response_model=schemas.Rebalancing,
-    responses=problems("invalid_request", *_BODY, *_UNAVAILABLE),
+    responses=problems("invalid_request", *_BODY, *UNAVAILABLE),
 )
 async def change_rebalancing(
     change: Annotated[schemas.RebalancingChange, Body()], database: ServedDatabase

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
 from typing_extensions import TypeAliasType
@@ -10,7 +10,10 @@ from typing_extensions import TypeAliasType
 from kotoba_server.gateway.problems import ERRORS_BY_CODE
 from kotoba_server.gateway.schemas.values import CidText, Omissible, ResponseModel
 
-__all__ = ["Mistake", "Problem", "problems"]
+__all__ = ["UNAVAILABLE", "Mistake", "Problem", "problems"]
+
+UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
+"""The error codes of any endpoint that must reach a leader."""
 
 
 class Mistake(ResponseModel):
