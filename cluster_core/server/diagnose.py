@@ -1,5 +1,4 @@
-"""Diagnostics collection: gathers the facts for the rules in
-:mod:`cluster_core.server.diagnostics`.
+"""Diagnostics collection: gathers the facts for the rules in ``server/diagnostics``.
 
 Membership and placement are known locally. Every peer is asked about its own disk, clock and host,
 and the meta group's leader about replica moves. No response is awaited longer than ``ANSWERS_S``.

@@ -1,5 +1,6 @@
-"""Server lifecycle: opens the store, bootstraps or joins a cluster, reopens the store after a full
-disk, replaces a damaged one (``server/repair.py``), and stops.
+"""Server lifecycle: opens the store, bootstraps or joins a cluster, and stops.
+
+It also reopens the store after a full disk, and replaces a damaged one (``server/repair.py``).
 
 A *composition* is a ``Server`` (``server/server.py``) over one open store. At most one exists at a
 time. There is none before bootstrap, while a full store is being reopened, and after the server has

@@ -1,5 +1,6 @@
-"""Diagnostic rules for backups, restores and pins. Every reader sees them, so they name no
-target.
+"""Diagnostic rules for backups, restores and pins.
+
+Every reader sees their findings, so these name no backup target.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""API schemas for write operations, batches and transactions, and their conversion to core
-types.
-"""
+"""API schemas for operations, batches and transactions, and their conversion to core types."""
 
 from __future__ import annotations
 
