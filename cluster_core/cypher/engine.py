@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, closing
 from functools import partial
 from typing import Final, TypeVar
+
+from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
@@ -99,6 +101,8 @@ class _QueryProgram:
         parameters: Mapping[str, Datum],
         function_context: FunctionContext,
         governor: ResourceGovernor,
+        *,
+        stream: bool = False,
     ) -> Table:
         columns = list(self._query.columns)
         if self._mode == "explain":
@@ -111,24 +115,48 @@ class _QueryProgram:
             )
         self._require(parameters)
         plan = await self._plan(store)
-        with closing(
-            ExecutionContext(store, parameters, function_context, governor, self.limits)
-        ) as run:
-            return await self._execute(plan, run, columns)
+        run = ExecutionContext(store, parameters, function_context, governor, self.limits)
+        stream = stream and self.access == "read" and bool(columns)
+        parts = self._execute(plan, run, columns, stream=stream)
+        table = await anext(parts)
+        if table.has_more:
+            return replace(table, rest=parts)
+        await anext(parts, None)
+        return table
 
-    async def _execute(self, plan: Plan, run: ExecutionContext, columns: list[str]) -> Table:
+    async def _execute(
+        self, plan: Plan, run: ExecutionContext, columns: list[str], *, stream: bool
+    ) -> AsyncGenerator[Table, None]:
+        """Yield the parts of the result. Without ``stream`` there is only one."""
         run.profile = {} if self._mode == "profile" else None
         result = ResultBuffer(
             run, list(self._query.columns.values()), may_be_cut=self.access == "read"
         )
-        async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:
-            async for batch in batches:
-                if columns and not await result.add(batch):
-                    break
-        steps = None
-        if run.profile is not None:
-            steps = explained(plan.pipeline, columns, run.profile, len(result.rows))
-        return Table(columns=columns, rows=result.rows, bound=result.bound, plan=steps)
+
+        def part(*, has_more: bool) -> Table:
+            rows, size = result.take()
+            steps = None
+            if run.profile is not None:
+                steps = explained(plan.pipeline, columns, run.profile, result.taken)
+            return Table(
+                columns=columns,
+                rows=rows,
+                bound=result.bound,
+                plan=steps,
+                size_bytes=size,
+                has_more=has_more,
+            )
+
+        with closing(run):
+            async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:
+                async for batch in batches:
+                    if stream:
+                        left = batch
+                        while left := await result.fill(left):
+                            yield part(has_more=True)
+                    elif columns and not await result.add(batch):
+                        break
+        yield part(has_more=False)
 
     def _require(self, parameters: Mapping[str, Datum]) -> None:
         for name, offset in self._info.parameters.items():

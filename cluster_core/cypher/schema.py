@@ -33,6 +33,8 @@ class SchemaProgram:
         parameters: Mapping[str, Datum],
         function_context: FunctionContext,
         governor: ResourceGovernor,
+        *,
+        stream: bool = False,
     ) -> Table:
         command = self._command
         if self._mode != "explain":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from typing import Literal, Protocol
 
 import msgspec
@@ -14,7 +14,16 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.scan.results import ServedConsistency
 
-__all__ = ["Access", "CypherResult", "CypherTransaction", "Effects", "PlanStep", "Program", "Table"]
+__all__ = [
+    "Access",
+    "CypherResult",
+    "CypherTransaction",
+    "Effects",
+    "PlanStep",
+    "Program",
+    "ResultStream",
+    "Table",
+]
 
 Access = Literal["read", "write", "schema"]
 """The access that a statement's text requires: that of a reader, a writer or an admin."""
@@ -43,6 +52,12 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     plan: PlanStep | None = None
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
+    size_bytes: int = 0
+    """The approximate size of ``rows`` in memory."""
+    has_more: bool = False
+    """True in every part of a streamed result but the last. No part is empty."""
+    rest: AsyncGenerator[Table, None] | None = None
+    """In the first part of a streamed result: the other parts. The caller must close it."""
 
 
 class Program(Protocol):
@@ -62,9 +77,12 @@ class Program(Protocol):
         parameters: Mapping[str, Datum],
         function_context: FunctionContext,
         governor: ResourceGovernor,
+        *,
+        stream: bool = False,
     ) -> Table:
         """Execute the statement. The caller cancels it on timeout.
 
+        With ``stream``, a large result of a read comes in parts and is not truncated.
         Raises CypherError, TooLarge and the errors of the store.
         """
         ...
@@ -112,6 +130,12 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     asked_session: Timestamp = 0
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
+    rest: ResultStream | None = None
+    """Set if ``rows`` are only a part of a streamed result. The caller must exhaust or close it.
+
+    No part is empty. All have the same ``timestamp``; take ``session`` from the first, and the
+    counters and the plan from the last.
+    """
 
     @property
     def truncated(self) -> bool:
@@ -123,11 +147,23 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
         return max(self.timestamp, self.asked_session)
 
 
+class ResultStream(Protocol):
+    """The unread parts of a streamed result. The statement runs only during :meth:`next`."""
+
+    async def next(self) -> CypherResult:
+        """Return the next part. An error ends the statement, and its transaction if it has one."""
+        ...
+
+    def close(self) -> None:
+        """Stop the statement and release its resources, unless it has already ended."""
+        ...
+
+
 class CypherTransaction(Protocol):
     """An explicit transaction of several statements, with optimistic concurrency control.
 
     Its statements see one snapshot and their own changes, and hold no locks before the commit. Any
-    error or a timeout ends it. Calls must not overlap.
+    error or a timeout ends it. Calls must not overlap, also with those of its streamed results.
     """
 
     async def run(

@@ -46,6 +46,7 @@ class CypherApi(FacadeBase):
         principal: str = "",
         timeout_ms: int | None = None,
         integer_ids: bool = False,
+        stream: bool = False,
     ) -> CypherResult:
         """Run one statement. A read sees one snapshot, chosen as in :meth:`execute_query`.
 
@@ -53,6 +54,9 @@ class CypherApi(FacadeBase):
         is raised if it still conflicts at the deadline.
 
         With ``integer_ids``, ``id()`` returns an integer, as over Bolt, instead of the CID.
+
+        With ``stream``, a large result of a read is not truncated but returned in parts; see
+        ``CypherResult.rest``. The time between the parts does not count against the timeout.
         """
         deadline = self._deadline(timeout_ms)
         prepared = await self.lifecycle.retry_read(
@@ -63,7 +67,7 @@ class CypherApi(FacadeBase):
 
         def run(node: Server) -> Awaitable[CypherResult]:
             return node.statements.run(
-                prepared, freshness, as_of, idempotency_key, principal, deadline
+                prepared, freshness, as_of, idempotency_key, principal, deadline, stream=stream
             )
 
         is_read = prepared.program.access == "read"
@@ -78,13 +82,14 @@ class CypherApi(FacadeBase):
         timeout_ms: int | None = None,
         eager_constraints: bool = False,
         integer_ids: bool = False,
+        stream: bool = False,
     ) -> CypherTransaction:
         """Begin an explicit transaction. ``consistency`` applies only if it is ``read_only``.
 
         ``timeout_ms`` covers the whole transaction. Without it, the transaction has the maximum
         request timeout and each statement the default one. With ``eager_constraints``, a duplicate
-        unique key fails the statement instead of the commit. ``integer_ids`` is as in
-        :meth:`execute_cypher`.
+        unique key fails the statement instead of the commit. ``integer_ids`` and ``stream`` are as
+        in :meth:`execute_cypher`.
         """
         self._deadline(timeout_ms)  # validates the timeout
         freshness = Freshness(consistency, session)
@@ -94,4 +99,5 @@ class CypherApi(FacadeBase):
             timeout_ms=timeout_ms,
             eager_constraints=eager_constraints,
             integer_ids=integer_ids,
+            stream=stream,
         )

@@ -156,6 +156,7 @@ class Database(Protocol):
         principal: str = "",
         timeout_ms: int | None = None,
         integer_ids: bool = False,
+        stream: bool = False,
     ) -> CypherResult: ...
 
     def begin_cypher(
@@ -166,6 +167,7 @@ class Database(Protocol):
         timeout_ms: int | None = None,
         eager_constraints: bool = False,
         integer_ids: bool = False,
+        stream: bool = False,
     ) -> CypherTransaction: ...
 
     async def declare_index(

@@ -28,6 +28,13 @@ class Admission:
         finally:
             self._running -= 1
 
+    def suspend(self) -> None:
+        """Keep the slot of a running statement beyond its block, until :meth:`end_suspended`."""
+        self._running += 1
+
+    def end_suspended(self) -> None:
+        self._running -= 1
+
     def open(self) -> None:
         self._require_below(self._open, "open_transactions_max", "transactions are open")
         self._open += 1

@@ -54,20 +54,20 @@ class Elements:
     def __init__(self, snapshot_reader: SnapshotReader, limits: LimitConfig, *, kept: bool) -> None:
         self._snapshot_reader = snapshot_reader
         self._limits = limits
-        self._is_kept = kept
+        self.keeps = kept
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
         self._weight = 0
 
     def node(self, id: EntityId) -> Node:
-        if not self._is_kept:
-            return Node(id)
+        if not self.keeps:
+            return self._nodes.get(id) or Node(id)
         return self._nodes.get(id) or self.keep_node(Node(id))
 
     def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
-        if not self._is_kept:
-            return Relationship(id, type, source, target)
-        known = self._relationships.get(id + source.id)
+        known = self._relationships.get(id + source.id) if self._relationships else None
+        if not self.keeps:
+            return known or Relationship(id, type, source, target)
         return known or self.keep_relationship(Relationship(id, type, source, target))
 
     def keep_node(self, node: Node) -> Node:
@@ -106,7 +106,7 @@ class Elements:
         if entity is None:
             element.deleted = True  # it comes from an earlier snapshot
             return
-        if self._is_kept:
+        if self.keeps:
             self.weigh(weight_of(entity.properties))
         load_record(element, entity)
 

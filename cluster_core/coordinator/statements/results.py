@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import Any, Final
 
 import msgspec
@@ -15,6 +16,7 @@ from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.values import encode_message, message_decoder
 
 __all__ = [
+    "are_scalars",
     "decode_stored_result",
     "element_of",
     "elements_in",
@@ -33,6 +35,11 @@ ROWS_MAX: Final = 1_000
 _NESTED: Final = frozenset((list, dict, Node, Relationship, Path))
 _NODE, _RELATIONSHIP, _PATH = range(3)
 """Integer map keys that mark encoded elements. Cypher maps have only string keys."""
+
+
+def are_scalars(rows: list[list[Datum]]) -> bool:
+    """Return True if no value in ``rows`` is an element or a container."""
+    return _NESTED.isdisjoint(map(type, chain.from_iterable(rows)))
 
 
 def elements_in(value: Datum) -> Iterator[Element]:

@@ -23,7 +23,7 @@ from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
 from cluster_core.cypher.functions.signatures import FunctionContext
-from cluster_core.cypher.statements import CypherResult, Program
+from cluster_core.cypher.statements import CypherResult, Program, Table
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     Conflict,
@@ -48,8 +48,10 @@ __all__ = [
     "Statement",
     "committed",
     "conflict",
+    "execute",
     "in_time",
     "prepare_statement",
+    "result_of",
     "run_once",
     "writable",
 ]
@@ -108,13 +110,33 @@ async def run_once(
 ) -> CypherResult:
     """Run the statement without committing. The result has the timestamp of its snapshot."""
     begin_s = context.reads.steady_s()
+    table = await execute(context, statement, store)
+    return await result_of(context, statement, store, table, begin_s)
+
+
+async def execute(
+    context: StatementContext, statement: Statement, store: SnapshotStore, *, stream: bool = False
+) -> Table:
     functions = FunctionContext(
         statement.now_ms, context.random, store.digest_of, statement.integer_ids
     )
     try:
-        table = await statement.program.run(
-            store, statement.parameters, functions, context.governor
+        return await statement.program.run(
+            store, statement.parameters, functions, context.governor, stream=stream
         )
+    except CypherError as error:
+        raise error.locate(statement.text) from None
+
+
+async def result_of(
+    context: StatementContext,
+    statement: Statement,
+    store: SnapshotStore,
+    table: Table,
+    begin_s: float,
+) -> CypherResult:
+    """Load the elements of ``table``, and add the statement's counters."""
+    try:
         effects = await store.finish()
         rows = await store.presented(table.rows)
     except CypherError as error:

@@ -63,11 +63,17 @@ _MEASURED_BYTES_MIN: Final = 512
 """The strings of a smaller record are not measured: that would slow down ordinary reads."""
 
 
-class _FixedSnapshotGather(ScatterGather):
-    """Scatter-gather that keeps its snapshot when an intent turns out to be committed above it.
+class _StatementGather(ScatterGather):
+    """Scatter-gather of one statement.
 
-    This is safe because no leader had acknowledged that transaction when it confirmed the snapshot.
+    If ``is_lasting``, it keeps its snapshot when an intent turns out to be committed above it. This
+    is safe because no leader had acknowledged that transaction when it confirmed the snapshot.
     """
+
+    is_lasting = False
+
+    def extend(self, deadline: float) -> None:
+        self._deadline = deadline
 
     async def ask(
         self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
@@ -76,7 +82,8 @@ class _FixedSnapshotGather(ScatterGather):
             try:
                 return await super().ask(node, task, kind, bytes_left, scanned_max)
             except ReadAgain:
-                continue  # the intent is resolved now, and will be skipped
+                if not self.is_lasting:  # else ask again: the resolved intent will be skipped
+                    raise
 
 
 class SnapshotReader:
@@ -108,7 +115,7 @@ class SnapshotReader:
         self._take = take
         self._lasting = lasting
         self._taking = asyncio.Lock()
-        self._gather: ScatterGather | None = None
+        self._gather: _StatementGather | None = None
 
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
@@ -127,15 +134,36 @@ class SnapshotReader:
         """Confirm the snapshot, so that what was read from it may be returned."""
         return self.snapshot is None or await self._reads.stands(self.snapshot, self.deadline)
 
-    async def _reading(self) -> ScatterGather:
+    async def make_lasting(self) -> None:
+        """Confirm the snapshot in the middle of a statement, and keep it. Raises ReadAgain."""
+        gather = await self._reading()
+        if not await self.stands():
+            raise ReadAgain(self.timestamp)
+        self._lasting = gather.is_lasting = True
+
+    def suspend(self) -> Callable[[float], None]:
+        """Return a function that continues the current statement with a new deadline.
+
+        Other statements may run in between, so it restores all that :meth:`begin` resets.
+        """
+        gather = self._gather
+        assert gather is not None
+
+        def resume(deadline: float) -> None:
+            self.deadline, self._gather = deadline, gather
+            gather.extend(deadline)
+
+        return resume
+
+    async def _reading(self) -> _StatementGather:
         if self._gather is None:
             async with self._taking:
                 while self.snapshot is None:
                     snapshot, self.consistency = await self._take(self.deadline)
                     if not self._lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
-            kind = _FixedSnapshotGather if self._lasting else ScatterGather
-            gather = kind(self._reads, self.snapshot.point, self._limits, self.deadline)
+            gather = _StatementGather(self._reads, self.snapshot.point, self._limits, self.deadline)
+            gather.is_lasting = self._lasting
             self._gather = self._gather or gather
         self._require_whole(self._gather)
         return self._gather

@@ -32,6 +32,7 @@ from cluster_core.coordinator.statements.retry import (
     writable,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.streaming import run_streaming
 from cluster_core.coordinator.statements.transactions import OpenTransaction
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Datum
@@ -71,6 +72,7 @@ class Statements:
         timeout_ms: int | None,
         eager_constraints: bool,
         integer_ids: bool,
+        stream: bool,
     ) -> OpenTransaction:
         return OpenTransaction(
             self._context,
@@ -80,6 +82,7 @@ class Statements:
             timeout_ms=timeout_ms,
             eager_constraints=eager_constraints,
             integer_ids=integer_ids,
+            stream=stream,
         )
 
     async def run(
@@ -90,13 +93,15 @@ class Statements:
         idempotency_key: str | None,
         principal: str,
         deadline: float,
+        *,
+        stream: bool = False,
     ) -> CypherResult:
         access, begin_s = statement.program.access, self._context.reads.steady_s()
         if access != "read":
             _require_present(freshness, as_of)
         with self._admission.statement():
             if access != "write":
-                result = await self._read(statement, freshness, as_of, deadline)
+                result = await self._read(statement, freshness, as_of, deadline, stream=stream)
             elif idempotency_key is None:
                 result = await self._write(statement, None, RetryLoop(self._context, deadline))
             else:
@@ -107,7 +112,13 @@ class Statements:
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 
     async def _read(
-        self, statement: Statement, freshness: Freshness, as_of: Timestamp | None, deadline: float
+        self,
+        statement: Statement,
+        freshness: Freshness,
+        as_of: Timestamp | None,
+        deadline: float,
+        *,
+        stream: bool,
     ) -> CypherResult:
         context = self._context
 
@@ -121,7 +132,10 @@ class Statements:
         async def end(_store: SnapshotStore, result: CypherResult, _none: object) -> CypherResult:
             return result
 
-        work = partial(run_once, context, statement)
+        if stream:
+            work = partial(run_streaming, context, self._admission, statement)
+        else:
+            work = partial(run_once, context, statement)
         return await RetryLoop(context, deadline).until_done(
             make_store, work, end, is_present=as_of is None
         )

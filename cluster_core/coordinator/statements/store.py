@@ -3,15 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import aclosing, contextmanager
 from typing import Any, TypeVar, cast
 
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import Elements, is_new
-from cluster_core.coordinator.statements.results import element_of, elements_in, with_elements
+from cluster_core.coordinator.statements.results import (
+    are_scalars,
+    element_of,
+    elements_in,
+    with_elements,
+)
 from cluster_core.coordinator.statements.schema import Schema
 from cluster_core.coordinator.statements.snapshot_reader import KINDS, PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.uniqueness import UniquenessCheck
@@ -158,6 +171,15 @@ class SnapshotStore:
     def digest_of(self, element: Element) -> Digest:
         return self.cids.digest_of(element)
 
+    @contextmanager
+    def without_keeping(self) -> Iterator[None]:
+        """Add no elements to the identity map. Nothing may be written while they are in use."""
+        keeps, self._elements.keeps = self._elements.keeps, False
+        try:
+            yield
+        finally:
+            self._elements.keeps = keeps
+
     # Writing.
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
@@ -271,6 +293,9 @@ class SnapshotStore:
         for some in in_chunks(rows, PAGE_MAX):
             if presented:
                 await asyncio.sleep(0)
+            if are_scalars(some):
+                presented += some
+                continue
             await self.load(elements_in(some))
             if self.snapshot_reader.loaded_bytes - before > most:
                 detail = f"the nodes and relationships of a result may take {most} bytes"

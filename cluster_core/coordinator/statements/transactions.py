@@ -4,6 +4,9 @@ The statements see one snapshot and their own writes. No lock is held between st
 commit works like that of a single statement. If the read set is outdated by then, a small
 transaction is *replayed* on a new snapshot. If every statement returns the same result as before,
 the client would have sent the same statements, so the replay is committed instead.
+
+Streamed results may stay open while other read-only statements run. Before a statement that writes
+they are read to the end, because a statement must not see the changes of a later one.
 """
 
 from __future__ import annotations
@@ -30,6 +33,11 @@ from cluster_core.coordinator.statements.retry import (
     run_once,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.streaming import (
+    CLIENT_WAIT_S_MAX,
+    SuspendedStatement,
+    run_streaming,
+)
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Datum
@@ -62,11 +70,13 @@ class OpenTransaction:
         timeout_ms: int | None,
         eager_constraints: bool,
         integer_ids: bool,
+        stream: bool,
     ) -> None:
         """Begin the transaction. Raises Overloaded.
 
         Without ``timeout_ms``, the transaction has the maximum request timeout and each statement
-        has the default one.
+        has the default one. Up to ``CLIENT_WAIT_S_MAX`` in which a streamed result is open do not
+        count against the transaction's timeout.
         """
         admission.open()
         self._context = context
@@ -90,6 +100,11 @@ class OpenTransaction:
         self._deadline = in_ms(self._whole_ms)
         self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
         self._has_expired = False
+        self._streams = stream
+        self._suspended: list[SuspendedStatement] = []
+        self._grace_s: float = CLIENT_WAIT_S_MAX
+        """What is left of the time for open streamed results."""
+        self._suspended_at = 0.0
 
     async def run(
         self, statement: str, parameters: Mapping[str, Datum] | None = None
@@ -100,13 +115,22 @@ class OpenTransaction:
                 self._context, statement, parameters, integer_ids=self._integer_ids
             )
             self._require_allowed(prepared)
+            while self._suspended and prepared.program.access != "read":
+                await self._suspended[0].buffer()
             store.snapshot_reader.begin(self._step())
             with self._admission.statement():
                 async with in_time(store.snapshot_reader.deadline):
-                    result = await run_once(self._context, prepared, store)
+                    if self._streams:
+                        result = await run_streaming(
+                            self._context, self._admission, prepared, store
+                        )
+                    else:
+                        result = await run_once(self._context, prepared, store)
         except BaseException:
             self.rollback()
             raise
+        if isinstance(result.rest, SuspendedStatement):
+            self._adopt(result.rest)
         self._keep(prepared, result)
         return replace(result, asked_session=self._session)
 
@@ -140,6 +164,8 @@ class OpenTransaction:
             self._store = self._history = None
             self._timer.cancel()
             self._admission.close()
+            for one in self._suspended.copy():
+                one.close(self._end_error())
 
     def _expire(self) -> None:
         self._has_expired = True
@@ -149,18 +175,48 @@ class OpenTransaction:
         return min(self._deadline, in_ms(self._step_ms))
 
     def _require_open(self) -> SnapshotStore:
+        if self._store is None:
+            raise self._end_error()
+        return self._store
+
+    def _end_error(self) -> RequestError:
         if self._has_expired:
             detail = f"the transaction was open for {self._whole_ms} ms, and is rolled back"
-            raise TooLarge.beyond("timeout_ms", self._whole_ms, detail)
-        if self._store is None:
-            raise InvalidRequest("this transaction has ended")
-        return self._store
+            return TooLarge.beyond("timeout_ms", self._whole_ms, detail)
+        return InvalidRequest("this transaction has ended")
 
     def _require_allowed(self, statement: Statement) -> None:
         if self._is_read_only and statement.program.access != "read":
             raise InvalidRequest("a read-only transaction cannot write")
         if statement.program.in_transactions:
             raise NeedsImplicitTransaction
+
+    # Streamed results.
+
+    def _adopt(self, statement: SuspendedStatement) -> None:
+        if self._store is None:
+            statement.close(self._end_error())
+            return
+        if not self._suspended:
+            self._suspended_at = asyncio.get_running_loop().time()
+            self._move_deadline(self._grace_s)
+        self._suspended.append(statement)
+        self._history = None
+        statement.on_end = self._release
+
+    def _release(self, statement: SuspendedStatement, has_failed: bool) -> None:
+        self._suspended.remove(statement)
+        if has_failed:
+            self.rollback()
+        elif self._store is not None and not self._suspended:
+            used_s = asyncio.get_running_loop().time() - self._suspended_at
+            self._grace_s = max(0.0, self._grace_s - used_s)
+            self._move_deadline(-self._grace_s)
+
+    def _move_deadline(self, seconds: float) -> None:
+        self._deadline += seconds
+        self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
 
     # Replaying.
 

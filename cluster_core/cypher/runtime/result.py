@@ -20,6 +20,8 @@ from cluster_core.errors import TooLarge
 __all__ = ["ResultBuffer"]
 
 _SMALL: Final = frozenset((type(None), bool, int, float))
+PART_BYTES: Final = 1 << 20
+"""A part of a streamed result takes no further batch once it has this size."""
 
 
 class ResultBuffer:
@@ -30,6 +32,26 @@ class ResultBuffer:
         self._bytes = 0
         self.rows: Rows = []
         self.bound: str | None = None
+        self.taken = 0
+        """The number of rows that :meth:`take` has returned."""
+
+    def take(self) -> tuple[Rows, int]:
+        """Empty the buffer, and return its rows and their size in bytes."""
+        part, self.rows, self._bytes = (self.rows, self._bytes), [], 0
+        self.taken += len(part[0])
+        return part
+
+    async def fill(self, batch: Rows) -> Rows:
+        """Add rows to a part of a streamed result, and return those that belong to the next."""
+        if self._bytes >= PART_BYTES:
+            return batch
+        rows = [[row[slot] for slot in self._slots] for row in batch]
+        fitting = await self._weighed(rows)
+        self.rows += rows[:fitting]
+        if not self.rows:
+            limit = self._run.limits.query_bytes_max
+            raise TooLarge.beyond("query_bytes_max", limit, "a row is too large: return less")
+        return batch[fitting:]
 
     async def add(self, batch: Rows) -> bool:
         """Add rows. When full, return False, or raise TooLarge if the statement writes."""

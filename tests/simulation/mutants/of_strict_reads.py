@@ -17,6 +17,7 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.coordinator.read.point_reads import PointReads
 from cluster_core.coordinator.read.read_index import ReadIndex
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.raft import Ready
 from cluster_core.replication.ack_barrier import AckBarrier, Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
@@ -32,6 +33,7 @@ from tests.simulation.schedules.steps import IDLE, TWO_PARTITIONS
 from tests.simulation.schedules.strict_reads import (
     LONG_TERMS,
     change_leaders_under_a_snapshot,
+    change_leaders_under_a_stream,
     dawdle_with_a_snapshot,
     end_the_quiet_under_a_snapshot,
     read_above_a_snapshot,
@@ -84,6 +86,18 @@ def tells_a_snapshot_whose_leaders_have_changed(patch: pytest.MonkeyPatch) -> No
         return rounds._host.holds.end(reader)
 
     patch.setattr(SnapshotRounds, "_release_here", whoever_leads)
+
+
+def streams_an_unverified_snapshot(patch: pytest.MonkeyPatch) -> None:
+    """The first part of a streamed result is returned without waiting for the second round."""
+    make_lasting = SnapshotReader.make_lasting
+
+    async def unverified(reader: SnapshotReader) -> None:
+        if reader.snapshot is not None:
+            reader.snapshot = reader.snapshot._replace(verified=None)
+        await make_lasting(reader)
+
+    patch.setattr(SnapshotReader, "make_lasting", unverified)
 
 
 def trusts_the_quiet(patch: pytest.MonkeyPatch) -> None:
@@ -226,6 +240,13 @@ MUTANTS = [
         area=AREA,
         rule="a snapshot is told if nobody has led in another term",
         scenario=Everywhere(change_leaders_under_a_snapshot, TWO_PARTITIONS, nodes=5),
+        within=3,
+    ),
+    Mutant(
+        broken=streams_an_unverified_snapshot,
+        area=AREA,
+        rule="no row of a streamed result leaves before its snapshot is verified",
+        scenario=Everywhere(change_leaders_under_a_stream, TWO_PARTITIONS, nodes=5),
         within=3,
     ),
     Mutant(

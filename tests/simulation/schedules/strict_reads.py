@@ -14,13 +14,14 @@ from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import TIMESTAMP_MAX
-from cluster_core.common.types import META_GROUP
+from cluster_core.common.types import META_GROUP, Digest
 from cluster_core.coordinator.read.snapshot_rounds import QUIET_ROUNDS
 from cluster_core.errors import KotobaError
+from cluster_core.graph.cid import cid_text
 from cluster_core.raft import Role
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
-from tests.simulation.harness.world import World
+from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.moves import move
 from tests.simulation.schedules.steps import (
     AT_HOME_S,
@@ -42,6 +43,7 @@ from tests.simulation.schedules.steps import (
 __all__ = [
     "LONG_TERMS",
     "change_leaders_under_a_snapshot",
+    "change_leaders_under_a_stream",
     "dawdle_with_a_snapshot",
     "end_the_quiet_under_a_snapshot",
     "read_above_a_snapshot",
@@ -146,7 +148,9 @@ async def read_where_a_voter_has_left(world: World) -> None:
     await at_rest(world, watch)
 
 
-async def change_leaders_under_a_snapshot(world: World) -> None:
+async def change_leaders_under_a_snapshot(
+    world: World, read: Callable[..., Awaitable[list[Any]]] = read
+) -> None:
     """A leader is replaced after responding to a snapshot round that awaits another group.
 
     The new leader was not asked and has no hold, so it acknowledges a write. A client then writes
@@ -179,6 +183,28 @@ async def change_leaders_under_a_snapshot(world: World) -> None:
     assert found != [0, 1], "a snapshot shows a write without the one that was acknowledged before"
     await writing
     await at_rest(world, watch)
+
+
+async def change_leaders_under_a_stream(world: World) -> None:
+    """Like ``change_leaders_under_a_snapshot``, for the first row of a streamed result."""
+    await change_leaders_under_a_snapshot(world, _read_streamed)
+
+
+async def _read_streamed(node: SimNode, one: Digest, other: Digest) -> list[Any]:
+    statement = """
+        CALL () { MATCH (a) WHERE elementId(a) = $a RETURN a }
+        CALL () { MATCH (b) WHERE elementId(b) = $b RETURN b }
+        UNWIND range(1, 100) AS i RETURN a.n, b.n, $padding
+    """
+    given = {"a": cid_text(one), "b": cid_text(other), "padding": "x" * (1 << 20)}
+
+    async def first_row(cluster: KotobaCluster) -> list[Any]:
+        first = await cluster.execute_cypher(statement, given, stream=True)
+        assert first.rest is not None, "the result is not streamed"
+        first.rest.close()
+        return first.rows[0][:2]
+
+    return await node.ask(first_row)
 
 
 async def end_the_quiet_under_a_snapshot(world: World) -> None:

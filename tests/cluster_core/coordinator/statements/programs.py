@@ -33,6 +33,8 @@ class _Function:
         parameters: Mapping[str, Datum],
         world: FunctionContext,
         governor: ResourceGovernor,
+        *,
+        stream: bool = False,
     ) -> Table:
         return Table(columns=["it"], rows=[[await self.work(store)]])
 
