@@ -21,6 +21,7 @@ from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import INT_MAX, Value
+from cluster_core.scan.breadth_first import ReadBatch, Side, meet
 from cluster_core.scan.plan import ShortestPath
 from cluster_core.scan.results import PathRow, ResultBuilder
 from cluster_core.scan.scatter_gather import (
@@ -48,8 +49,6 @@ PIECE_MIN: Final = 256
 """Size of a level's first batch, about 2 ms. The other side may continue after it."""
 TURN_STEPS: Final = 1_000
 """Edges and labels that Dijkstra's algorithm handles between yields, at about 2 µs each."""
-SLICE: Final = 20_000
-"""Vertices handled between yields when each costs one dict operation."""
 
 
 class _Step(NamedTuple):
@@ -149,56 +148,22 @@ class _EdgeBatch:
                 )
 
 
-class _Side:
-    """One side of the bidirectional search, which advances level by level in batches."""
+class _Search:
+    """One side of the bidirectional search, with the edges that it has followed."""
 
     def __init__(self, start: EntityId, hop: Hop, gather: ScatterGather) -> None:
-        self._start = start
-        self.seen = {start}
-        """The vertices of completed levels."""
-        self.reached: dict[EntityId, bytes] = {}
-        """The vertices of the current level, as keys."""
-        self.frontier = [start]
-        self.depth = 0
-        self.cost = 1
-        """Work on the current level: frontier vertices plus edges read so far."""
+        self.side = Side(start, self._expand, gather.spend)
         self._gather = gather
         self._hop = hop
-        self._expansion: Expansion | None = None
         self._levels: list[list[_EdgeBatch]] = []
 
-    async def advance(self) -> bool:
-        """Read one batch of the next level. Return True if the level is complete."""
-        if self._expansion is None:
-            self._levels.append([])
-            self._expansion = Expansion(
-                self._gather, self.frontier, self._hop, self._consume, PIECE_MIN
-            )
-        if await self._expansion.read():
-            return False
-        self._expansion = None
-        for chunk in in_chunks(self.reached, SLICE):
-            self.seen.update(chunk)
-            await self._gather.spend(len(chunk))
-        self.frontier = list(self.reached)
-        self.reached = {}
-        self.cost = len(self.frontier)
-        self.depth += 1
-        return True
+    def _expand(self, frontier: list[EntityId]) -> ReadBatch:
+        self._levels.append([])
+        return Expansion(self._gather, frontier, self._hop, self._consume, PIECE_MIN).read
 
     def _consume(self, entries: Entries) -> None:
-        self.cost += len(entries.entries.edges)
-        self.reached.update(entries.new_fars(self.seen, self.reached))
+        self.side.reach(entries.entries.fars, len(entries.entries.edges))
         self._levels[-1].append(_EdgeBatch(entries))
-
-    async def meeting(self, other: _Side) -> EntityId | None:
-        """Return the smallest frontier vertex that the other side has seen."""
-        smallest: list[EntityId] = []
-        for chunk in in_chunks(self.frontier, SLICE):
-            if common := other.seen.intersection(chunk):
-                smallest.append(min(common))
-            await self._gather.spend(len(chunk))
-        return min(smallest, default=None)
 
     async def trail(self, vertex: EntityId) -> list[tuple[EntityId, _Step]]:
         """Return the steps back to the start, each with the vertex that it reaches.
@@ -206,7 +171,7 @@ class _Side:
         Each step is the smallest edge of the first level that leads to that vertex.
         """
         trail = []
-        while vertex != self._start:
+        while vertex != self.side.start:
             step = await self._step_to(vertex)
             trail.append((vertex, step))
             vertex = step.vertex
@@ -227,30 +192,19 @@ class _Side:
 
 
 async def _fewest_edges(query: ShortestPath, gather: ScatterGather) -> list[_Step] | None:
-    """Bidirectional breadth-first search.
-
-    If a and b complete levels were searched without meeting, the distance exceeds a + b. Any vertex
-    at which a level first meets the other side is therefore on a shortest path.
-
-    The side that has read less goes next, so a supernode's edges are not read to the end while the
-    other side is cheap.
-    """
-    if query.source == query.target:
-        return []
-    near = _Side(query.source, Hop(direction=query.direction, labels=query.edge_labels), gather)
+    """Return the shortest path through the smallest vertex at which the two sides meet."""
+    near = _Search(query.source, Hop(direction=query.direction, labels=query.edge_labels), gather)
     back = Hop(direction=flip(query.direction), labels=query.edge_labels)
-    far = _Side(query.target, back, gather)
-    while near.depth + far.depth < query.max_depth and near.frontier and far.frontier:
-        side, other = (near, far) if near.cost <= far.cost else (far, near)
-        whole = await side.advance()
-        _check_bounds(sum(len(one.seen) + len(one.reached) for one in (near, far)), gather)
-        meeting = await side.meeting(other) if whole else None
-        if meeting is not None:
-            return await _join(meeting, near, far)
-    return None
+    far = _Search(query.target, back, gather)
+
+    def check() -> None:
+        _check_bounds(near.side.visited + far.side.visited, gather)
+
+    middles = await meet(near.side, far.side, query.max_depth, check)
+    return await _join(min(middles), near, far) if middles else None
 
 
-async def _join(meeting: EntityId, near: _Side, far: _Side) -> list[_Step]:
+async def _join(meeting: EntityId, near: _Search, far: _Search) -> list[_Step]:
     path = [step for _, step in reversed(await near.trail(meeting))]
     # The far side searched from the target, so its steps are reversed.
     path += [_Step(vertex, step.edge, step.source) for vertex, step in await far.trail(meeting)]

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Graph, Link, NamedPath
-from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition, Pattern
@@ -363,6 +363,7 @@ class _GraphPlanner:
             self._drop(conditions)
             test.add("Path", "", partial(expand.MakePaths, paths))
             self._filter(conditions, test)
+        inputs = tuple(it for own, each in link.each for it in slots_of(each) - {own})
         name = "ShortestPath" if link.shortest == "one" else "AllShortestPaths"
         stage = partial(
             Shortest,
@@ -371,6 +372,7 @@ class _GraphPlanner:
             test=test.operators,
             cycles=link.selector or way.least > 1,
             is_list=link.length is not None,
+            inputs=None if any(is_random(each) for _, each in link.each) else inputs,
         )
         self._add(name, follow, stage)
 

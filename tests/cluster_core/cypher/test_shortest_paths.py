@@ -1,0 +1,170 @@
+"""Tests that shortest paths with a common end share one search, and that sharing changes none."""
+
+import random
+from collections import Counter, defaultdict
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.statements.write_overlay import WriteOverlay
+from cluster_core.cypher.runtime import shortest_path
+from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.single_node import single_node
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+CHAIN = 300
+TREE = 1_100
+"""More than one batch of rows."""
+NODES = 9
+
+
+async def create(node, label, count, edges):
+    await rows_of(
+        node,
+        f"""UNWIND range(0, $count - 1) AS i CREATE (n:{label} {{i: i}}) WITH collect(n) AS all
+        UNWIND range(0, size($edges) - 1) AS k WITH k, $edges[k] AS edge, all
+        WITH k, edge[2] AS w, all[edge[0]] AS a, all[edge[1]] AS b
+        CREATE (a)-[:T {{k: k, w: w}}]->(b)""",
+        count=count,
+        edges=edges,
+    )
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def node():
+    limits = LimitConfig(cypher_memory_bytes_max=16 << 20)
+    async with single_node(ClusterConfig(partition_count=4, limits=limits)) as node:
+        await create(node, "Chain", CHAIN, [[i, i + 1, 0] for i in range(CHAIN - 1)])
+        await create(node, "Tree", TREE, [[(i - 1) // 4, i, 0] for i in range(1, TREE)])
+        yield node
+
+
+@pytest.fixture
+def expanded(monkeypatch):
+    """The number of nodes in each adjacency read."""
+    sizes, expand = [], WriteOverlay.expand
+
+    def counting(self, nodes, *arguments):
+        sizes.append(len(nodes := list(nodes)))
+        return expand(self, nodes, *arguments)
+
+    monkeypatch.setattr(WriteOverlay, "expand", counting)
+    return sizes
+
+
+@pytest.mark.parametrize(
+    ("pattern", "paths"),
+    [
+        ("shortestPath((a)-[*..2]-(b:Tree))", 20),
+        ("shortestPath((b:Tree)-[*..2]-(a))", 20),
+        ("allShortestPaths((a)-[*]->(b:Tree))", TREE - 1),
+        ("ANY SHORTEST (b:Tree)<-[:T {w: 0}]-+(a)", TREE - 1),
+        ("shortestPath((a)<-[*]-(b:Tree))", 0),
+    ],
+)
+async def test_many_ends_take_a_few_reads(node, expanded, pattern, paths):
+    statement = f"MATCH (a:Tree {{i: 0}}) MATCH p = {pattern} WHERE a <> b RETURN count(p)"
+    assert await value_of(node, statement) == paths
+    assert len(expanded) < 40
+
+
+async def test_a_chain_is_walked_once(node, monkeypatch):
+    steps, follow = [], shortest_path._Tree._follow
+    monkeypatch.setattr(
+        shortest_path._Tree, "_follow", lambda self, nodes: steps.append(1) or follow(self, nodes)
+    )
+    statement = """MATCH p = ANY SHORTEST (:Chain {i: 0})-[:T]->+(b:Chain)
+        RETURN b.i, length(p), endNode(last(relationships(p))) = b"""
+    assert sorted(await rows_of(node, statement)) == [[i, i, True] for i in range(1, CHAIN)]
+    assert len(steps) < 3 * CHAIN  # the search for a cycle through the start walks it again
+
+
+@pytest.mark.parametrize("ends", [[TREE - 1], [TREE - 1, TREE - 100]])
+async def test_a_few_pairs_are_searched_from_both_ends(node, expanded, ends):
+    statement = """MATCH (a:Tree {i: 0}), (b:Tree) WHERE b.i IN $ends
+        MATCH p = shortestPath((a)-[*]->(b)) RETURN count(p)"""
+    assert await value_of(node, statement, ends=ends) == len(ends)
+    assert sum(expanded) < TREE / 10
+
+
+async def test_trees_of_many_sources_stay_within_the_memory_limit(node, monkeypatch):
+    """Each source occurs three times and each target once. All trees together take over 16 MiB."""
+    statement = """MATCH (a:Tree) WHERE a.i < 360 UNWIND range(0, 2) AS k
+        MATCH (b:Tree {i: 1 + 3 * a.i + k}) WITH a, b
+        MATCH p = shortestPath((a)-[*]-(b)) RETURN count(p)"""
+    monkeypatch.setattr(shortest_path, "_TREE_BYTES", 100_000)
+    assert await value_of(node, statement) == 3 * 360
+
+
+async def test_a_random_predicate_is_drawn_again_for_each_row(node):
+    statement = """MATCH (a:Chain {i: 0}), (b:Chain {i: 1}) UNWIND range(1, 100) AS i
+        MATCH p = ANY SHORTEST (a)-[r WHERE rand() < 0.5]->{1,2}(b) RETURN count(p)"""
+    assert 0 < await value_of(node, statement) < 100
+
+
+def trails(edges, start, arrow, most):
+    """Yield the end and the edge numbers of every trail."""
+    waiting = [(start, ())]
+    while waiting:
+        at, walked = waiting.pop()
+        yield at, walked
+        for k, (source, target, _) in enumerate(edges if len(walked) < most else ()):
+            fars = {target} if source == at and arrow != "<-[]-" else set()
+            fars |= {source} if target == at and arrow != "-[]->" else set()
+            waiting += [(far, (*walked, k)) for far in fars if k not in walked]
+
+
+@pytest.mark.parametrize("seed", range(12))
+async def test_shared_searches_agree_with_brute_force(node, monkeypatch, seed):
+    chance = random.Random(seed)
+    if seed % 2:  # levels of several batches, output in several batches, and evictions
+        monkeypatch.setattr(shortest_path, "BATCH", 2)
+        monkeypatch.setattr(shortest_path, "_IDLE_MEMORY_SHARE", 1 / 2_000)
+    if seed % 3 == 0:  # shared trees grow slowly, so most rows meet them halfway
+        monkeypatch.setattr(shortest_path, "READ_WORK", 0)
+    edges = [[*chance.choices(range(NODES), k=2), chance.randrange(4)] for _ in range(14)]
+    await create(node, label := f"G{seed}", NODES, edges)
+    for _ in range(8):
+        arrow = chance.choice(("-[]->", "<-[]-", "-[]-"))
+        least, most = chance.choice((0, 1, 1, 2)), chance.choice((2, 3, 5))
+        selector, by_row = chance.choice(("ANY", "ALL")), chance.random() < 0.4
+        sources, targets = (chance.sample(range(NODES), chance.choice((1, 3, NODES))) for _ in "ab")
+        asked = [[a, b, chance.choice((1, 3, 3))] for a in sources for b in targets] * 2
+        chance.shuffle(asked)
+        link = arrow.replace("[]", f"[r WHERE r.w <= {'w' if by_row else 2}]")
+        statement = f"""UNWIND range(0, size($asked) - 1) AS n WITH n, $asked[n] AS it
+            MATCH (a:{label} {{i: it[0]}}), (b:{label} {{i: it[1]}}) WITH n, a, b, it[2] AS w
+            MATCH p = {selector} SHORTEST (a){link}{{{least},{most}}}(b)
+            RETURN n, [r IN relationships(p) | r.k]"""
+        found = defaultdict(list)
+        for number, path in await rows_of(node, statement, asked=asked):
+            found[number].append(tuple(path))
+        from_source = {a: list(trails(edges, a, arrow, most)) for a in sources}
+        for number, (a, b, heaviest) in enumerate(asked):
+            fitting = [
+                path
+                for end, path in from_source[a]
+                if end == b and len(path) >= least
+                if all(edges[k][2] <= (heaviest if by_row else 2) for k in path)
+            ]
+            shortest = [path for path in fitting if len(path) == min(map(len, fitting))]
+            context = (statement, a, b, heaviest)
+            if selector == "ALL":
+                assert Counter(found[number]) == Counter(shortest), context
+            else:
+                assert len(found[number]) == min(1, len(shortest)), context
+                assert set(found[number]) <= set(shortest), context
+
+
+async def test_rows_that_exclude_different_relationships_share_no_tree(node):
+    await create(node, "Two", 3, [[0, 1, 0], [0, 1, 0], [1, 2, 0]])
+    statement = """MATCH (a:Two {i: 0})-[x]->(), p = shortestPath((a)-[*]->(b:Two))
+        RETURN x.k, b.i, [r IN relationships(p) | r.k] ORDER BY x.k, b.i"""
+    assert await rows_of(node, statement) == [
+        [0, 1, [1]],
+        [0, 2, [1, 2]],
+        [1, 1, [0]],
+        [1, 2, [0, 2]],
+    ]
