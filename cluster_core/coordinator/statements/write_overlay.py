@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Final, cast
+from itertools import product
+from math import prod
+from typing import Final, NamedTuple, cast
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import ID_BYTES, EntityId
+from cluster_core.common.types import ID_BYTES, Digest, EntityId
 from cluster_core.coordinator.statements.elements import Elements, identity_of, is_new, weight_of
 from cluster_core.coordinator.statements.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
@@ -40,6 +42,10 @@ __all__ = ["WriteOverlay"]
 
 SEEK_VALUES_MAX: Final = 2_000
 """Values per scan, or per lookup of unique keys."""
+KEYS_PER_PAGE: Final = 200
+"""Unique keys per page of a scan. So many of the largest records can be loaded together."""
+UNIQUE_KEYS_MAX: Final = 10_000
+"""A search that lists more combinations of values scans the label instead."""
 RECORDS_PER_SEEK: Final = 50
 """An index lookup in 64 partitions takes as long as reading this many records."""
 PAIRS_AT_ONCE: Final = 32
@@ -50,6 +56,18 @@ _Fits = Callable[[Sequence[str], Mapping[str, Value]], bool]
 _Wanted = dict[bytes, dict[str, Value]]
 """Property values to look up, by their :func:`values_key`."""
 _Pair = tuple[EntityId, EntityId, tuple[str, ...] | None]
+
+
+class _UniqueLookup(NamedTuple):
+    """The keys of a unique index that a search lists: every combination of ``values``."""
+
+    definition: IndexDefinition
+    values: list[list[Value]]
+    """For each property of the index, the values that it may have."""
+
+    @property
+    def size(self) -> int:
+        return prod(map(len, self.values))
 
 
 class WriteOverlay:
@@ -107,23 +125,31 @@ class WriteOverlay:
         self, search: Search, first: int, order: OrderBy | None
     ) -> AsyncGenerator[list[Element], None]:
         """Yield pages of the snapshot alone."""
-        index = await self._unique_for(search)
-        if index is None:
+        lookup = await self._unique_lookup(search)
+        if lookup is None or (order is not None and lookup.size > 1):
             async for page in self._snapshot_reader.pages(search, first, order):
                 yield list(map(self._elements.of, page))
             return
-        fits, equal = _fitting(search), _equalities(search.where)
-        owners = await self._snapshot_reader.owners(index, [[equal[name] for name in index.unique]])
-        yield [self._elements.of(one) for one in owners if fits(one.labels, one.properties)]
+        fits, seen = _fitting(search), set[Digest]()
+        for some in in_chunks(map(list, product(*lookup.values)), KEYS_PER_PAGE):
+            owners = await self._snapshot_reader.owners(lookup.definition, some)
+            # A read that skips intents may find a vertex under both its old and its new key.
+            new = {one.digest: one for one in owners if one.digest not in seen}
+            seen.update(new)
+            yield [self._elements.of(it) for it in new.values() if fits(it.labels, it.properties)]
 
-    async def _unique_for(self, search: Search) -> IndexDefinition | None:
-        """Return a unique index whose whole key the search specifies."""
-        equal = _equalities(search.where) if search.of == "nodes" else {}
-        return (
-            _unique_among(await self._snapshot_reader.indexes_on(search.labels), equal)
-            if equal
-            else None
+    async def _unique_lookup(self, search: Search) -> _UniqueLookup | None:
+        """Return the lookup with the fewest keys, among the unique indexes that serve a search."""
+        listed = _listed_values(search.where) if search.of == "nodes" else {}
+        if not listed:
+            return None
+        lookups = (
+            _UniqueLookup(one, [listed[name] for name in one.unique])
+            for one in await self._snapshot_reader.indexes_on(search.labels)
+            if one.unique and listed.keys() >= set(one.unique)
         )
+        best = min(lookups, key=lambda one: one.size, default=None)
+        return best if best is not None and best.size <= UNIQUE_KEYS_MAX else None
 
     def _touched(self, of: Of) -> list[Element]:
         kind = Node if of == "nodes" else Relationship
@@ -149,7 +175,7 @@ class WriteOverlay:
     async def count(self, search: Search) -> int:
         if not self._is_possible(search):
             return 0
-        if await self._unique_for(search) is not None:
+        if await self._unique_lookup(search) is not None:
             return sum([len(page) async for page in self.scan(search, 1, None)])
         (row,) = await self._snapshot_reader.counts(search)
         if not self._changes.touched:
@@ -380,12 +406,16 @@ def _fitting(search: Search) -> _Fits:
     return lambda labels, values: wanted.issubset(labels) and (holds is None or holds(values))
 
 
-def _equalities(where: Where | None) -> dict[str, Value]:
-    """Return the property values that ``where`` fixes."""
-    if isinstance(where, Comparison) and where.op == "eq" and _can_equal([where.value]):
-        return {where.property: where.value}
-    inner = where.conditions if isinstance(where, AllOf) else ()
-    return {name: value for one in inner for name, value in _equalities(one).items()}
+def _listed_values(where: Where | None) -> dict[str, list[Value]]:
+    """For each property that ``where`` restricts by ``eq`` or ``in``, the values it may have."""
+    if isinstance(where, Comparison) and where.op in ("eq", "in"):
+        values = cast("list[Value]", where.value) if where.op == "in" else [where.value]
+        return {where.property: values} if _can_equal(values) else {}
+    listed: dict[str, list[Value]] = {}
+    for one in where.conditions if isinstance(where, AllOf) else ():
+        for name, values in _listed_values(one).items():
+            listed[name] = min(listed.get(name, values), values, key=len)
+    return listed
 
 
 def _unique_among(indexes: list[IndexDefinition], names: Iterable[str]) -> IndexDefinition | None:

@@ -143,11 +143,10 @@ def _post_filters(graph: Graph, where: list[Expression]) -> list[Expression]:
 def _has_one_access_path(graph: Graph) -> bool:
     """Return True for a single node or one hop from a CID: statistics cannot improve that plan."""
     if len(graph.nodes) == 1 and not graph.links:
-        return all(
-            slots_of(it) <= graph.declares
-            or (isinstance(it, expressions.Binary) and it.operator == "=")
-            for it in graph.conditions
-        )
+        per_row = [it for it in graph.conditions if not slots_of(it) <= graph.declares]
+        if per_row and any(_operator_of(it) in ("IN", "OR") for it in graph.conditions):
+            return False  # the list may complete the key of a unique index
+        return all(_operator_of(it) == "=" for it in per_row)
     if len(graph.nodes) != 2 or len(graph.links) != 1:
         return False
     return any(
@@ -158,6 +157,12 @@ def _has_one_access_path(graph: Graph) -> bool:
         and isinstance(it.right, expressions.Parameter | expressions.Constant)
         for it in graph.conditions
     )
+
+
+def _operator_of(condition: Expression) -> str | None:
+    if isinstance(condition, expressions.Binary | expressions.Connective):
+        return condition.operator
+    return None
 
 
 def _slot_of(element: ElementPattern, kind: Kind, scope: Scope) -> int:

@@ -12,7 +12,7 @@ from cluster_core.cypher.planner.conditions import Compared
 from cluster_core.cypher.store import Cardinality, GraphStatistics, Index, Of
 from cluster_core.scan.plan import Comparison
 
-__all__ = ["DEFAULT_SELECTIVITY", "LIST_ITEMS", "ROWS_MAX", "Estimates"]
+__all__ = ["DEFAULT_SELECTIVITY", "LIST_ITEMS", "ROWS_MAX", "Estimates", "key_count", "unique_key"]
 
 DEFAULT_SELECTIVITY: Final = 0.5
 """The selectivity of a predicate about which nothing is known."""
@@ -47,9 +47,7 @@ class Estimates:
         count = self.count(of, labels)
         if compared.operator in ("eq", "in"):
             each = 1.0 if cardinality is None else cardinality.per_value(compared.property)
-            if compared.operator == "in":
-                each *= len(value.items) if isinstance(value, ListOf) else LIST_ITEMS
-            guess = each / count
+            guess = each * _value_count(compared) / count
         else:
             guess = _SELECTIVITIES.get(compared.operator, _RANGE_SELECTIVITY)
         literal = value.value if isinstance(value, Constant) else None
@@ -58,16 +56,17 @@ class Estimates:
             guess = seen / count or guess / 100
         return min(max(guess, 0.5 / count), 1.0)
 
-    def index(self, labels: Iterable[str], compared: list[Compared]) -> Index | None:
+    def index(self, of: Of, labels: Iterable[str], compared: list[Compared]) -> Index | None:
         """Return the best index for these comparisons, if any applies."""
         equal = {it.property for it in compared if it.operator == "eq"}
+        listed = {it.property for it in compared if it.operator in ("eq", "in") and of == "nodes"}
         ranged = {it.property for it in compared if it.operator not in ("contains", "exists")}
         fitting = [
             index
             for index in self._graph_stats.indexes
-            if index.label in labels and (equal if index.unique else ranged) >= {*index.properties}
+            if index.label in labels and (listed if index.unique else ranged) >= {*index.properties}
         ]
-        return max(fitting, key=lambda it: (it.unique, it.properties[0] in equal), default=None)
+        return max(fitting, key=lambda it: (it.unique, equal >= {*it.properties}), default=None)
 
     def is_indexed(self, labels: Iterable[str], name: str) -> bool:
         """Return True if an index can deliver the property in order."""
@@ -101,6 +100,24 @@ class Estimates:
             min(least, _HOPS_MAX), min(_HOPS_MAX if most is None else most, _HOPS_MAX) + 1
         )
         return sum(first * further ** (length - 1) if length else 1.0 for length in lengths)
+
+
+def unique_key(index: Index, compared: list[Compared]) -> list[Compared]:
+    """For each property of a unique index that applies, the ``=`` or ``IN`` that gives it."""
+    listed = [it for it in compared if it.operator in ("eq", "in")]
+    listed.sort(key=lambda it: (it.operator, _value_count(it)))
+    return [next(it for it in listed if it.property == name) for name in index.properties]
+
+
+def key_count(key: list[Compared]) -> int:
+    """Estimate how many keys a lookup of ``key`` reads."""
+    return math.prod(map(_value_count, key))
+
+
+def _value_count(compared: Compared) -> int:
+    if compared.operator != "in":
+        return 1
+    return len(compared.value.items) if isinstance(compared.value, ListOf) else LIST_ITEMS
 
 
 def _is_plain(literal: object, compared: Compared) -> bool:

@@ -27,6 +27,8 @@ _OPERATORS: Final[dict[str, Operator]] = {
     "CONTAINS": "contains",
 }
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+_JOINED_LISTS_MAX: Final = 16
+"""The lists of one ``OR`` that are concatenated. Each makes the expression one level deeper."""
 _INFALLIBLE: Final = (
     Slot,
     Property,
@@ -133,6 +135,9 @@ class Pattern:
             case expressions.Binary() as comparison:
                 for operator, subject, value in _readings(comparison):
                     self._learn_comparison(operator, subject, value, condition)
+            case expressions.Connective("OR") as disjunction:
+                for subject, values in _as_memberships(disjunction):
+                    self._learn_comparison("IN", subject, values, condition)
 
     def _learn_id_comparison(self, comparison: IdComparison, condition: Condition) -> None:
         subject, value, several = comparison.subject, comparison.value, comparison.operator == "IN"
@@ -199,3 +204,52 @@ def _readings(comparison: expressions.Binary) -> Iterator[tuple[str, Expression,
     yield comparison.operator, comparison.left, comparison.right
     if comparison.operator in _MIRRORED:
         yield _MIRRORED[comparison.operator], comparison.right, comparison.left
+
+
+def _as_memberships(disjunction: Expression) -> Iterator[tuple[Property, Expression]]:
+    """Yield ``(n.p, list)`` if ``disjunction`` is true exactly when ``n.p IN list`` is.
+
+    Every alternative must compare that property by ``=`` or ``IN``.
+    """
+    alternatives = [list(_equalities(it)) for it in _alternatives(disjunction)]
+    for _, subject, _ in alternatives[0]:
+        chosen = [next((it for it in each if it[1] == subject), None) for each in alternatives]
+        found = [it for it in chosen if it is not None]
+        if len(found) == len(chosen) and (values := _joined(found)) is not None:
+            yield subject, values
+
+
+def _alternatives(expression: Expression) -> Iterator[Expression]:
+    if isinstance(expression, expressions.Connective) and expression.operator == "OR":
+        for operand in expression.operands:
+            yield from _alternatives(operand)
+    else:
+        yield expression
+
+
+def _equalities(expression: Expression) -> Iterator[tuple[str, Property, Expression]]:
+    """Yield the readings of ``expression`` as a property that equals, or is in, a value."""
+    if isinstance(expression, expressions.Binary) and id_comparison(expression) is None:
+        for operator, subject, value in _readings(expression):
+            if operator in ("=", "IN") and isinstance(subject, Property):
+                yield operator, subject, value
+
+
+def _joined(equalities: list[tuple[str, Property, Expression]]) -> Expression | None:
+    """Return one list of all the values, or None if there are too many lists to join."""
+    items: list[Expression] = []
+    lists: list[Expression] = []
+    for operator, _, value in equalities:
+        if operator == "=":
+            items.append(value)
+        elif isinstance(value, expressions.ListOf):
+            items += value.items
+        else:  # like IN, the slice fails for a value that is neither a list nor null
+            whole = expressions.Slice(value, None, None)
+            lists.append(Call("coalesce", [whole, expressions.ListOf([])]))
+    if len(lists) > _JOINED_LISTS_MAX:
+        return None
+    joined: Expression = expressions.ListOf(items)
+    for one in lists:
+        joined = expressions.Binary("+", joined, one)
+    return joined

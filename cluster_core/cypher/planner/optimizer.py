@@ -17,6 +17,8 @@ from cluster_core.cypher.planner.cardinality import (
     LIST_ITEMS,
     ROWS_MAX,
     Estimates,
+    key_count,
+    unique_key,
 )
 from cluster_core.cypher.planner.conditions import Compared, Condition, Identified, Pattern
 from cluster_core.cypher.runtime.context import BATCH
@@ -179,14 +181,19 @@ class _Optimizer:
                 return self._move(what, binds, unbound, found * _LOOK_UP, found * twice)
         compared = [it for it in facts.compared if self._is_known(it.needs, unbound)]
         equal = list({it.property: it for it in compared if it.operator == "eq"}.values())
+        index = self.estimates.index(self._of(slot), labels, compared)
+        key = unique_key(index, compared) if index is not None and index.unique else []
+        if any(it.operator == "in" for it in key) and any(it.needs for it in key):
+            equal = key
         seeks = link is None and any(it.needs or self.seeks for it in equal)
         compared = equal if seeks else compared
-        index = self.estimates.index(labels, compared)
+        index = self.estimates.index(self._of(slot), labels, compared)
         each = count
         for condition in dict.fromkeys(it.condition for it in compared):
             each *= self.selectivities[condition]
         if index is not None and index.unique:
-            each, cost = min(each, 1.0), (rows if seeks else 1) * _LOOK_UP
+            keys = key_count(unique_key(index, compared))
+            each, cost = min(each, keys), (rows if seeks else 1) * keys * _LOOK_UP
         else:
             read = count if index is None else min(count, each * (rows if seeks else 1))
             cost = (1 + rows // BATCH) * (_SCAN + read * _RECORD)

@@ -232,7 +232,8 @@ class _GraphPlanner:
         if find.how == "seek":
             names = tuple(it.property for it in find.compared)
             values = [evaluator_of(it.value, self.builder) for it in find.compared if it.value]
-            return partial(scans.Seek, find.slot, find.labels, names, values)
+            lists = tuple(it.operator == "in" for it in find.compared)
+            return partial(scans.Seek, find.slot, find.labels, names, values, lists)
         first = BATCH if self.demand.order else self._first
         row_by_row = find.by_index is not None and any(
             it.needs and it.property in find.by_index.properties for it in find.compared

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
+from itertools import product
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import Digest
@@ -20,6 +21,7 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.temporal import Date, DateTime, LocalDateTime
 from cluster_core.graph.values import problem_of
+from cluster_core.scan.ordering import order_key
 from cluster_core.scan.plan import LITERALS_MAX, AllOf, Comparison, Operator, OrderBy, Where
 
 _ALIKE: Final = frozenset((bool, int, float, str))
@@ -62,6 +64,8 @@ class ScanSpec:
                 continue  # the filter after the search raises it, if there is a match
             if value is None:
                 return None, True
+            if operator == "in" and type(value) is list and len(value) < LITERALS_MAX:
+                value = [it for it in value if it is not None]  # null equals nothing
             size = len(value) if type(value) is list else 1
             if literals + size >= LITERALS_MAX:
                 continue
@@ -199,6 +203,8 @@ class Seek(Stage):
     labels: tuple[str, ...]
     names: tuple[str, ...]
     values: list[Evaluator]
+    lists: tuple[bool, ...]
+    """For each value, True if it is the list of an ``IN``."""
 
     async def feed(self, rows: Rows) -> Batches:
         run = self.run
@@ -207,7 +213,8 @@ class Seek(Stage):
         most = limits.entity_bytes_max + ITEM_BYTES * (limits.entity_items_max + len(self.names))
         asking: list[tuple[Row, tuple[Datum, ...]]] = []
         asked_bytes = 0
-        for row, values in zip(rows, zip(*columns, strict=True), strict=True):
+        keys = zip(rows, zip(*columns, strict=True), strict=True)
+        for row, values in await self._unwound(keys) if any(self.lists) else keys:
             if any(isinstance(it, CypherError) for it in values):
                 # Every node is a candidate; the filter after this stage raises for a match.
                 async with aclosing(run.store.scan(Search("nodes", self.labels, None))) as pages:
@@ -226,6 +233,36 @@ class Seek(Stage):
                 asking, asked_bytes = [], 0
         for batch in await self._found(asking):
             yield batch
+
+    async def _unwound(
+        self, keys: Iterable[tuple[Row, tuple[Datum, ...]]]
+    ) -> Iterator[tuple[Row, tuple[Datum, ...]]]:
+        """Pair each row with every combination of the distinct items of its lists."""
+        choices: list[tuple[Row, list[list[Datum]]]] = []
+        for row, values in keys:
+            columns = [
+                await self._items(value) if is_list else [value]
+                for value, is_list in zip(values, self.lists, strict=True)
+            ]
+            errors = [it for it in columns if it and isinstance(it[0], CypherError)]
+            choices.append((row, errors[:1] or columns))
+        return ((row, values) for row, columns in choices for values in product(*columns))
+
+    async def _items(self, value: Datum) -> list[Datum]:
+        """Return the distinct items that a property can equal, or the error for a non-list."""
+        if value is None:
+            return []
+        if type(value) is not list:
+            is_error = isinstance(value, CypherError)
+            return [value if is_error else type_error(f"IN takes a list, not {kind_of(value)}")]
+        run, items = self.run, {}
+        for item in value:
+            size = run.handle(item)
+            if _is_storable(item, run.limits.entity_bytes_max):
+                items[order_key(item)] = item
+            await run.spend(2 + size // ITEM_BYTES)
+        run.take(passing=8 * len(items))
+        return list(items.values())
 
     async def _found(self, asking: list[tuple[Row, tuple[Datum, ...]]]) -> Iterator[Rows]:
         wanted = [values for _, values in asking]
