@@ -367,7 +367,8 @@ class Transport(Protocol):
         """Send one request to ``address``, which need not belong to a member.
 
         Raises :class:`~cluster_core.errors.Unreachable` if there is no response, and the remote
-        error if the request is refused.
+        error if the request is refused. A transport may wait longer than ``timeout`` for an address
+        whose earlier calls have timed out, so that an overloaded server is reached in the end.
         """
         ...
 

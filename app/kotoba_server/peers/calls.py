@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 from typing import Final
 
@@ -9,6 +10,7 @@ import httpx
 
 from cluster_core.errors import NoNode, Refused
 from kotoba_server.peers.authentication import CHALLENGE_HEADER, PROOF_HEADER, ClusterSecret
+from kotoba_server.peers.duplex import SLOW_PEER_S
 from kotoba_server.peers.handshake import error_of
 
 __all__ = ["Calls"]
@@ -16,9 +18,16 @@ __all__ = ["Calls"]
 _TRIES: Final = 2
 """The first attempt may only fetch the challenge."""
 
+TIMEOUT_S: Final = 1.0
+
 
 class Calls:
-    """Sends authenticated requests to other servers through ``client``."""
+    """Sends authenticated requests to other servers through ``client``.
+
+    The timeout for an address doubles each time it expires, up to ``SLOW_PEER_S``, and shrinks
+    again with fast responses. A timeout discards the connection, and the next attempt repeats the
+    TLS handshake: with a fixed one, overloaded servers would keep each other overloaded for ever.
+    """
 
     def __init__(
         self, secret: ClusterSecret, client: httpx.AsyncClient, scheme: str = "http"
@@ -28,15 +37,33 @@ class Calls:
         self._scheme = scheme
         self._challenges: dict[str, bytes] = {}
         """The latest challenge from each address."""
+        self._timeouts: dict[str, float] = {}
+        """The lengthened timeout of each address that has been slow."""
 
     async def post(
-        self, address: str, path: str, body: bytes, *, timeout: float | None = None
+        self, address: str, path: str, body: bytes, *, timeout: float = TIMEOUT_S
     ) -> bytes:
-        """Return the response body from ``address``.
+        """Return the response body from ``address``, waiting at least ``timeout`` for it.
 
         Raises the error in the response, Refused if the peer has another secret, NoNode if the
         responder is not a cluster server, and httpx's errors.
         """
+        loop = asyncio.get_running_loop()
+        began, limit = loop.time(), max(timeout, self._timeouts.get(address, 0.0))
+        try:
+            async with asyncio.timeout(limit):
+                answer = await self._post(address, path, body)
+        except TimeoutError:
+            self._timeouts[address] = min(2 * limit, SLOW_PEER_S)
+            raise httpx.ReadTimeout(f"timed out after {limit:.3g} s") from None
+        lengthened = self._timeouts.pop(address, 0.0)
+        if 4 * (loop.time() - began) < lengthened:
+            lengthened /= 2
+        if lengthened > TIMEOUT_S:
+            self._timeouts[address] = lengthened
+        return answer
+
+    async def _post(self, address: str, path: str, body: bytes) -> bytes:
         for _ in range(_TRIES):
             challenge = self._challenges.get(address, b"")
             content = body if challenge else b""  # it would be refused unread
@@ -46,7 +73,6 @@ class Calls:
                     f"{self._scheme}://{address}{path}",
                     content=content,
                     headers={PROOF_HEADER: proof.decode()},
-                    timeout=httpx.USE_CLIENT_DEFAULT if timeout is None else timeout,
                 )
             except httpx.TransportError:
                 # A restarted peer refuses a large body unread, which can look like this.

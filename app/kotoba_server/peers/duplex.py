@@ -1,9 +1,11 @@
-"""Full-duplex httpx transport for requests with an endless body.
+"""Full-duplex httpx transport for peer streams and calls, over HTTP/1.1.
 
 The stock transport reads nothing until the body is sent, so it misses a refusal, and notices a dead
 peer only at the third write. This one reads while it writes: the response may arrive early, and a
-lost connection ends the request within milliseconds. It uses HTTP/1.1 with a chunked body and one
-connection per request.
+lost connection ends the request within milliseconds. It also times the TCP and the TLS handshake
+separately, and closes the socket of a request that is cancelled during either.
+
+A stream has a chunked body and a connection of its own. Calls reuse idle connections.
 """
 
 from __future__ import annotations
@@ -17,13 +19,26 @@ from typing import Final, cast
 import httptools
 import httpx
 
+from kotoba_server.http.connections import HEAD_S_MAX
 from kotoba_server.tls import name_in
 
-__all__ = ["CONNECT_TIMEOUT_S", "DuplexTransport", "port_of", "socket_options"]
+__all__ = ["SLOW_PEER_S", "DuplexTransport", "port_of", "socket_options"]
 
 CONNECT_TIMEOUT_S: Final = 1.0
+"""Limit for the TCP handshake. The peer's kernel answers it however busy the peer is, so the limit
+is short and fixed: a server that returns after a network partition is found at once.
+"""
+
+SLOW_PEER_S: Final = HEAD_S_MAX
+"""The longest wait for a peer that has accepted a connection. It is also the time that a server
+allows for a TLS handshake.
+"""
+
+IDLE_S: Final = 5.0
+"""Time after which an unused connection is closed."""
 
 SocketOption = tuple[int, int, int]
+_Origin = tuple[str, str, int]
 
 
 def socket_options(user_timeout_ms: int) -> list[SocketOption]:
@@ -45,7 +60,8 @@ def port_of(url: httpx.URL) -> int:
 class DuplexTransport(httpx.AsyncBaseTransport):
     """Sends a request body until a response arrives or the connection ends.
 
-    The request extension ``certified`` is the server name that the peer's certificate must contain.
+    The request extension ``certified``, if given, is the server name that the peer's certificate
+    must contain. The timeouts of httpx are ignored: the caller limits the wait for a response.
     """
 
     def __init__(
@@ -53,50 +69,125 @@ class DuplexTransport(httpx.AsyncBaseTransport):
     ) -> None:
         self._ssl = ssl
         self._socket_options = tuple(socket_options)
+        self._idle: dict[_Exchange, tuple[_Origin, asyncio.TimerHandle]] = {}
+        self._closed = False
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        exchange = await self._connect(request)
+        origin = (request.url.scheme, request.url.host, port_of(request.url))
+        if "transfer-encoding" in request.headers:
+            return await self._stream(origin, request)
+        exchange = self._take_idle(origin) or await self._connect(origin, request)
+        try:
+            exchange.send(request)
+            return await exchange.response(request)
+        finally:
+            if exchange.is_reusable and not self._closed:
+                expiry = asyncio.get_running_loop().call_later(IDLE_S, self._discard, exchange)
+                self._idle[exchange] = origin, expiry
+            else:
+                exchange.close()
+
+    async def aclose(self) -> None:
+        self._closed = True
+        for exchange in list(self._idle):
+            self._discard(exchange)
+
+    async def _stream(self, origin: _Origin, request: httpx.Request) -> httpx.Response:
+        exchange = await self._connect(origin, request)
         pump = asyncio.get_running_loop().create_task(exchange.pump(request))
         try:
             return await exchange.response(request)
         finally:
             pump.cancel()
-            await asyncio.gather(pump, return_exceptions=True)
             exchange.close()
+            await asyncio.gather(pump, return_exceptions=True)
 
-    async def _connect(self, request: httpx.Request) -> _Exchange:
-        host, port = request.url.host, port_of(request.url)
+    def _take_idle(self, origin: _Origin) -> _Exchange | None:
+        for exchange, (its_origin, expiry) in reversed(self._idle.items()):
+            if its_origin == origin and exchange.is_reusable:
+                expiry.cancel()
+                del self._idle[exchange]
+                exchange.expect_response()
+                return exchange
+        return None
+
+    def _discard(self, exchange: _Exchange) -> None:
+        _, expiry = self._idle.pop(exchange)
+        expiry.cancel()
+        exchange.close()
+
+    async def _connect(self, origin: _Origin, request: httpx.Request) -> _Exchange:
+        exchange = _Exchange()
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                connection, exchange = await asyncio.get_running_loop().create_connection(
-                    _Exchange, host, port, ssl=self._ssl if request.url.scheme == "https" else None
-                )
-        except TimeoutError:
-            raise httpx.ConnectTimeout("no connection in time", request=request) from None
-        except OSError as error:
-            raise httpx.ConnectError(str(error), request=request) from error
+            await self._open(exchange, origin, request)
+        except BaseException as error:
+            exchange.close()
+            if isinstance(error, TimeoutError):
+                raise httpx.ConnectTimeout("no connection in time", request=request) from None
+            if isinstance(error, OSError):
+                reason = str(error) or "the connection was closed"
+                raise httpx.ConnectError(reason, request=request) from error
+            raise
+        return exchange
+
+    async def _open(self, exchange: _Exchange, origin: _Origin, request: httpx.Request) -> None:
+        scheme, host, port = origin
+        loop = asyncio.get_running_loop()
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            connection, _ = await loop.create_connection(lambda: exchange, host, port)
+        if connection.is_closing():
+            raise ConnectionResetError
         for option in self._socket_options:
             connection.get_extra_info("socket").setsockopt(*option)
-        name = name_in(connection.get_extra_info("peercert"))
-        if name is not None and name.node_id != request.extensions.get("certified"):
-            exchange.close()
+        if scheme != "https":
+            return
+        assert self._ssl is not None
+        secured = await loop.start_tls(
+            connection, exchange, self._ssl, server_hostname=host, ssl_handshake_timeout=SLOW_PEER_S
+        )
+        if secured is None or secured.is_closing():
+            raise ConnectionResetError
+        exchange.connection_made(secured)
+        name = name_in(secured.get_extra_info("peercert"))
+        if name is not None and name.node_id != request.extensions.get("certified", name.node_id):
             raise httpx.ConnectError(f"the certificate there names {name.node_id}", request=request)
-        return exchange
 
 
 class _Exchange(asyncio.Protocol):
     """One connection, which writes a request and parses the response concurrently."""
 
     def __init__(self) -> None:
-        loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._parser = httptools.HttpResponseParser(self)
-        self._headers: list[tuple[bytes, bytes]] = []
-        self._body: list[bytes] = []
-        self._answer: asyncio.Future[httpx.Response] = loop.create_future()
-        self._answer.add_done_callback(_retrieve)
         self._writable = asyncio.Event()
         self._writable.set()
+        self.expect_response()
+
+    def expect_response(self) -> None:
+        """Prepare for the next request."""
+        self._headers: list[tuple[bytes, bytes]] = []
+        self._body: list[bytes] = []
+        self._keeps_alive = False
+        self._ends_at_close = False
+        self._answer: asyncio.Future[httpx.Response] = asyncio.get_running_loop().create_future()
+        self._answer.add_done_callback(_retrieve)
+
+    @property
+    def is_reusable(self) -> bool:
+        """True if request and response are complete, and the peer keeps the connection open."""
+        assert self._transport is not None
+        return (
+            self._keeps_alive
+            and not self._transport.is_closing()
+            and not self._transport.get_write_buffer_size()
+        )
+
+    def send(self, request: httpx.Request) -> None:
+        """Write a request whose body is in memory."""
+        assert self._transport is not None
+        if self._transport.is_closing():
+            raise httpx.WriteError("the connection was closed", request=request)
+        self._transport.write(_head_of(request) + request.content)
 
     async def response(self, request: httpx.Request) -> httpx.Response:
         response = await self._answer
@@ -104,7 +195,7 @@ class _Exchange(asyncio.Protocol):
         return response
 
     async def pump(self, request: httpx.Request) -> None:
-        """Write the request. An error from its body fails the exchange."""
+        """Write a request with a chunked body. An error from its body fails the exchange."""
         assert self._transport is not None
         try:
             self._transport.write(_head_of(request))
@@ -120,6 +211,7 @@ class _Exchange(asyncio.Protocol):
             self._fail(error)
 
     def close(self) -> None:
+        self._keeps_alive = False
         self._answer.cancel()
         if self._transport is not None:
             # close() would wait until everything queued for a suspended peer is sent.
@@ -132,13 +224,18 @@ class _Exchange(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
 
     def data_received(self, data: bytes) -> None:
+        if self._answer.done():  # nothing was asked
+            self.close()
+            return
         try:
             self._parser.feed_data(data)
-        except httptools.HttpParserError as error:
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self._fail(httpx.RemoteProtocolError(f"no HTTP response: {error}"))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._writable.set()
+        if self._ends_at_close and exc is None:
+            self.on_message_complete()
         self._fail(httpx.ReadError(str(exc) if exc else "the connection was closed"))
 
     def pause_writing(self) -> None:
@@ -152,20 +249,21 @@ class _Exchange(asyncio.Protocol):
     def on_header(self, name: bytes, value: bytes) -> None:
         self._headers.append((name, value))
 
+    def on_headers_complete(self) -> None:
+        names = {name.lower() for name, _ in self._headers}
+        self._ends_at_close = names.isdisjoint({b"content-length", b"transfer-encoding"})
+
     def on_body(self, body: bytes) -> None:
         self._body.append(body)
 
     def on_message_complete(self) -> None:
+        self._keeps_alive = not self._answer.done() and self._parser.should_keep_alive()
         if not self._answer.done():
-            self._answer.set_result(
-                httpx.Response(
-                    self._parser.get_status_code(),
-                    headers=self._headers,
-                    content=b"".join(self._body),
-                )
-            )
+            status, body = self._parser.get_status_code(), httpx.ByteStream(b"".join(self._body))
+            self._answer.set_result(httpx.Response(status, headers=self._headers, stream=body))
 
     def _fail(self, error: Exception) -> None:
+        self._keeps_alive = False
         if not self._answer.done():
             self._answer.set_exception(error)
 

@@ -9,6 +9,9 @@
   change is reported once.
 - Silence also ends the outgoing stream, because a suspended process keeps accepting bytes. The end
   of the incoming stream does not, or two servers could tear down each other's streams in turn.
+- A new outgoing stream waits longer, ``SLOW_PEER_S``, for the incoming one. Otherwise two servers
+  that need more than ``silence_s`` to connect might never have both streams open. The peer is down
+  during that wait, so it does not delay a failover.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Refused, TooLarge, Unavailable, Unreachable
 from kotoba_server.peers.authentication import PROOF_HEADER, ClusterSecret
 from kotoba_server.peers.calls import Calls
+from kotoba_server.peers.duplex import SLOW_PEER_S
 from kotoba_server.peers.framing import FRAME_BYTES_MAX, KEEP_ALIVE, FrameReader, frame_header
 from kotoba_server.peers.handshake import (
     HELLO,
@@ -180,6 +184,7 @@ class PeerLink:
         self._announced: deque[bytes] = deque(maxlen=ANNOUNCED_MAX)
         """Proofs of announced streams, oldest first."""
         self._heard = self._loop.time()
+        self._awaits_inbound = False
         self._proven = False
         self._up = False
         self._closed = False
@@ -202,7 +207,8 @@ class PeerLink:
         """The time at which a silent peer is declared down; infinite without a stream."""
         if self.outbox is None and self.inbound is None:
             return math.inf
-        return self._heard + self._context.silence_s
+        silence_s = self._context.silence_s
+        return self._heard + (max(silence_s, SLOW_PEER_S) if self._awaits_inbound else silence_s)
 
     def tick(self, now: float, late_s: float) -> None:
         """Send a keep-alive if the stream is idle, and detect a silent peer.
@@ -234,6 +240,7 @@ class PeerLink:
         if self.inbound is not None:
             self._lose_inbound()
         self.inbound = Inbound(task)
+        self._awaits_inbound = False
         self.heard()
         self._update_state()
         return self.inbound
@@ -324,9 +331,8 @@ class PeerLink:
         """Run one connection from its hello until it ends for any reason."""
         outbox = Outbox(lambda: self._on_stream_open(outbox))
         try:
-            session = await self._greet()
             async with asyncio.timeout(None) as self._scope:
-                raise await self._stream(session, outbox)
+                raise await self._stream(await self._greet(), outbox)
         except TimeoutError:
             pass  # The stream was broken on purpose, and the reason is already logged.
         except (httpx.HTTPError, ConnectionError) as error:
@@ -378,6 +384,7 @@ class PeerLink:
 
     def _on_stream_open(self, outbox: Outbox) -> None:
         self.outbox = outbox
+        self._awaits_inbound = self.inbound is None
         self._noted = None
         log.info("connected to %s at %s, protocol %d", self.peer, self.address, self.protocol)
         self._heard = self._loop.time()

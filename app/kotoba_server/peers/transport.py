@@ -50,7 +50,7 @@ from kotoba_server.peers.authentication import (
     PeerAuthenticator,
 )
 from kotoba_server.peers.calls import Calls
-from kotoba_server.peers.duplex import CONNECT_TIMEOUT_S, DuplexTransport, socket_options
+from kotoba_server.peers.duplex import DuplexTransport, socket_options
 from kotoba_server.peers.handshake import CALL, NODE_HEADER, STREAM, decode_hello, encode
 from kotoba_server.peers.links import Inbound, LinkContext, PeerLink
 from kotoba_server.peers.routes import (
@@ -65,7 +65,6 @@ __all__ = ["HttpTransport"]
 
 
 PREFIX: Final = "/internal/"
-HELLO_TIMEOUT_S: Final = 1.0
 
 KEEP_ALIVE_TICKS: Final = 3
 """Interval between checks for an idle stream. A peer that declares the stream dead after ten ticks
@@ -122,7 +121,7 @@ class HttpTransport:
         self._links: dict[NodeId, PeerLink] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self._ticker: asyncio.Task[None] | None = None
-        self._clients: tuple[httpx.AsyncClient, httpx.AsyncClient] | None = None
+        self._client: httpx.AsyncClient | None = None
         self._calls: Calls | None = None
         self._closed = False
 
@@ -187,9 +186,8 @@ class HttpTransport:
 
     async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
         try:
-            async with asyncio.timeout(timeout):
-                return await self._rpc_client().post(address, CALL + method, body, timeout=timeout)
-        except (httpx.HTTPError, httpx.InvalidURL, TimeoutError) as error:
+            return await self._rpc_client().post(address, CALL + method, body, timeout=timeout)
+        except (httpx.HTTPError, httpx.InvalidURL) as error:
             reason = str(error) or type(error).__name__
             raise Unreachable(f"no response from {address}: {reason}", address=address) from None
 
@@ -212,9 +210,8 @@ class HttpTransport:
             tasks.append(self._ticker)
         tasks += sorted(self._ending, key=lambda task: task.get_name())
         await asyncio.gather(*tasks, return_exceptions=True)
-        if self._clients is not None:
-            for client in self._clients:
-                await client.aclose()
+        if self._client is not None:
+            await self._client.aclose()
         for server in (self._public, self._internal):
             if server is not None:
                 await server.close()
@@ -259,7 +256,7 @@ class HttpTransport:
         return LinkContext(
             receiver=self._receiver,
             calls=self._rpc_client(),
-            streams=self._open_clients()[1],
+            streams=self._http_client(),
             secret=self._secret,
             hello=self._own_hello,
             random=self._random,
@@ -273,30 +270,22 @@ class HttpTransport:
         return "http" if self._tls is None else "https"
 
     def _rpc_client(self) -> Calls:
-        requests = self._open_clients()[0]
+        client = self._http_client()
         if self._calls is None:
-            self._calls = Calls(self._secret, requests, self._scheme)
+            self._calls = Calls(self._secret, client, self._scheme)
         return self._calls
 
-    def _open_clients(self) -> tuple[httpx.AsyncClient, httpx.AsyncClient]:
+    def _http_client(self) -> httpx.AsyncClient:
         if self._closed:
             raise Unreachable("this server is stopping")
-        if self._clients is None:
+        if self._client is None:
             tls = None if self._tls is None else self._tls.to_peers
             # trust_env: traffic between servers must not use a proxy from the environment.
-            requests = httpx.AsyncClient(
-                transport=httpx.AsyncHTTPTransport(
-                    verify=tls or False, socket_options=self._socket_options
-                ),
-                timeout=httpx.Timeout(HELLO_TIMEOUT_S, connect=CONNECT_TIMEOUT_S),
-                trust_env=False,
-            )
-            streams = httpx.AsyncClient(
+            self._client = httpx.AsyncClient(
                 transport=DuplexTransport(ssl=tls, socket_options=self._socket_options),
                 trust_env=False,
             )
-            self._clients = (requests, streams)
-        return self._clients
+        return self._client
 
     async def _tick(self) -> None:
         loop = asyncio.get_running_loop()

@@ -69,6 +69,11 @@ BOOTSTRAP: Final = "forming"
 
 CALL_TIMEOUT_S: Final = 1.0
 
+ROUND_S_MAX: Final = 1.1
+"""The longest that a round of polling waits. A call that the transport allows more time continues
+during the next rounds, so a slow or suspended peer delays no decision that does not need it.
+"""
+
 PATIENCE_S: Final = 2.0
 """The wait before silent peers are reported, since servers rarely start together. Members that
 search for a server try at least once a second, so they have found it by then too.
@@ -505,10 +510,24 @@ async def form(
     ``persist`` makes a proposal durable before it is reported. After each round, ``on_problem``
     receives a one-sentence description of the obstacle, or None.
     """
+    poller = _Poller(bootstrap, transport)
+    try:
+        return await _decide(bootstrap, poller, config, persist, on_problem)
+    finally:
+        await poller.close()
+
+
+async def _decide(
+    bootstrap: Bootstrap,
+    poller: _Poller,
+    config: ClusterConfig,
+    persist: Callable[[InitialCluster], Awaitable[None]],
+    on_problem: Callable[[str | None], None],
+) -> InitialCluster | Join:
     retry_s = config.membership.forming_retry_ms / 1000
     waited_s = 0.0  # excludes pauses of this process, during which it could not be found
     while True:
-        await asyncio.gather(*(_ask(bootstrap, peer, transport) for peer in bootstrap.peers))
+        await poller.poll()
         is_patient = waited_s < PATIENCE_S
         if not is_patient:
             bootstrap.on_silence()
@@ -533,6 +552,31 @@ def _awaited(bootstrap: Bootstrap, decision: Wait) -> str | None:
     if bootstrap.undecided is not None:
         return f"{bootstrap.undecided} has yet to hear all of its peers"
     return None
+
+
+class _Poller:
+    """Exchanges reports with the peers, with at most one call in flight to each."""
+
+    def __init__(self, bootstrap: Bootstrap, transport: Transport) -> None:
+        self._bootstrap = bootstrap
+        self._transport = transport
+        self._calls: dict[str, asyncio.Task[None]] = {}
+
+    async def poll(self) -> None:
+        """Run one round."""
+        for peer in self._bootstrap.peers:
+            if peer not in self._calls:
+                call = _ask(self._bootstrap, peer, self._transport)
+                self._calls[peer] = asyncio.create_task(call)
+        if self._calls:
+            await asyncio.wait(self._calls.values(), timeout=ROUND_S_MAX)
+        for peer in [peer for peer, call in self._calls.items() if call.done()]:
+            self._calls.pop(peer).result()
+
+    async def close(self) -> None:
+        for call in self._calls.values():
+            call.cancel()
+        await asyncio.gather(*self._calls.values(), return_exceptions=True)
 
 
 async def _ask(bootstrap: Bootstrap, peer: str, transport: Transport) -> None:

@@ -333,9 +333,12 @@ class Wire:
 
     def __init__(self) -> None:
         self.answers: dict[str, Callable[[], bytes]] = {}
+        self.delays: dict[str, float] = {}
+        self.calls: list[str] = []
 
     async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
-        await asyncio.sleep(0)
+        self.calls.append(address)
+        await asyncio.sleep(self.delays.get(address, 0))
         if address not in self.answers:
             raise Unreachable(f"no answer from {address}")
         return self.answers[address]()
@@ -375,6 +378,30 @@ async def test_the_driver_forms_a_cluster_of_nodes_that_start_one_after_the_othe
         await asyncio.sleep(0.01)
     founded = await asyncio.wait_for(asyncio.gather(*runs), 5)
     assert founded[0] == founded[1] == founded[2]
+
+
+async def test_a_cluster_forms_although_every_call_outlasts_a_round(monkeypatch):
+    monkeypatch.setattr("cluster_core.topology.membership.bootstrap.ROUND_S_MAX", 0.01)
+    wire = Wire()
+    wire.delays = {"a:1": 0.03, "b:1": 0.05, "c:1": 0.07}
+    runs = [run(name, "abc", wire, []) for name in "abc"]
+    a, b, c = await asyncio.wait_for(asyncio.gather(*runs), 30)
+    assert a == b == c
+
+
+async def test_a_suspended_peer_is_reported_while_its_call_is_in_flight(monkeypatch):
+    monkeypatch.setattr("cluster_core.topology.membership.bootstrap.ROUND_S_MAX", 0.01)
+    monkeypatch.setattr("cluster_core.topology.membership.bootstrap.PATIENCE_S", 0.002)
+    wire, problems = Wire(), []
+    wire.delays["b:1"] = 3600
+    before = asyncio.all_tasks()
+    bootstrap = asyncio.ensure_future(run("a", "b", wire, problems))
+    await asyncio.wait_for(reported(problems, 5), 30)
+    assert problems[-1] == "no response yet from b:1"
+    assert wire.calls == ["b:1"]
+    bootstrap.cancel()
+    await asyncio.gather(bootstrap, return_exceptions=True)
+    assert asyncio.all_tasks() <= before
 
 
 async def reported(problems: list[str | None], count: int) -> None:
