@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -14,14 +15,13 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DISK_BYTES: Final = 160 << 20
-START_S: Final = 40.0
-FILL_S: Final = 60.0
-BACK_S: Final = 20.0
+WITHIN_S: Final = 90.0
+"""Limit for each step. Only a failing test waits that long."""
 
 
 @pytest.fixture
@@ -42,68 +42,85 @@ def disk(tmp_path: Path) -> Iterator[Path]:
 @pytest.fixture
 def cluster(disk: Path) -> Iterator[LocalCluster]:
     with LocalCluster(1, folder=disk / "cluster") as alone:
-        alone.wait_ready(START_S)
+        alone.wait_ready(WITHIN_S)
         yield alone
 
 
 @pytest.fixture
-def node(cluster: LocalCluster) -> Iterator[Node]:
-    with httpx.Client(timeout=10.0, trust_env=False) as http:
-        yield Node(cluster.urls[0], http)
+def server(cluster: LocalCluster) -> Iterator[Server]:
+    with httpx.Client(base_url=cluster.urls[0], timeout=WITHIN_S, trust_env=False) as http:
+        yield Server(cluster.nodes["node1"], http)
 
 
-class Node:
-    """An HTTP client for the cluster's only server."""
+class Server:
+    """The cluster's only server, and an HTTP client for it."""
 
-    def __init__(self, url: str, http: httpx.Client) -> None:
-        self.url = url
+    def __init__(self, local: LocalNode, http: httpx.Client) -> None:
+        self.local = local
         self.http = http
 
     def create(self, size: int) -> httpx.Response:
         properties = {"data": os.urandom(size // 2).hex()}
         body = {"op": "create_node", "labels": ["Thing"], "properties": properties}
-        return self.http.post(f"{self.url}/v1/operations", json=body)
+        return self.http.post("/v1/operations", json=body)
 
     def storage(self) -> str:
-        status: dict[str, Any] = self.http.get(f"{self.url}/v1/status").json()
+        status: dict[str, Any] = self.http.get("/v1/status").json()
         return str(status["storage"]["state"])
 
     def read(self, cid: str) -> int:
-        return self.http.get(f"{self.url}/v1/nodes/{cid}").status_code
+        return self.http.get(f"/v1/nodes/{cid}").status_code
 
     def fill(self) -> list[str]:
         """Write until the disk stays full, and return the CIDs of all acknowledged writes.
 
-        On a disk this small, a compaction can briefly use all the space. The server then reopens
-        its store and may have room again.
+        A compaction holds its input and its output until it ends, so a disk that is full meanwhile
+        may have room again. Only refusals while RocksDB is idle count. It then stays idle, because
+        a full server starts no compaction and takes no writes that would cause one.
         """
         cids, refused = [], 0
-        deadline = time.monotonic() + FILL_S
+        deadline = time.monotonic() + WITHIN_S
         while refused < 10:
             answer = self.create(100_000)
             assert time.monotonic() < deadline, f"the disk did not get full: {answer.text}"
             if answer.is_success:
                 cids.append(answer.json()["cid"])
-            if answer.status_code != httpx.codes.INSUFFICIENT_STORAGE or not self.is_ready():
-                refused = 0
-            else:
-                assert answer.json()["code"] == "storage_full"
-                refused += 1
-                time.sleep(0.1)
+                refused, deadline = 0, time.monotonic() + WITHIN_S
+                continue
+            is_refused = answer.status_code == httpx.codes.INSUFFICIENT_STORAGE
+            assert not is_refused or answer.json()["code"] == "storage_full"
+            is_lasting = is_refused and self.is_ready() and not self.is_compacting()
+            refused = refused + 1 if is_lasting else 0
+            time.sleep(0.1)
         return cids
+
+    def is_compacting(self) -> bool:
+        """Return True if a flush or compaction thread of RocksDB runs or waits for a processor."""
+        states = []
+        for stat in Path(f"/proc/{self.local.process.pid}/task").glob("*/stat"):
+            with contextlib.suppress(OSError):  # the thread has ended
+                states += re.findall(r"\(rocksdb:\w+\) (\w)", stat.read_text())
+        assert states, "RocksDB's background threads have other names"
+        return any(state != "S" for state in states)
 
     def reasons(self) -> object:
         """Return the reasons why the cluster is unhealthy."""
-        return self.http.get(f"{self.url}/v1/health").json()["reasons"]
+        return self.http.get("/v1/health").json()["reasons"]
 
     def is_ready(self) -> bool:
-        return self.http.get(f"{self.url}/readyz").is_success
+        return self.http.get("/readyz").is_success
+
+    def is_live(self) -> bool:
+        try:
+            return self.http.get("/livez").is_success
+        except httpx.HTTPError:
+            return False
 
 
-def until(condition: Callable[[], bool], within: float, what: str) -> None:
-    deadline = time.monotonic() + within
+def until(condition: Callable[[], bool], what: str) -> None:
+    deadline = time.monotonic() + WITHIN_S
     while not condition():
-        assert time.monotonic() < deadline, f"not within {within} s: {what}"
+        assert time.monotonic() < deadline, f"not within {WITHIN_S} s: {what}"
         time.sleep(0.1)
 
 
@@ -113,48 +130,49 @@ def fill_to_the_last_byte(disk: Path) -> None:
             filler.write(bytes(1 << 16))
 
 
-@pytest.mark.timeout(240)
+@pytest.mark.timeout(600)
 def test_a_full_disk_refuses_writes_keeps_reads_and_clears_itself(
-    disk: Path, cluster: LocalCluster, node: Node
+    disk: Path, cluster: LocalCluster, server: Server
 ) -> None:
     room = disk / "room"
-    room.write_bytes(bytes(DISK_BYTES // 4))
-    cids = node.fill()
-    assert node.storage() == "full"
-    health = node.http.get(f"{node.url}/v1/health")
-    assert health.is_success
+    room.write_bytes(bytes(DISK_BYTES * 5 // 8))
+    cids = server.fill()
+    assert server.storage() == "full"
+    assert server.http.get("/v1/health").is_success
     only = ["the disk of node1 is full"]  # once the leaderships have settled
-    until(lambda: node.reasons() == only, 10, f"health says {only}")
-    assert node.read(cids[-1]) == httpx.codes.OK
+    until(lambda: server.reasons() == only, f"health says {only}")
+    assert server.read(cids[-1]) == httpx.codes.OK
 
     fill_to_the_last_byte(disk)
     time.sleep(5)  # background writes, above all of the clock, happen meanwhile
-    assert node.read(cids[-1]) == httpx.codes.OK
-    until(lambda: refuses(disk, node), 10, "the node refuses writes")
+    # One of them may come before the reserve is released. The server then reopens its store.
+    until(lambda: server.read(cids[-1]) == httpx.codes.OK, "the server serves reads")
+    until(lambda: refuses(disk, server), "the server refuses writes")
 
-    cluster.restart("node1")
-    until(lambda: _answers(node), START_S, "the node answers after a restart on a full disk")
-    assert node.storage() == "full"
+    # Opening a store compresses its log and may start a compaction. Either can make real room,
+    # but only once.
+    assert any(is_full_after_a_restart(disk, cluster, server) for _ in range(3))
 
     (disk / "filler").unlink()
     room.unlink()
-    until(lambda: node.storage() == "ok", BACK_S, "the node notices the room")
-    until(lambda: node.create(10).is_success, BACK_S, "it takes writes again")
+    until(lambda: server.storage() == "ok", "the server notices the room")
+    until(lambda: server.create(10).is_success, "it takes writes again")
     for cid in cids:
-        assert node.read(cid) == httpx.codes.OK, "an acknowledged write is lost"
+        assert server.read(cid) == httpx.codes.OK, "an acknowledged write is lost"
     assert not cluster.dead()
 
 
-def refuses(disk: Path, node: Node) -> bool:
-    """Return True if ``node`` refuses a write. Otherwise fill the space that a compaction freed."""
-    if node.create(10).status_code == httpx.codes.INSUFFICIENT_STORAGE:
+def refuses(disk: Path, server: Server) -> bool:
+    """Return True if ``server`` refuses a write. Otherwise fill the space that it has freed."""
+    if server.create(10).status_code == httpx.codes.INSUFFICIENT_STORAGE:
         return True
     fill_to_the_last_byte(disk)
     return False
 
 
-def _answers(node: Node) -> bool:
-    try:
-        return node.http.get(f"{node.url}/livez").is_success
-    except httpx.HTTPError:
-        return False
+def is_full_after_a_restart(disk: Path, cluster: LocalCluster, server: Server) -> bool:
+    until(lambda: not server.is_compacting(), "RocksDB is idle")
+    fill_to_the_last_byte(disk)
+    cluster.restart("node1")
+    until(server.is_live, "the server answers after a restart on a full disk")
+    return server.storage() == "full"
