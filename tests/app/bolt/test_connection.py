@@ -395,7 +395,9 @@ async def until_output_blocks(port: Port) -> None:
 
 
 @pytest.mark.slow
-async def test_a_slow_reader_gets_all_rows_and_counts_against_its_key():
+async def test_a_slow_reader_gets_all_rows_and_counts_against_its_key(monkeypatch):
+    # The server's own periodic check would record the progress at the real time, minutes earlier.
+    monkeypatch.setattr("kotoba_server.http.server.CHECK_TICKS", 1 << 30)
     gateway = limited(key_bytes_per_s_max=1 << 40, key_reads_max=1)
     async with serving_bolt(gateway) as port:
         wire = await start_large_result(port, gateway)
