@@ -74,13 +74,13 @@ class Server:
     def fill(self) -> list[str]:
         """Write until the disk stays full, and return the CIDs of all acknowledged writes.
 
-        A compaction holds its input and its output until it ends, so a disk that is full meanwhile
-        may have room again. Only refusals while RocksDB is idle count. It then stays idle, because
-        a full server starts no compaction and takes no writes that would cause one.
+        A compaction holds its input and its output until it ends, and one that runs out of space
+        deletes its output a second later. A disk that is full meanwhile may have room again. So the
+        refusals must last two seconds in which RocksDB is idle and no SST file changes.
         """
-        cids, refused = [], 0
+        cids, refused, files = [], 0, {}
         deadline = time.monotonic() + WITHIN_S
-        while refused < 10:
+        while refused < 20:
             answer = self.create(100_000)
             assert time.monotonic() < deadline, f"the disk did not get full: {answer.text}"
             if answer.is_success:
@@ -90,9 +90,17 @@ class Server:
             is_refused = answer.status_code == httpx.codes.INSUFFICIENT_STORAGE
             assert not is_refused or answer.json()["code"] == "storage_full"
             is_lasting = is_refused and self.is_ready() and not self.is_compacting()
-            refused = refused + 1 if is_lasting else 0
+            before, files = files, self.sst_sizes()
+            refused = refused + 1 if is_lasting and files == before else 0
             time.sleep(0.1)
         return cids
+
+    def sst_sizes(self) -> dict[str, int]:
+        sizes = {}
+        for file in self.local.data_dir.glob("*.sst"):
+            with contextlib.suppress(FileNotFoundError):
+                sizes[file.name] = file.stat().st_size
+        return sizes
 
     def is_compacting(self) -> bool:
         """Return True if a flush or compaction thread of RocksDB runs or waits for a processor."""
