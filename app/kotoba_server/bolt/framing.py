@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from cluster_core.errors import RequestError, TooLarge
 
 __all__ = [
+    "CHUNK_BYTES_MAX",
     "HANDSHAKE_BYTES",
     "MAGIC",
     "NOOP",

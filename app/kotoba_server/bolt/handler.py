@@ -7,7 +7,7 @@ message, so a revoked key can neither send further requests nor commit an open t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from secrets import token_hex
 from time import perf_counter
@@ -15,12 +15,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
-from cluster_core.errors import KotobaError, TooLarge
+from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
 from kotoba_server.bolt.messages import Options, Request, Token
 from kotoba_server.bolt.packstream import Structure, unpack, writer
+from kotoba_server.bolt.results import OpenResult, scalar_records
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
     DATABASE,
@@ -36,6 +37,7 @@ from kotoba_server.gateway.access import READ
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.nested_json import write_nested
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
+from kotoba_server.gateway.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, CypherTransaction
@@ -220,6 +222,7 @@ class BoltHandler:
             timeout_ms=self._timeout_of(options),
             eager_constraints=True,
             integer_ids=True,
+            stream=True,
         )
 
     async def _run(self, run: messages.Run) -> dict[str, Any]:
@@ -227,16 +230,10 @@ class BoltHandler:
         if self._transaction is None:
             self._apply_options(run.options)
         result = await self._execute(run)
-        if result.bound is not None:
-            raise TooLarge(
-                f"The result exceeds the server's limit ({result.bound}). Request fewer rows "
-                "with WHERE and LIMIT"
-            )
-        summary = summary_of(result, self.session.version)
-        if self._transaction is None:
-            summary["bookmark"] = bookmark_of(result.session)
+        assert not result.truncated
+        bookmark = bookmark_of(result.session) if self._transaction is None else None
         self._has_committed = self._commits and self._transaction is None
-        number = self.session.open(result.rows, summary)
+        number = self.session.open(OpenResult(result, bookmark))
         took_ms = round(result.elapsed_ms)
         return {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
 
@@ -260,6 +257,7 @@ class BoltHandler:
                     session=session,
                     timeout_ms=self._timeout_of(run.options),
                     integer_ids=True,
+                    stream=True,
                 )
 
     async def _commit(self) -> dict[str, Any]:
@@ -271,25 +269,57 @@ class BoltHandler:
     async def _take(self, wanted: messages.RowRange, *, sends: bool) -> dict[str, Any]:
         if not self._has_committed:
             self._check()
-        rows, summary = self.session.take(wanted)
-        if sends:
-            await self._stream(iter(rows))
-        return {"has_more": True} if summary is None else summary
+        result, left = self.session.result(wanted.qid), wanted.n
+        # DISCARD of all rows stops a statement, unless the summary must have its whole profile.
+        if sends or left != -1 or result.part.plan is not None:
+            while left and not result.is_exhausted:
+                if result.needs_part:
+                    self._check()
+                    async with self._interruptible():
+                        await result.next_part()
+                rows = result.take(left)
+                left -= 0 if left == -1 else len(rows)
+                if sends:
+                    await self._stream(rows)
+            if not result.is_exhausted:
+                return {"has_more": True}
+        self.session.close(wanted.qid)
+        summary = summary_of(result.part, self.session.version)
+        if result.bookmark is not None:
+            summary["bookmark"] = result.bookmark
+        return summary
 
-    async def _stream(self, rows: Iterator[object]) -> None:
+    async def _stream(self, rows: Sequence[Sequence[Any]]) -> None:
         """Encode rows no faster than the client reads them. The request stays admitted meanwhile,
         so ``key_reads_max`` bounds the results that slow readers keep in memory."""
+        if len(rows) < CHUNKED_ROWS_MIN:
+            await self._stream_values(iter(rows))
+            return
+        for number, chunk in enumerate(row_chunks(rows)):
+            if number:
+                await self._pace.yield_now()
+            if (columns := scalar_columns(chunk)) is None:
+                await self._stream_values(iter(chunk))
+            else:
+                self.out.extend(scalar_records(columns, len(chunk)))
+                if len(self.out) >= OUT_BYTES:
+                    await self._send_rows()
+
+    async def _stream_values(self, rows: Iterator[object]) -> None:
         while True:
             for _ in write_nested(self._framed(self._records(rows)), self.out, _write):
                 await self._pace.yield_now()
             if len(self.out) < OUT_BYTES:
                 return
-            self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
-            self._response_start = 0
-            await self._flush()
-            await self._pace.yield_now()
-            if self.session.ignores:
-                raise Interrupted("The remaining rows were discarded, as the client asked")
+            await self._send_rows()
+
+    async def _send_rows(self) -> None:
+        self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
+        self._response_start = 0
+        await self._flush()
+        await self._pace.yield_now()
+        if self.session.ignores:
+            raise Interrupted("The remaining rows were discarded, as the client asked")
 
     def _records(self, rows: Iterator[object]) -> Iterator[Structure]:
         """Yield the next rows as RECORD messages, until the buffer is full."""

@@ -9,14 +9,23 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, repeat
+from operator import add
 from typing import Any, Final, NamedTuple
 
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Violation
 from kotoba_server.gateway.nested_json import Write
 
-__all__ = ["DEPTH_MAX", "Structure", "unpack", "writer"]
+__all__ = [
+    "DEPTH_MAX",
+    "Structure",
+    "list_head",
+    "pack_scalars",
+    "structure_head",
+    "unpack",
+    "writer",
+]
 
 VALUES_PER_TURN: Final = 2_000
 """Values between yields, at one to ten microseconds each."""
@@ -33,6 +42,10 @@ _DOUBLE: Final = struct.Struct(">d")
 _NUMBERS: Final = {
     _FLOAT: _DOUBLE,
     **{_INTEGER + place: struct.Struct(f">{form}") for place, form in enumerate("bhiq")},
+}
+_PACKED_CONSTANTS: Final = {value: marker.to_bytes() for marker, value in _CONSTANTS.items()}
+_MARKED_NUMBERS: Final = {
+    marker: struct.Struct(f">B{number.format[1:]}") for marker, number in _NUMBERS.items()
 }
 _SIZES: Final = {
     kind + place: (kind, struct.Struct(f">{form}"))
@@ -67,13 +80,13 @@ def _write(convert: Callable[[Any], object], value: Any, out: bytearray) -> Iter
     elif kind is int:
         out += _integer(value)
     elif kind is list or kind is tuple:
-        out += _head(_TINY_LIST, _LIST, len(value))
+        out += list_head(len(value))
         inner = value
     elif kind is dict:
         out += _head(_TINY_MAP, _MAP, len(value))
         inner = chain.from_iterable(value.items())
     elif kind is Structure:
-        out += bytes((_STRUCTURE + len(value.fields), value.tag))
+        out += structure_head(value)
         inner = value.fields
     elif kind is float:
         out.append(_FLOAT)
@@ -88,6 +101,43 @@ def _write(convert: Callable[[Any], object], value: Any, out: bytearray) -> Iter
     return None if inner is None else iter(inner)
 
 
+def list_head(size: int) -> bytes:
+    return _head(_TINY_LIST, _LIST, size)
+
+
+def structure_head(structure: Structure) -> bytes:
+    return bytes((_STRUCTURE + len(structure.fields), structure.tag))
+
+
+def pack_scalars(values: Sequence[Any], types: set[type]) -> Iterable[bytes]:
+    """Encode each of ``values``, whose ``types`` are among str, int, float, bool and NoneType.
+
+    Values of one type need no Python call each. All integers get the width of the widest.
+    """
+    if len(types) > 1:
+        packed = {kind: iter(_of_type(values, kind)) for kind in types}
+        return map(next, map(packed.__getitem__, map(type, values)))
+    if str in types:
+        texts = [value.encode(errors="replace") for value in values]
+        sizes = list(map(len, texts))
+        heads = {size: _head(_TINY_STRING, _STRING, size) for size in set(sizes)}
+        return map(add, map(heads.__getitem__, sizes), texts)
+    if float in types:
+        marker = _FLOAT
+    elif int in types:
+        low, high = min(values), max(values)
+        if low >= -16 and high < 128:
+            return map(_NUMBERS[_INTEGER].pack, values)
+        marker = _INTEGER + max(_width(low), _width(high))
+    else:
+        return map(_PACKED_CONSTANTS.__getitem__, values)
+    return map(_MARKED_NUMBERS[marker].pack, repeat(marker), values)
+
+
+def _of_type(values: Sequence[Any], kind: type) -> Iterable[bytes]:
+    return pack_scalars([value for value in values if type(value) is kind], {kind})
+
+
 def _head(tiny: int, marker: int, size: int) -> bytes:
     return (tiny + size).to_bytes() if size < 16 else _sized(marker, size)
 
@@ -100,9 +150,14 @@ def _sized(marker: int, size: int) -> bytes:
 def _integer(value: int) -> bytes:
     if -16 <= value < 128:
         return value.to_bytes(signed=True)
-    bits = (~value if value < 0 else value).bit_length()
-    place = 0 if bits < 8 else 1 if bits < 16 else 2 if bits < 32 else 3
+    place = _width(value)
     return (_INTEGER + place).to_bytes() + value.to_bytes(1 << place, signed=True)
+
+
+def _width(value: int) -> int:
+    """Return 0, 1, 2 or 3 for an integer that needs 1, 2, 4 or 8 bytes."""
+    bits = (~value if value < 0 else value).bit_length()
+    return 0 if bits < 8 else 1 if bits < 16 else 2 if bits < 32 else 3
 
 
 class _Open(NamedTuple):

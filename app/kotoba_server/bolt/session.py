@@ -17,10 +17,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Any, Final, NamedTuple
+from typing import Final
 
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Version, Violation
@@ -36,15 +34,15 @@ from kotoba_server.bolt.messages import (
     Reset,
     Rollback,
     Route,
-    RowRange,
     Run,
     Telemetry,
 )
+from kotoba_server.bolt.results import OpenResult
 
-__all__ = ["OPEN_RESULTS_MAX", "RowBatch", "Session", "State"]
+__all__ = ["OPEN_RESULTS_MAX", "Session", "State"]
 
 OPEN_RESULTS_MAX: Final = 8
-"""Unfinished results allowed in one transaction. Each is held in memory."""
+"""Unfinished results allowed in one transaction. Each holds its rows, or a suspended statement."""
 
 _WITH_LOGON: Final = Version(5, 1)
 
@@ -81,20 +79,6 @@ _AFTER: Final[dict[tuple[State, type[Request]], State]] = {
 }
 
 
-class RowBatch(NamedTuple):
-    """A batch of result rows. The last batch carries the ``summary``."""
-
-    rows: Sequence[Any]
-    summary: dict[str, Any] | None
-
-
-@dataclass(slots=True)
-class _Result:
-    rows: Sequence[Any]
-    summary: dict[str, Any]
-    taken: int = 0
-
-
 class Session:
     """Protocol state of one connection.
 
@@ -106,7 +90,7 @@ class Session:
         self.state = State.NEGOTIATION
         self._resets = 0
         """RESET messages that are queued."""
-        self._results: dict[int, _Result] = {}
+        self._results: dict[int, OpenResult] = {}
         self._last = -1
 
     @property
@@ -161,23 +145,23 @@ class Session:
     def _enter(self, state: State) -> None:
         self.state = state
         if not self.holds:
-            self._results.clear()
+            while self._results:
+                self._results.popitem()[1].close()
             self._last = -1
 
-    def open(self, rows: Sequence[Any], summary: dict[str, Any]) -> int:
-        """Keep a statement's result until it is consumed, and return its query id."""
+    def open(self, result: OpenResult) -> int:
+        """Keep a statement's result until it is closed, and return its query id."""
         self._last += 1
-        self._results[self._last] = _Result(rows, summary)
+        self._results[self._last] = result
         return self._last
 
-    def take(self, wanted: RowRange) -> RowBatch:
-        """Return the next rows. Raises Violation if the result is not open."""
-        number = self._last if wanted.qid == -1 else wanted.qid
-        result = self._results.get(number)
-        if result is None:
+    def result(self, qid: int) -> OpenResult:
+        """Return a result; -1 means the latest. Raises Violation if it is not open."""
+        number = self._last if qid == -1 else qid
+        if number not in self._results:
             raise Violation(f"The result {number} is not open")
-        end = len(result.rows) if wanted.n == -1 else result.taken + wanted.n
-        rows, result.taken = result.rows[result.taken : end], end
-        if end < len(result.rows):
-            return RowBatch(rows, None)
-        return RowBatch(rows, self._results.pop(number).summary)
+        return self._results[number]
+
+    def close(self, qid: int) -> None:
+        """Forget an open result, and stop its statement."""
+        self._results.pop(self._last if qid == -1 else qid).close()

@@ -1,32 +1,39 @@
-"""Cypher result serialization as JSON or NDJSON."""
+"""Cypher result serialization as JSON or NDJSON.
+
+NDJSON has a line for the columns, a line for each row, and a last line. That is the summary, or
+``{"error": <problem>}`` if a streamed statement fails after the status line has been sent.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import isfinite, isnan
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 import orjson
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.values import value_to_json
-from kotoba_server.gateway.nested_json import write_nested
-from kotoba_server.gateway.problems import HttpResponse
+from kotoba_server.gateway.nested_json import check_size, write_nested
+from kotoba_server.gateway.problems import ClientGone, HttpResponse, error_response
 from kotoba_server.gateway.rendering import NO_STORE, entity_json, session_header
-from kotoba_server.gateway.requests import JSON, NDJSON
+from kotoba_server.gateway.requests import JSON, NDJSON, while_connected
+from kotoba_server.gateway.row_chunks import CHUNKED_ROWS_MIN, Column, row_chunks, scalar_columns
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
 
-__all__ = ["cypher_response"]
+__all__ = ["StreamedResponse", "cypher_response"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _SHORT: Final = 16
-"""A list of at most this many plain values, like most rows, is written in one call."""
+"""A list of at most this many plain values, like most, is written in one call."""
 _INFINITIES: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
 
 
@@ -35,8 +42,7 @@ async def cypher_response(
 ) -> HttpResponse:
     """Render a result. With ``as_lines``, the columns, each row and the summary get a line each."""
     out = bytearray()
-    parts = _lines(result, out) if as_lines else _document(result, out)
-    for _ in write_nested(parts, out, _write):
+    for _ in _lines(result, out, is_first=True) if as_lines else _document(result, out):
         await time_slice.yield_now()
     headers = [
         (b"content-type", NDJSON if as_lines else JSON),
@@ -47,18 +53,103 @@ async def cypher_response(
     return HttpResponse(200, headers, bytes(out))
 
 
-def _document(result: CypherResult, out: bytearray) -> Iterator[Datum]:
-    out += b'{"columns":%b,"rows":' % orjson.dumps(result.columns)
-    yield result.rows
-    out += b"," + _rest(result).removeprefix(b"{")
+class StreamedResponse(Response):
+    """Sends a result that has more parts as NDJSON, no faster than the client reads it.
+
+    ``authorize`` is called before each further part. Afterwards ``status_code`` is that of the
+    error line, if there was one.
+    """
+
+    def __init__(
+        self, first: CypherResult, time_slice: TimeSlice, authorize: Callable[[], None]
+    ) -> None:
+        super().__init__()
+        self.raw_headers = [(b"content-type", NDJSON), NO_STORE, session_header(first.session)]
+        self._part = first
+        self._time_slice = time_slice
+        self._authorize = authorize
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+            last = await while_connected(receive, self._send_parts(send))
+        except ClientGone:
+            return
+        except Exception as exception:
+            self.status_code, _, problem = error_response(exception, scope)
+            last = b'{"error":%b}\n' % problem
+        finally:
+            if self._part.rest is not None:
+                self._part.rest.close()
+        await send({"type": "http.response.body", "body": last})
+
+    async def _send_parts(self, send: Send) -> bytes:
+        """Send all parts but the last, and return the lines of that."""
+        is_first = True
+        while True:
+            out = bytearray()
+            for _ in _lines(self._part, out, is_first=is_first):
+                await self._time_slice.yield_now()
+            if self._part.rest is None:
+                return bytes(out)
+            await send({"type": "http.response.body", "body": bytes(out), "more_body": True})
+            await self._time_slice.yield_now()
+            self._authorize()
+            self._part, is_first = await self._part.rest.next(), False
 
 
-def _lines(result: CypherResult, out: bytearray) -> Iterator[Datum]:
-    out += b'{"columns":%b}\n' % orjson.dumps(result.columns)
-    for row in result.rows:
-        yield row
+def _document(result: CypherResult, out: bytearray) -> Iterator[None]:
+    out += b'{"columns":%b,"rows":[' % orjson.dumps(result.columns)
+    yield from _rows(result.rows, out, b",")
+    out += b"]," + _rest(result).removeprefix(b"{")
+
+
+def _lines(result: CypherResult, out: bytearray, *, is_first: bool) -> Iterator[None]:
+    if is_first:
+        out += b'{"columns":%b}\n' % orjson.dumps(result.columns)
+    if result.rows:
+        yield from _rows(result.rows, out, b"\n")
         out += b"\n"
-    out += _rest(result) + b"\n"
+    if result.rest is None:
+        out += _rest(result) + b"\n"
+
+
+def _rows(rows: Sequence[Sequence[Datum]], out: bytearray, separator: bytes) -> Iterator[None]:
+    """Append ``rows`` to ``out``, yielding after each time slice. Raises TooLarge."""
+    if len(rows) < CHUNKED_ROWS_MIN:
+        return write_nested(_separated(rows, out, separator), out, _write)
+    return _chunks(rows, out, separator)
+
+
+def _chunks(rows: Sequence[Sequence[Datum]], out: bytearray, separator: bytes) -> Iterator[None]:
+    for number, chunk in enumerate(row_chunks(rows)):
+        if number:
+            check_size(len(out))
+            yield
+            out += separator
+        columns = scalar_columns(chunk)
+        if columns is None or not all(map(_is_finite, columns)):
+            yield from write_nested(_separated(chunk, out, separator), out, _write)
+        else:
+            out += _scalar_rows(chunk, separator)
+
+
+def _scalar_rows(chunk: Sequence[Sequence[Datum]], separator: bytes) -> bytes:
+    encoded = orjson.dumps(chunk)[1:-1]
+    if separator == b",":
+        return encoded
+    if encoded.count(b"],[") == len(chunk) - 1:  # otherwise a string contains these characters
+        return encoded.replace(b"],[", b"]%b[" % separator)
+    return separator.join(map(orjson.dumps, chunk))
+
+
+def _is_finite(column: Column) -> bool:
+    """Return False if the column has NaN or an infinity, which orjson would write as null."""
+    if float not in column.types:
+        return True
+    is_mixed = len(column.types) > 1
+    floats = filter(float.__instancecheck__, column.values) if is_mixed else column.values
+    return all(map(isfinite, floats))
 
 
 def _rest(result: CypherResult) -> bytes:
@@ -100,12 +191,16 @@ def _write(value: Datum, out: bytearray) -> Iterator[Datum] | None:
 
 def _list(items: Iterable[Datum], out: bytearray) -> Iterator[Datum]:
     out += b"["
-    separator = b""
-    for item in items:
-        out += separator
-        separator = b","
-        yield item
+    yield from _separated(items, out, b",")
     out += b"]"
+
+
+def _separated(items: Iterable[Datum], out: bytearray, separator: bytes) -> Iterator[Datum]:
+    before = b""
+    for item in items:
+        out += before
+        before = separator
+        yield item
 
 
 def _map(entries: dict[str, Datum], out: bytearray) -> Iterator[Datum]:

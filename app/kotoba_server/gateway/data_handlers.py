@@ -7,7 +7,7 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 from __future__ import annotations
 
 import asyncio
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -16,6 +16,7 @@ from starlette.types import Receive, Scope
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.types import Timestamp
+from cluster_core.errors import ReadOnly
 from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
@@ -30,7 +31,7 @@ from kotoba_server.gateway.batch import (
 )
 from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_after
 from kotoba_server.gateway.conditional import unless_cached
-from kotoba_server.gateway.cypher_results import cypher_response
+from kotoba_server.gateway.cypher_results import StreamedResponse, cypher_response
 from kotoba_server.gateway.entity_reads import (
     await_strong,
     is_explicitly_strong,
@@ -210,7 +211,7 @@ class DataHandlers:
             await while_connected(receive, pending), self._bodies.time_slice()
         )
 
-    async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse:
+    async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse | StreamedResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, CYPHER_REQUEST, CYPHER_BYTES_MAX)
         times = times_of(request, headers, self._limits)
@@ -221,6 +222,7 @@ class DataHandlers:
             idempotency_key = None
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
+        as_lines = NDJSON in headers.get(b"accept", b"")
         with self._access.authorizing_statement(scope, kind):
             running = self._database.execute_cypher(
                 request.statement,
@@ -232,11 +234,18 @@ class DataHandlers:
                 idempotency_key=idempotency_key,
                 principal=self._access.principal(scope, idempotency_key),
                 timeout_ms=times.timeout_ms,
+                stream=as_lines,
             )
             result = await (while_connected(receive, running) if kind == "read" else running)
         if is_explicitly_strong(request):
-            reject_standby(result.consistency)
-        as_lines = NDJSON in headers.get(b"accept", b"")
+            try:
+                reject_standby(result.consistency)
+            except ReadOnly:
+                if result.rest is not None:
+                    result.rest.close()
+                raise
+        if result.rest is not None:
+            return StreamedResponse(result, time_slice, partial(self._access.check, scope))
         return await cypher_response(result, time_slice, as_lines=as_lines)
 
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from time import perf_counter
 from typing import Final
 
@@ -18,6 +19,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from cluster_core.common.tracing import TRACER, is_traced
 from kotoba_server.gateway.access import Access
+from kotoba_server.gateway.cypher_results import StreamedResponse
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.paths import (
@@ -62,7 +64,10 @@ class FastPath:
         }
 
     def _application(
-        self, respond: Callable[[Scope, Receive], Awaitable[HttpResponse]], route: str, method: str
+        self,
+        respond: Callable[[Scope, Receive], Awaitable[HttpResponse | StreamedResponse]],
+        route: str,
+        method: str,
     ) -> Handler:
         """Wrap a handler with error responses, metrics and tracing."""
         observe = self._metrics.observe
@@ -70,19 +75,28 @@ class FastPath:
         async def handle(scope: Scope, receive: Receive, send: Send) -> None:
             started = scope.get("started") or perf_counter()
             try:
-                status, headers, body = await respond(scope, receive)
+                response = await respond(scope, receive)
             except ClientGone:
                 return
             except asyncio.CancelledError:
-                status, headers, body = shutdown_response(scope)
+                response = shutdown_response(scope)
             except Exception as exception:
-                status, headers, body = error_response(exception, scope)
+                response = error_response(exception, scope)
+            if not isinstance(response, HttpResponse):
+                await response(scope, receive, partial(self._send_charged, scope, send))
+                observe(route, method, response.status_code, perf_counter() - started)
+                return
+            status, headers, body = response
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
             self._access.charge_bytes(scope, len(body))
             observe(route, method, status, perf_counter() - started)
 
         return _with_span(handle, route, method) if is_traced() else handle
+
+    async def _send_charged(self, scope: Scope, send: Send, message: Message) -> None:
+        await send(message)
+        self._access.charge_bytes(scope, len(message.get("body", b"")))
 
 
 def _with_span(handler: Handler, route: str, method: str) -> Handler:

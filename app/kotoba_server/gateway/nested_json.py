@@ -7,7 +7,14 @@ from typing import Any, Final
 
 from cluster_core.errors import TooLarge
 
-__all__ = ["ANSWER_BYTES_MAX", "Write", "write_nested"]
+__all__ = [
+    "ANSWER_BYTES_MAX",
+    "BYTES_PER_TURN",
+    "VALUES_PER_TURN",
+    "Write",
+    "check_size",
+    "write_nested",
+]
 
 VALUES_PER_TURN: Final = 4_000
 """A value takes about 1 µs."""
@@ -28,7 +35,7 @@ def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterato
         for value in stack[-1]:
             left -= 1
             if not left or len(out) > pause_at:
-                _check_size(len(out))
+                check_size(len(out))
                 yield
                 left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
             inner = write(value, out)
@@ -39,7 +46,8 @@ def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterato
             stack.pop()
 
 
-def _check_size(size: int) -> None:
+def check_size(size: int) -> None:
+    """Raise TooLarge if a response of ``size`` bytes is not allowed."""
     if size > ANSWER_BYTES_MAX:
         raise TooLarge(
             f"The statement was executed, but its response exceeds {ANSWER_BYTES_MAX} bytes. "

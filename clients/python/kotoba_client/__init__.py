@@ -8,6 +8,7 @@ from __future__ import annotations
 from kotoba_client._async.client import AsyncClient
 from kotoba_client._async.rows import AsyncFound, AsyncRows, AsyncTraversal
 from kotoba_client._sync.client import Client
+from kotoba_client._sync.cypher_lines import cypher_lines
 from kotoba_client._sync.rows import Found, Rows, Traversal
 from kotoba_client.conditions import Condition, prop
 from kotoba_client.cypher import Path, Table
@@ -165,5 +166,6 @@ __all__ = [
     "UpdateNode",
     "Value",
     "Version",
+    "cypher_lines",
     "prop",
 ]

@@ -12,7 +12,7 @@ from kotoba_client.errors import Truncated
 from kotoba_client.models import CypherStatistics, Edge, Node, PlanStep
 from kotoba_client.values import value_from_json
 
-__all__ = ["Path", "Table", "parameter_to_json"]
+__all__ = ["Path", "Table", "parameter_to_json", "row_from_json"]
 
 
 class Path(msgspec.Struct, frozen=True):
@@ -40,7 +40,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     """The query plan, for ``EXPLAIN`` and ``PROFILE``."""
 
     def __post_init__(self) -> None:
-        self.rows[:] = map(_from_json, self.rows)
+        self.rows[:] = map(row_from_json, self.rows)
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         for row in self.rows:
@@ -59,6 +59,14 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _OF_THE_GRAPH: Mapping[str, type] = {"node": Node, "edge": Edge, "path": Path}
+
+
+_CONTAINERS = frozenset((list, dict))
+
+
+def row_from_json(row: list[Any]) -> list[Any]:
+    """Decode the typed values and graph elements in a row."""
+    return row if _CONTAINERS.isdisjoint(map(type, row)) else list(map(_from_json, row))
 
 
 def _from_json(value: Any) -> Any:

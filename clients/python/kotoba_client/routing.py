@@ -195,6 +195,8 @@ class Request:
     """True if the endpoint accepts ``timeout_ms``: in the body for queries, else in the URL."""
     forwarded: bool = False
     """True if the request targets one leader and accepts the ``forward`` parameter."""
+    streamed: bool = False
+    """True to ask for NDJSON. A successful response is returned unread, and must be closed."""
 
     def parameters_at(self, place: Place) -> dict[str, str]:
         found = dict(self.parameters)

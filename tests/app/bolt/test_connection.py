@@ -232,6 +232,7 @@ async def test_bookmarks_are_sessions_and_time_outs_are_ours(
         "timeout_ms": 60_000,
         "eager_constraints": True,
         "integer_ids": True,
+        "stream": True,
     }
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.bolt.messages import (
@@ -20,10 +21,12 @@ from kotoba_server.bolt.messages import (
     Run,
     Token,
 )
+from kotoba_server.bolt.results import OpenResult
 from kotoba_server.bolt.session import OPEN_RESULTS_MAX, Session, State
 
 RUN, BEGIN, PULL = Run("", {}, Options()), Begin(Options()), Pull(RowRange(-1))
 GREETING = (Hello(Token()), Logon(Token()))
+RESULT = CypherResult(columns=["n"], rows=[[1], [2], [3]], access="read", timestamp=1)
 
 
 def after(*requests: Request, minor: int = 8) -> Session:
@@ -31,9 +34,12 @@ def after(*requests: Request, minor: int = 8) -> Session:
     for request in requests:
         assert session.admits(request)
         if isinstance(request, Run):
-            session.open([[1], [2], [3]], {"type": "r"})
+            session.open(OpenResult(RESULT))
         if isinstance(request, Pull):
-            session.take(request.wanted)
+            result = session.result(request.wanted.qid)
+            result.take(request.wanted.n)
+            if result.is_exhausted:
+                session.close(request.wanted.qid)
         session.succeed(request)
     return session
 
@@ -79,8 +85,10 @@ def test_a_transaction_has_several_results_open_but_not_many() -> None:
     session = after(*GREETING, BEGIN, *[RUN] * OPEN_RESULTS_MAX)
     with pytest.raises(TooLarge):
         session.admits(RUN)
-    assert session.take(RowRange(1, qid=0)) == ([[1]], None)
-    assert session.take(RowRange(5, qid=0)) == ([[2], [3]], {"type": "r"})
+    result = session.result(0)
+    assert (result.take(1), result.is_exhausted) == ([[1]], False)
+    assert (result.take(5), result.is_exhausted) == ([[2], [3]], True)
+    session.close(0)
     with pytest.raises(Violation):
-        session.take(RowRange(1, qid=0))
+        session.result(0)
     assert session.admits(RUN)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from typing import Any
+from unittest import mock
 
 import httpx
 import pytest
@@ -109,6 +110,27 @@ async def test_only_what_writes_is_remembered_under_its_key(
         await client.post(PATH, json={"statement": statement}, headers=headers)
         how = database.calls[-1][1]
         assert (how["idempotency_key"], how["principal"]) == (key, "shop")
+
+
+@pytest.mark.parametrize("is_fast", [True, False])
+async def test_a_revoked_key_gets_no_further_part_of_a_stream(client, gateway, database, is_fast):
+    add_key(database, "secret", "reader")
+    add_key(database, "other", "reader")
+    rest = mock.Mock()
+    part = CypherResult(columns=["a"], rows=[[1]], access="read", timestamp=1, rest=rest)
+
+    async def revoke():
+        del database.api_keys[next(iter(database.api_keys))]
+        return part
+
+    rest.next, database.execute_cypher = revoke, mock.AsyncMock(return_value=part)
+    if not is_fast:
+        gateway._hot.clear()
+    headers = {**bearer("secret"), "accept": "application/x-ndjson"}
+    answer = await client.post(PATH, json={"statement": "RETURN"}, headers=headers)
+    _, *rows, last = map(json.loads, answer.text.splitlines())
+    assert (rows, last["error"]["code"]) == ([[1], [1]], "unauthorized")
+    rest.close.assert_called_once()
 
 
 async def test_an_answer_is_written_in_pauses_and_has_an_end(

@@ -46,7 +46,8 @@ def asked() -> Iterator[list[dict[str, Any]]]:
             return httpx.Response(422, json=MISTAKE)
         rows = [[name] for name in NAMES.get(statement[len("CALL db.") : -2], ["one"])]
         rest = {"truncated": False, "statistics": {"elapsed_ms": 1.0}}
-        return httpx.Response(200, json={"columns": ["n"], "rows": rows, **rest})
+        lines = ({"columns": ["n"]}, *rows, rest)
+        return httpx.Response(200, text="".join(f"{json.dumps(line)}\n" for line in lines))
 
     with respx.mock(assert_all_called=False) as node:
         node.post(f"{URL}/v1/cypher").mock(side_effect=answer)

@@ -11,7 +11,15 @@ import httpx
 import pytest
 import respx
 
-from kotoba_client import AsyncClient, Client, CreateNode, OperationAnswer, Timeout, Truncated
+from kotoba_client import (
+    AsyncClient,
+    Client,
+    CreateNode,
+    OperationAnswer,
+    Timeout,
+    Truncated,
+    Unreachable,
+)
 from kotoba_client._sync import bulk, events
 
 STATUS = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
@@ -81,3 +89,13 @@ def test_a_stream_that_breaks_after_a_quiet_hour_goes_on(
     monkeypatch.setattr(events, "connect", lambda *_, **__: nullcontext())
     monkeypatch.setattr(events, "receive", receive)
     assert next(db.events("NodeFailed")).type == "NodeFailed"
+
+
+@pytest.mark.parametrize("end", [b"", b"[2", b'{"truncated":false,"statistics"'])
+def test_a_stream_without_its_summary_is_an_error(db, respx_mock, end):
+    route = respx_mock.post(path="/v1/cypher").respond(content=b'{"columns":["n"]}\n[1]\n' + end)
+    rows = db.cypher_rows("RETURN")
+    assert next(rows) == {"n": 1}
+    with pytest.raises(Unreachable, match="before the last row"):
+        next(rows)
+    assert route.call_count == 1

@@ -17,6 +17,7 @@ from kotoba_client import (
     Request,
     Timeout,
     Unreachable,
+    cypher_lines,
 )
 from kotoba_client.routing import ANSWER_S_MAX
 from kotoba_server.cli.commands.client import console, print_json
@@ -76,10 +77,15 @@ class Runner:
         except orjson.JSONEncodeError as error:
             raise Misused(f"this cannot be sent: {error}") from None
         request = Request(
-            method="POST", path="/v1/cypher", body=content, answer_s=ANSWER_S_MAX, timed=False
+            method="POST",
+            path="/v1/cypher",
+            body=content,
+            answer_s=ANSWER_S_MAX,
+            timed=False,
+            streamed=True,
         )
-        answer: dict[str, Any] = orjson.loads(self._node.ask(request).content)
-        return answer
+        columns, *rows, summary = cypher_lines(self._node.ask(request))
+        return {**columns, "rows": rows, **summary}
 
 
 def _complaint(error: KotobaError, statement: Statement) -> str:

@@ -67,6 +67,8 @@ async def execute_cypher(request: Request) -> Response:
 
     Reads need the role `reader`, writes `writer`, and changes to indexes and constraints `admin`.
     With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
-    and one for the summary.
+    and one for the summary. A large result of a read is then streamed instead of truncated. If it
+    fails after the first rows, the last line is `{"error": <problem>}` instead of the summary.
     """
-    return to_fastapi(await handlers_of(request).cypher(request.scope, request.receive))
+    response = await handlers_of(request).cypher(request.scope, request.receive)
+    return response if isinstance(response, Response) else to_fastapi(response)

@@ -134,7 +134,9 @@ class AsyncConnection:
             headers["Idempotency-Key"] = _sendable(request.idempotency_key, "idempotency_key")
         if request.body is not None:
             headers["Content-Type"] = request.content_type
-        return await self._http.request(
+        if request.streamed:
+            headers["Accept"] = "application/x-ndjson"
+        built = self._http.build_request(
             request.method,
             place.url + request.path,
             params=request.parameters_at(place) or None,
@@ -142,6 +144,10 @@ class AsyncConnection:
             headers=headers,
             timeout=httpx.Timeout(place.answer_s + ON_THE_WAY_S, connect=CONNECT_S),
         )
+        response = await self._http.send(built, stream=request.streamed)
+        if request.streamed and not response.is_success:
+            await response.aread()
+        return response
 
     def _see(self, headers: Mapping[str, str]) -> None:
         with self._seeing:

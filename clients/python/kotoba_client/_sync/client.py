@@ -4,8 +4,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
+from dataclasses import replace
 from datetime import datetime
 from types import TracebackType
 from typing import Any, Final, Literal, TypeAlias, TypeVar
@@ -16,11 +17,12 @@ import msgspec
 
 from kotoba_client._sync.bulk import Outcome, write_many
 from kotoba_client._sync.connection import Connection, Tls
+from kotoba_client._sync.cypher_lines import cypher_lines
 from kotoba_client._sync.rows import ROWS_MAX, Found, Rows, Traversal
 from kotoba_client._sync.world import Source
 from kotoba_client.conditions import Condition, Where
-from kotoba_client.cypher import Table, parameter_to_json
-from kotoba_client.errors import KotobaError, NotFound
+from kotoba_client.cypher import Table, parameter_to_json, row_from_json
+from kotoba_client.errors import KotobaError, NotFound, Truncated
 from kotoba_client.feed import Event
 from kotoba_client.models import (
     BackupJob,
@@ -54,7 +56,7 @@ from kotoba_client.operations import (
     place_of,
 )
 from kotoba_client.pages import Page, read_page
-from kotoba_client.routing import Request, new_key
+from kotoba_client.routing import ANSWER_S_MAX, Request, new_key
 
 __all__ = ["Client"]
 
@@ -152,15 +154,45 @@ class Client:
         A statement that writes is applied only once, even if it is retried. An invalid statement
         raises InvalidRequest, whose ``problem.cypher`` gives the position of the error.
         """
+        return self._answer(self._statement(statement, parameters, idempotency_key), Table)
+
+    def cypher_rows(
+        self,
+        statement: str,
+        parameters: Mapping[str, Any] | None = None,
+        *,
+        idempotency_key: str | None = None,
+    ) -> Generator[dict[str, Any], None]:
+        """Like :meth:`cypher`, but yield each row as it arrives, so a read may have any size.
+
+        The statement is sent when the first row is requested. A failure after that row is raised
+        and not retried. Closing the generator stops the statement.
+        """
+        request = self._statement(statement, parameters, idempotency_key)
+        lines = cypher_lines(self.ask(replace(request, streamed=True, answer_s=ANSWER_S_MAX)))
+        try:
+            columns: list[str] = []
+            for line in lines:
+                if type(line) is list:
+                    yield dict(zip(columns, row_from_json(line), strict=True))
+                elif "columns" in line:
+                    columns = line["columns"]
+                elif line["truncated"]:
+                    raise Truncated(line["bound"])
+        finally:
+            lines.close()
+
+    def _statement(
+        self, statement: str, parameters: Mapping[str, Any] | None, idempotency_key: str | None
+    ) -> Request:
         given = {name: parameter_to_json(value) for name, value in (parameters or {}).items()}
-        request = Request(
+        return Request(
             method="POST",
             path="/v1/cypher",
             body={"statement": statement, "parameters": given, **self._reading},
             idempotency_key=idempotency_key or new_key(),
             repeatable=True,
         )
-        return self._answer(request, Table)
 
     # Writes
 

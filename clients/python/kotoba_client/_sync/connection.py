@@ -136,7 +136,9 @@ class Connection:
             headers["Idempotency-Key"] = _sendable(request.idempotency_key, "idempotency_key")
         if request.body is not None:
             headers["Content-Type"] = request.content_type
-        return self._http.request(
+        if request.streamed:
+            headers["Accept"] = "application/x-ndjson"
+        built = self._http.build_request(
             request.method,
             place.url + request.path,
             params=request.parameters_at(place) or None,
@@ -144,6 +146,10 @@ class Connection:
             headers=headers,
             timeout=httpx.Timeout(place.answer_s + ON_THE_WAY_S, connect=CONNECT_S),
         )
+        response = self._http.send(built, stream=request.streamed)
+        if request.streamed and not response.is_success:
+            response.read()
+        return response
 
     def _see(self, headers: Mapping[str, str]) -> None:
         with self._seeing:

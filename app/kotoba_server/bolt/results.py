@@ -1,0 +1,68 @@
+"""Open Bolt results: the rows that a client has not pulled yet, and their RECORD messages."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from itertools import chain, repeat
+from typing import TYPE_CHECKING, Any, Final
+
+from kotoba_server.bolt import messages
+from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
+from kotoba_server.bolt.packstream import list_head, pack_scalars, structure_head
+from kotoba_server.gateway.row_chunks import Column
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import CypherResult
+
+__all__ = ["OpenResult", "scalar_records"]
+
+_RECORD: Final = structure_head(messages.record([]))
+_CHUNK_SIZE: Final = struct.Struct(">H")
+
+
+class OpenResult:
+    """A cursor over a result, or over the current ``part`` of a streamed result.
+
+    ``bookmark`` goes into the summary. A statement in a transaction has none.
+    """
+
+    def __init__(self, part: CypherResult, bookmark: str | None = None) -> None:
+        self.part = part
+        self.bookmark: Final = bookmark
+        self._taken = 0
+
+    @property
+    def needs_part(self) -> bool:
+        """True if further rows exist, but :meth:`next_part` must compute them first."""
+        return self._taken == len(self.part.rows) and self.part.rest is not None
+
+    @property
+    def is_exhausted(self) -> bool:
+        return self._taken == len(self.part.rows) and self.part.rest is None
+
+    def take(self, count: int) -> Sequence[Sequence[Any]]:
+        """Return up to ``count`` rows of the current part; with -1, all that are left of it."""
+        rows = self.part.rows[self._taken : None if count == -1 else self._taken + count]
+        self._taken += len(rows)
+        return rows
+
+    async def next_part(self) -> None:
+        assert self.part.rest is not None
+        self.part, self._taken = await self.part.rest.next(), 0
+
+    def close(self) -> None:
+        if self.part.rest is not None:
+            self.part.rest.close()
+
+
+def scalar_records(columns: list[Column], count: int) -> bytes:
+    """Encode ``count`` rows of scalars as chunked RECORD messages."""
+    heads = repeat(_RECORD + list_head(len(columns)), count)
+    packed = [pack_scalars(column.values, column.types) for column in columns]
+    records = list(map(b"".join, zip(heads, *packed, strict=True)))
+    sizes = list(map(len, records))
+    if max(sizes) > CHUNK_BYTES_MAX:
+        return b"".join(map(chunked, records))
+    framed = zip(map(_CHUNK_SIZE.pack, sizes), records, repeat(b"\0\0"))
+    return b"".join(chain.from_iterable(framed))
