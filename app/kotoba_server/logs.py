@@ -7,9 +7,17 @@ import re
 import sys
 from typing import Final, Literal
 
-import structlog
-
 from cluster_core.common.tracing import REQUEST_ID
+
+# structlog would import rich for colored tracebacks, which are not used: 0.15 s of each start.
+_hides_rich = "rich" not in sys.modules
+if _hides_rich:
+    sys.modules["rich"] = None  # type: ignore[assignment]
+try:
+    import structlog
+finally:
+    if _hides_rich:
+        del sys.modules["rich"]
 
 __all__ = ["configure_logs"]
 

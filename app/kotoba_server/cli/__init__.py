@@ -7,6 +7,7 @@ commands.
 
 from __future__ import annotations
 
+import atexit
 import gc
 import os
 import re
@@ -36,6 +37,7 @@ def server() -> None:
     if sys.platform == "win32" or find_spec("resource") is None:
         message = "a server needs Linux or macOS; on Windows, use WSL 2 or a container"
         raise SystemExit(_complain("kotoba-cluster", message, 1))
+    _tune_process()
     from kotoba_server.cli.server import server_app
 
     raise SystemExit(run(server_app, "kotoba-cluster", sys.argv[1:]))
@@ -43,13 +45,19 @@ def server() -> None:
 
 def client() -> None:
     """The entry point of ``kotoba``."""
+    _tune_process()
     from kotoba_server.cli.client import client_app
 
+    raise SystemExit(run(client_app, "kotoba", sys.argv[1:] or ["--help"]))
+
+
+def _tune_process() -> None:
+    """Avoid work that a process of its own does not need. Call this before the heavy imports."""
     # Keep httpx from importing its own command line, which takes 0.1 s.
     sys.modules["httpx._main"] = None  # type: ignore[assignment]
-    # An import holds thousands of rows at a time; frequent collection took a seventh of its time.
+    # Frequent garbage collection took a seventh of the time of starting, and of ``kotoba import``.
     gc.set_threshold(50_000, 20, 50)
-    raise SystemExit(run(client_app, "kotoba", sys.argv[1:] or ["--help"]))
+    atexit.register(gc.freeze)  # the last collection would only delay the exit
 
 
 def run(app: typer.Typer, name: str, arguments: list[str]) -> int:

@@ -322,7 +322,6 @@ async def _announce(cluster: KotobaCluster, settings: NodeSettings) -> None:
     # Objects alive now live as long as the process, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
-    gc.set_threshold(50_000, 20, 50)
 
 
 def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:

@@ -113,9 +113,12 @@ Items = Annotated[tuple[Item, ...], Field(fail_fast=True)]
 
 
 class ResponseModel(BaseModel):
-    """Base class of responses. These models only document; the JSON is serialized by hand."""
+    """Base class of responses. These models only document; the JSON is serialized by hand.
 
-    model_config = ConfigDict(extra="forbid")
+    Their schemas are built on first use, so a server that is not asked for OpenAPI starts faster.
+    """
+
+    model_config = ConfigDict(extra="forbid", defer_build=True)
 
 
 CID_PATTERN: Final = "bafyrei[a-h][a-z2-7]{50}[aeimquy4]"
