@@ -14,7 +14,7 @@ from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.requests import time_of
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import backups
-from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.status import Pin
 
 __all__ = ["router"]
@@ -23,7 +23,6 @@ BODY_BYTES_MAX: Final = 4 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["backups"])
 
-_BODY: Final = ("invalid_request", "too_large", "unsupported_media_type")
 _PAGE: Final = "application/zstd"
 
 _Name = Annotated[str, Path(examples=["audit"])]
@@ -35,7 +34,7 @@ _Name = Annotated[str, Path(examples=["audit"])]
     response_model=backups.BackupJob,
     status_code=202,
     response_description="Accepted. The new backup is the first in `backups`.",
-    responses=problems(*_BODY, "already_exists", "target_failed", *UNAVAILABLE),
+    responses=problems(*BAD_BODY, "already_exists", "target_failed", *UNAVAILABLE),
 )
 async def back_up(
     request: Annotated[backups.BackupRequest, Body(openapi_examples=backups.BACKUP_EXAMPLES)],
@@ -119,7 +118,7 @@ async def get_pin(name: _Name, database: ServedDatabase) -> Response:
     "/v1/pins/{name}",
     summary="Pin history from a timestamp onwards",
     response_model=Pin,
-    responses=problems(*_BODY, "history_collected", *UNAVAILABLE),
+    responses=problems(*BAD_BODY, "history_collected", *UNAVAILABLE),
 )
 async def put_pin(
     name: _Name,
@@ -167,7 +166,7 @@ def _header(description: str) -> dict[str, object]:
                 "Kotoba-Cursor": _header("Cursor of the next segment; absent on the last."),
             },
         },
-        **problems("invalid_request", "not_found", "history_collected", "unavailable", "internal"),
+        **problems("invalid_request", "not_found", "history_collected", *NOT_SERVING),
     },
     dependencies=[Depends(given_once)],
 )

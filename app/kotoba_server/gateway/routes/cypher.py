@@ -13,7 +13,13 @@ from kotoba_server.gateway.rendering import to_fastapi
 from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.routes.operations import IdempotencyKey
 from kotoba_server.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import (
+    BAD_BODY,
+    NO_HISTORY,
+    NOT_WRITABLE,
+    UNAVAILABLE,
+    problems,
+)
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
 __all__ = ["router"]
@@ -41,24 +47,16 @@ class _CypherInputs:
     response_model=CypherAnswer,
     response_description="The rows, and what the statement changed.",
     responses=problems(
-        "invalid_request",
+        *BAD_BODY,
         "idempotency_key_reused",
         "forbidden",
         "not_found",
         "already_exists",
         "has_edges",
         "conflict",
-        "history_collected",
-        "history_lost",
-        "too_large",
-        "unsupported_media_type",
-        "no_leader",
-        "unavailable",
-        "overloaded",
-        "timeout",
-        "storage_full",
-        "read_only",
-        "internal",
+        *NO_HISTORY,
+        *UNAVAILABLE,
+        *NOT_WRITABLE,
     ),
     dependencies=[Depends(_CypherInputs)],
 )

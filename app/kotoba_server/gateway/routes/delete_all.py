@@ -15,26 +15,14 @@ from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.schemas.delete_all import Cleared, ClearingParameters
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import NO_HISTORY, NOT_WRITABLE, UNAVAILABLE, problems
 
 __all__ = ["router"]
 
 router: Final = APIRouter(tags=["writing"], dependencies=[Depends(given_once)])
 
 _DONE: Final = "What this step deleted. No `cursor` means that the deletion is complete."
-_PROBLEMS: Final = problems(
-    "invalid_request",
-    "history_collected",
-    "history_lost",
-    "conflict",
-    "no_leader",
-    "unavailable",
-    "overloaded",
-    "timeout",
-    "storage_full",
-    "read_only",
-    "internal",
-)
+_PROBLEMS: Final = problems("invalid_request", *NO_HISTORY, "conflict", *UNAVAILABLE, *NOT_WRITABLE)
 
 
 @router.delete(

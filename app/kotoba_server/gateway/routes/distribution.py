@@ -10,7 +10,7 @@ from fastapi import APIRouter, Depends, Response
 from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
 from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.schemas import distribution
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
 
 __all__ = ["router"]
 
@@ -21,7 +21,7 @@ router: Final = APIRouter(tags=["cluster"])
     "/v1/distribution",
     summary="Replicas and leaders per server",
     response_model=distribution.Distribution,
-    responses=problems("invalid_request", "unavailable", "internal"),
+    responses=problems("invalid_request", *NOT_SERVING),
     dependencies=[Depends(no_parameters)],
 )
 async def get_distribution(database: ServedDatabase) -> Response:

@@ -32,7 +32,13 @@ from kotoba_server.gateway.rendering import (
 from kotoba_server.gateway.requests import headers_of, session_of, while_connected
 from kotoba_server.gateway.route_classes import RawRoute, json_route
 from kotoba_server.gateway.schemas.entities import Edge, Node
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import (
+    BAD_BODY,
+    NO_HISTORY,
+    NOT_SERVING,
+    UNAVAILABLE,
+    problems,
+)
 from kotoba_server.gateway.schemas.queries import EdgesAnswer, HistoryAnswer
 from kotoba_server.gateway.schemas.reads import (
     BlockParameters,
@@ -52,16 +58,7 @@ router: Final = APIRouter(
 )
 
 _READ_PROBLEMS: Final = problems(
-    "invalid_request",
-    "not_found",
-    "history_collected",
-    "read_only",
-    "history_lost",
-    "no_leader",
-    "unavailable",
-    "overloaded",
-    "timeout",
-    "internal",
+    "invalid_request", "not_found", *NO_HISTORY, "read_only", *UNAVAILABLE
 )
 _ENTITY_HEADERS: Final[dict[str, Any]] = {
     "ETag": {"schema": {"type": "string"}, "description": '`"<version>"`'},
@@ -168,7 +165,7 @@ async def get_node_history(
     summary="Read a block",
     response_class=Response,
     responses={
-        **problems("invalid_request", "not_found", "unavailable", "timeout", "internal"),
+        **problems("invalid_request", "not_found", *NOT_SERVING, "timeout"),
         304: _NOT_MODIFIED,
         200: {
             "description": "The block. The CID contains its sha2-256.",
@@ -210,16 +207,7 @@ async def get_block(
     summary="Read many blocks",
     response_class=Response,
     responses={
-        **problems(
-            "invalid_request",
-            "not_found",
-            "too_large",
-            "unsupported_media_type",
-            "no_leader",
-            "unavailable",
-            "timeout",
-            "internal",
-        ),
+        **problems(*BAD_BODY, "not_found", "no_leader", *NOT_SERVING, "timeout"),
         200: {
             "description": "A CAR archive (version 1) of the blocks that exist, in request order."
             " Each block is a root.",

@@ -20,7 +20,7 @@ from kotoba_server.gateway.rendering import (
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import indexes as schemas
 from kotoba_server.gateway.schemas.indexes import DropParameters, Index, IndexesAnswer, IndexRequest
-from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_WRITABLE, UNAVAILABLE, problems
 
 __all__ = ["router"]
 
@@ -37,14 +37,7 @@ router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["indexes
     response_description="The index is declared and is being built.",
     responses={
         200: {"model": Index, "description": "The index already exists."},
-        **problems(
-            "invalid_request",
-            "too_large",
-            "unsupported_media_type",
-            "storage_full",
-            "read_only",
-            *UNAVAILABLE,
-        ),
+        **problems(*BAD_BODY, *NOT_WRITABLE, *UNAVAILABLE),
     },
 )
 async def declare_index(
@@ -79,7 +72,7 @@ async def get_indexes(database: ServedDatabase) -> Response:
     "/v1/indexes/{label:text}/{property:text}",
     summary="Drop an index",
     response_model=Index,
-    responses=problems("invalid_request", "not_found", "storage_full", "read_only", *UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", *NOT_WRITABLE, *UNAVAILABLE),
 )
 async def drop_index(
     request: Request,

@@ -19,7 +19,7 @@ from kotoba_server.gateway.rendering import (
 )
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import keys as schemas
-from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 
 __all__ = ["router"]
 
@@ -34,9 +34,7 @@ router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["keys"])
     response_model=schemas.CreatedKey,
     status_code=201,
     response_description="`key` is shown only this once.",
-    responses=problems(
-        "invalid_request", "too_large", "unsupported_media_type", "storage_full", *UNAVAILABLE
-    ),
+    responses=problems(*BAD_BODY, "storage_full", *UNAVAILABLE),
 )
 async def create_key(
     request: Annotated[schemas.KeyRequest, Body(openapi_examples=schemas.EXAMPLES)],

@@ -12,7 +12,7 @@ from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import members as schemas
-from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 
 __all__ = ["router"]
 
@@ -20,7 +20,6 @@ BODY_BYTES_MAX: Final = 1 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
 
-_BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
 
 _Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `member_id`.")]
 
@@ -29,7 +28,7 @@ _Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `m
     "/v1/members",
     summary="List members",
     response_model=schemas.MembersAnswer,
-    responses=problems("invalid_request", "unavailable", "internal"),
+    responses=problems("invalid_request", *NOT_SERVING),
     dependencies=[Depends(given_once)],
 )
 async def get_members(
@@ -67,7 +66,7 @@ async def remove_member(
     "/v1/members/{node_id}",
     summary="Change a member, or cancel its removal",
     response_model=schemas.ListedMember,
-    responses=problems("invalid_request", "not_found", "already_exists", *_BODY, *UNAVAILABLE),
+    responses=problems(*BAD_BODY, "not_found", "already_exists", "storage_full", *UNAVAILABLE),
 )
 async def change_member(
     node_id: _Name,
@@ -108,7 +107,7 @@ async def get_rebalancing(database: ServedDatabase) -> Response:
     "/v1/rebalance",
     summary="Pause rebalancing, or set the leader zones",
     response_model=schemas.Rebalancing,
-    responses=problems("invalid_request", *_BODY, *UNAVAILABLE),
+    responses=problems(*BAD_BODY, "storage_full", *UNAVAILABLE),
 )
 async def change_rebalancing(
     change: Annotated[schemas.RebalancingChange, Body()], database: ServedDatabase

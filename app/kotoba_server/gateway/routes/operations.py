@@ -20,7 +20,7 @@ from kotoba_server.gateway.schemas.operations import (
     OperationAnswer,
     WriteParameters,
 )
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_WRITABLE, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.values import CID_PATTERN, Omissible, TimestampText
 
 __all__ = ["router"]
@@ -107,21 +107,14 @@ class _OperationInputs:
         201: {"description": "Created.", **_DONE},
         202: {"description": "With `consistency=eventual`: on the leader's disk.", **_DONE},
         **problems(
-            "invalid_request",
+            *BAD_BODY,
             "idempotency_key_reused",
             "not_found",
             "precondition_failed",
             "has_edges",
             "conflict",
-            "too_large",
-            "unsupported_media_type",
-            "no_leader",
-            "unavailable",
-            "overloaded",
-            "timeout",
-            "storage_full",
-            "read_only",
-            "internal",
+            *UNAVAILABLE,
+            *NOT_WRITABLE,
         ),
         200: {"headers": _HEADERS},
         307: _REDIRECT,
@@ -155,16 +148,7 @@ class _BatchInputs:
     response_model=BatchAnswer,
     response_description="One result for each operation, in order.",
     openapi_extra=_NDJSON,
-    responses=problems(
-        "invalid_request",
-        "too_large",
-        "unsupported_media_type",
-        "no_leader",
-        "unavailable",
-        "overloaded",
-        "timeout",
-        "internal",
-    ),
+    responses=problems(*BAD_BODY, *UNAVAILABLE),
     dependencies=[Depends(_BatchInputs)],
 )
 async def execute_batch(request: Request) -> Response:

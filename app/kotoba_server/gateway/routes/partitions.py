@@ -14,7 +14,7 @@ from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import status as schemas
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.values import CidText
 
 __all__ = ["router"]
@@ -23,7 +23,7 @@ BODY_BYTES_MAX: Final = 1 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
 
-_PROBLEMS: Final = problems("invalid_request", "not_found", "unavailable", "internal")
+_PROBLEMS: Final = problems("invalid_request", "not_found", *NOT_SERVING)
 
 
 class KeyParameters(BaseModel):
@@ -86,18 +86,7 @@ async def get_partition(
     summary="Transfer the leadership of a partition",
     response_model=schemas.Partition,
     response_description="The server is now the leader.",
-    responses=problems(
-        "invalid_request",
-        "not_found",
-        "too_large",
-        "unsupported_media_type",
-        "no_leader",
-        "unavailable",
-        "overloaded",
-        "storage_full",
-        "timeout",
-        "internal",
-    ),
+    responses=problems(*BAD_BODY, "not_found", *UNAVAILABLE, "storage_full"),
 )
 async def transfer_leadership(
     partition: Annotated[str, Path(json_schema_extra={"pattern": "^[0-9]{1,4}$"}, examples=["17"])],

@@ -16,7 +16,13 @@ from kotoba_server.gateway.requests import (
 )
 from kotoba_server.gateway.route_classes import RawRoute, json_route
 from kotoba_server.gateway.schemas import queries
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import (
+    BAD_BODY,
+    NO_HISTORY,
+    NOT_SERVING,
+    UNAVAILABLE,
+    problems,
+)
 from kotoba_server.gateway.schemas.queries import PlanAnswer, QueryAnswer, QueryRequest
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
@@ -44,20 +50,7 @@ class _QueryInputs:
     summary="Run a JSON query",
     response_model=QueryAnswer,
     response_description="The rows and the query's statistics.",
-    responses=problems(
-        "invalid_request",
-        "not_found",
-        "history_collected",
-        "read_only",
-        "history_lost",
-        "too_large",
-        "unsupported_media_type",
-        "no_leader",
-        "unavailable",
-        "overloaded",
-        "timeout",
-        "internal",
-    ),
+    responses=problems(*BAD_BODY, "not_found", *NO_HISTORY, "read_only", *UNAVAILABLE),
     dependencies=[Depends(_QueryInputs)],
 )
 async def execute_query(request: Request) -> Response:
@@ -74,9 +67,7 @@ async def execute_query(request: Request) -> Response:
     summary="Explain a query",
     response_model=PlanAnswer,
     response_description="The plan; nothing is read.",
-    responses=problems(
-        "invalid_request", "too_large", "unsupported_media_type", "unavailable", "internal"
-    ),
+    responses=problems(*BAD_BODY, *NOT_SERVING),
 )
 async def explain_query(
     request: Request,

@@ -19,7 +19,7 @@ from kotoba_server.gateway.requests import (
 )
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import restore as schemas
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.reads import NoParameters
 
 __all__ = ["router"]
@@ -28,16 +28,6 @@ BODY_BYTES_MAX: Final = 4 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["restore"])
 
-_ALWAYS: Final = (
-    "invalid_request",
-    "not_found",
-    "no_leader",
-    "unavailable",
-    "overloaded",
-    "timeout",
-    "internal",
-)
-_BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
 
 _Initial = Annotated[
     str, Path(pattern=INITIAL_PATTERN, description="Your name for this load.", examples=["first"])
@@ -62,7 +52,15 @@ def _respond(status: RestoreStatus, code: int = 202) -> Response:
     summary="Restore a backup",
     response_model=schemas.Restore,
     status_code=202,
-    responses=problems("already_exists", "backup_damaged", "target_failed", *_BODY, *_ALWAYS),
+    responses=problems(
+        "already_exists",
+        "backup_damaged",
+        "target_failed",
+        "storage_full",
+        "not_found",
+        *UNAVAILABLE,
+        *BAD_BODY,
+    ),
 )
 async def restore(
     request: Annotated[schemas.RestoreRequest, Body(openapi_examples=schemas.EXAMPLES)],
@@ -86,7 +84,7 @@ async def restore(
     "/v1/restore",
     summary="Get the restore status",
     response_model=schemas.Restore,
-    responses=problems(*_ALWAYS),
+    responses=problems("invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_restore(database: ServedDatabase) -> Response:
@@ -99,7 +97,7 @@ async def get_restore(database: ServedDatabase) -> Response:
     summary="Abort the restore",
     response_model=schemas.Restore,
     status_code=202,
-    responses=problems(*_ALWAYS),
+    responses=problems("invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def give_up_restore(database: ServedDatabase) -> Response:
@@ -112,7 +110,7 @@ async def give_up_restore(database: ServedDatabase) -> Response:
     summary="Force the restore to continue",
     response_model=schemas.Restore,
     status_code=202,
-    responses=problems(*_BODY, *_ALWAYS),
+    responses=problems("storage_full", "not_found", *UNAVAILABLE, *BAD_BODY),
 )
 async def insist_on_restore(
     request: Annotated[schemas.Insistence, Body(openapi_examples=schemas.INSISTENCE_EXAMPLES)],
@@ -129,7 +127,7 @@ async def insist_on_restore(
     summary="Begin a bulk load",
     response_model=schemas.Restore,
     status_code=202,
-    responses=problems("already_exists", *_ALWAYS),
+    responses=problems("already_exists", "invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
@@ -141,7 +139,7 @@ async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
     "/v1/loads/{initial}/pages",
     summary="Send a segment of a bulk load",
     response_model=schemas.LoadedPage,
-    responses=problems("conflict", *_BODY, *_ALWAYS),
+    responses=problems("conflict", "storage_full", "not_found", *UNAVAILABLE, *BAD_BODY),
     openapi_extra={
         "requestBody": {
             "required": True,
@@ -170,7 +168,7 @@ async def load_page(
     summary="Finish a bulk load",
     response_model=schemas.Restore,
     status_code=202,
-    responses=problems(*_BODY, *_ALWAYS),
+    responses=problems("storage_full", "not_found", *UNAVAILABLE, *BAD_BODY),
 )
 async def finish_load(
     initial: _StartedLoad,

@@ -14,7 +14,7 @@ from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.requests import headers_of, media_type_of, parameters_of
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import standby
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH, QUESTION_TYPE
 
@@ -24,15 +24,6 @@ BODY_BYTES_MAX: Final = 1 << 10
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["follow"])
 
-_ALWAYS: Final = (
-    "invalid_request",
-    "no_leader",
-    "unavailable",
-    "overloaded",
-    "timeout",
-    "internal",
-)
-_BODY: Final = ("too_large", "unsupported_media_type")
 _BYTES: Final = {"content": {QUESTION_TYPE: {"schema": {"type": "string", "format": "binary"}}}}
 
 
@@ -51,7 +42,7 @@ def _respond(status: FollowStatus, code: int = 202) -> Response:
     summary="Become a standby of another cluster",
     response_model=standby.Follow,
     status_code=202,
-    responses=problems("already_exists", *_BODY, *_ALWAYS),
+    responses=problems("already_exists", *UNAVAILABLE, *BAD_BODY),
 )
 async def follow(
     request: Annotated[standby.FollowRequest, Body(openapi_examples=standby.EXAMPLES)],
@@ -70,7 +61,7 @@ async def follow(
     "/v1/follow",
     summary="Get the standby status",
     response_model=standby.Follow,
-    responses=problems("not_found", *_ALWAYS),
+    responses=problems("not_found", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_follow(database: ServedDatabase) -> Response:
@@ -83,7 +74,7 @@ async def get_follow(database: ServedDatabase) -> Response:
     summary="Switch over from the primary",
     response_model=standby.Follow,
     status_code=202,
-    responses=problems("too_large", *_ALWAYS),
+    responses=problems("too_large", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(_ignored_body)],
 )
 async def switch(database: ServedDatabase) -> Response:
@@ -98,7 +89,7 @@ async def switch(database: ServedDatabase) -> Response:
     summary="Promote this standby without the primary",
     response_model=standby.Follow,
     status_code=202,
-    responses=problems("too_large", *_ALWAYS),
+    responses=problems("too_large", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(_ignored_body)],
 )
 async def promote(database: ServedDatabase) -> Response:
@@ -113,7 +104,7 @@ async def promote(database: ServedDatabase) -> Response:
     summary="Stop replicating",
     response_model=standby.Follow,
     status_code=202,
-    responses=problems("too_large", *_ALWAYS),
+    responses=problems("too_large", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(_ignored_body)],
 )
 async def stop_following(database: ServedDatabase) -> Response:
@@ -128,7 +119,7 @@ async def stop_following(database: ServedDatabase) -> Response:
     summary="Stop replicating and empty this cluster",
     response_model=standby.Follow,
     status_code=202,
-    responses=problems(*_ALWAYS),
+    responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def empty_follower(database: ServedDatabase) -> Response:
@@ -142,7 +133,7 @@ async def empty_follower(database: ServedDatabase) -> Response:
     FOLLOWERS_PATH,
     summary="Serve a request from a standby cluster",
     response_class=Response,
-    responses={200: _BYTES, **problems("not_found", "history_collected", *_BODY, *_ALWAYS)},
+    responses={200: _BYTES, **problems("not_found", "history_collected", *UNAVAILABLE, *BAD_BODY)},
     openapi_extra={"requestBody": {"required": True, **_BYTES}},
 )
 async def answer_follower(

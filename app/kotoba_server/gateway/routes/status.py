@@ -15,7 +15,7 @@ from kotoba_server.gateway.metrics import DatabaseState
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering import NO_STORE, json_response, to_fastapi
 from kotoba_server.gateway.schemas import status as schemas
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
 
 __all__ = ["router"]
 
@@ -30,7 +30,7 @@ router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)
     "/v1/status",
     summary="The cluster as this server sees it",
     response_model=schemas.ClusterStatus,
-    responses=problems("invalid_request", "unavailable", "internal"),
+    responses=problems("invalid_request", *NOT_SERVING),
 )
 async def get_status(database: ServedDatabase, request: Request) -> Response:
     status = msgspec.to_builtins(await database.get_status())
@@ -99,7 +99,7 @@ async def get_metrics(database: ServedDatabase, metrics: ServedMetrics) -> Respo
     "/metrics/targets",
     summary="Prometheus scrape targets",
     response_model=list[schemas.ScrapeTargets],
-    responses=problems("unavailable", "internal"),
+    responses=problems(*NOT_SERVING),
 )
 async def get_scrape_targets(database: ServedDatabase) -> Response:
     """Lists the members' addresses for the `http_sd_configs` of Prometheus, so that scraping

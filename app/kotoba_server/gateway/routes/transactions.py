@@ -18,7 +18,7 @@ from kotoba_server.gateway.schemas.operations import (
     TransactionParameters,
     TransactionRequest,
 )
-from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_WRITABLE, UNAVAILABLE, problems
 
 __all__ = ["router"]
 
@@ -43,21 +43,14 @@ class _TransactionInputs:
     response_model=TransactionAnswer,
     response_description="All were executed, at one timestamp.",
     responses=problems(
-        "invalid_request",
+        *BAD_BODY,
         "idempotency_key_reused",
         "not_found",
         "precondition_failed",
         "has_edges",
         "conflict",
-        "too_large",
-        "unsupported_media_type",
-        "no_leader",
-        "unavailable",
-        "overloaded",
-        "timeout",
-        "storage_full",
-        "read_only",
-        "internal",
+        *UNAVAILABLE,
+        *NOT_WRITABLE,
     ),
     dependencies=[Depends(_TransactionInputs)],
 )

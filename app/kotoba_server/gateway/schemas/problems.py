@@ -10,10 +10,27 @@ from typing_extensions import TypeAliasType
 from kotoba_server.gateway.problems import ERRORS_BY_CODE
 from kotoba_server.gateway.schemas.values import CidText, Omissible, ResponseModel
 
-__all__ = ["UNAVAILABLE", "Mistake", "Problem", "problems"]
+__all__ = [
+    "BAD_BODY",
+    "NOT_SERVING",
+    "NOT_WRITABLE",
+    "NO_HISTORY",
+    "UNAVAILABLE",
+    "Mistake",
+    "Problem",
+    "problems",
+]
 
+BAD_BODY: Final = ("invalid_request", "too_large", "unsupported_media_type")
+"""The error codes of any endpoint that takes a body."""
+NOT_SERVING: Final = ("unavailable", "internal")
+"""The error codes of any endpoint that responds from the server's own state."""
 UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 """The error codes of any endpoint that must reach a leader."""
+NOT_WRITABLE: Final = ("storage_full", "read_only")
+"""The error codes of any endpoint that changes the graph."""
+NO_HISTORY: Final = ("history_collected", "history_lost")
+"""The error codes of any endpoint that reads at a timestamp."""
 
 
 class Mistake(ResponseModel):
