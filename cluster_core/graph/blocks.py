@@ -30,7 +30,7 @@ from types import NoneType
 from typing import Any, Final
 
 from cbor2 import CBORTag, dumps, loads
-from libipld import encode_dag_cbor
+from libipld import decode_dag_cbor, encode_dag_cbor
 
 from cluster_core.common.types import Digest
 from cluster_core.graph.cid import PREFIX
@@ -241,13 +241,25 @@ def decode_block(block: bytes) -> dict[str, Any]:
 
 
 def decode_properties(encoded: bytes) -> dict[str, Value]:
-    """The inverse of :func:`encode_properties`."""
-    properties: dict[str, Any] = loads(encoded, tag_hook=_read_link)
+    """The inverse of :func:`encode_properties`.
+
+    libipld is several times faster than cbor2, but it returns links as bytes, and refuses CBOR that
+    is not canonical.
+    """
+    properties: dict[str, Any]
+    if encoded.find(_LINK_START) >= 0:  # faster than ``in``
+        properties = loads(encoded, tag_hook=_read_link)
+    else:
+        try:
+            properties = decode_dag_cbor(encoded)
+        except ValueError:
+            properties = loads(encoded, tag_hook=_read_link)
     if _ONE_KEY in encoded and _may_be_temporal(encoded):
         _read_temporals(properties)
     return properties
 
 
+_LINK_START: Final = bytes((0xD8, LINK_TAG))
 _ONE_KEY: Final = 0xA1
 _may_be_temporal: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration)").search
 """Searching the bytes takes under a microsecond, far less than inspecting every list item."""

@@ -95,6 +95,7 @@ EDGE_RECORD_HEAD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, LABELS_LE
 _DIGEST_REST: Final = slice(1, 33 - ID_BYTES)
 _REST: Final = (0, sum(VERTEX_RECORD_HEAD[:-1]), sum(EDGE_RECORD_HEAD[:-1]))
 """Offset of the labels' length field, by kind."""
+_VERTEX_LABELS: Final = sum(VERTEX_RECORD_HEAD)
 _SOURCE: Final = slice(1 + NONCE_BYTES, 33 + NONCE_BYTES)
 _TARGET: Final = slice(33 + NONCE_BYTES, 65 + NONCE_BYTES)
 _EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
@@ -371,14 +372,26 @@ def edge_ends(record: bytes) -> tuple[Digest, ...]:
 
 def decode_record(entity: EntityId, timestamp: Timestamp, record: bytes) -> Entity:
     """Decode the version written at ``timestamp``. The record must not be a tombstone."""
-    if record[0] == VERTEX:  # fast path for the most common form
-        digest, (names, values) = entity + record[_DIGEST_REST], _rest(record)
-        labels, properties = _decoded_labels(names), decode_properties(values)
-        return Vertex(digest, digest, labels, properties, timestamp, timestamp)
-    digest, version = record_entity(entity, record), record_version(entity, record)
-    created_at = record_created_at(record, timestamp)
-    labels, properties = record_labels(record), record_properties(record)
-    if record_kind(record) == VERTEX:
-        return Vertex(digest, version, labels, properties, created_at, timestamp)
-    source, target = edge_ends(record)
-    return Edge(digest, version, labels[0], source, target, properties, created_at, timestamp)
+    form = record[0]
+    if form == VERTEX:  # the most common form, so it makes few calls
+        digest = entity + record[_DIGEST_REST]
+        end = _VERTEX_LABELS + record[_VERTEX_LABELS - 2] * 256 + record[_VERTEX_LABELS - 1]
+        labels = _decoded_labels(record[_VERTEX_LABELS:end])
+        return Vertex(digest, digest, labels, decode_properties(record[end:]), timestamp, timestamp)
+    if form & _WHOLE:
+        return _decode_whole(timestamp, record)
+    digest, (names, values) = _first_digest(entity, record), _rest(record)
+    label, properties = _decoded_labels(names)[0], decode_properties(values)
+    source, target = record[_SOURCE], record[_TARGET]
+    return Edge(digest, digest, label, source, target, properties, timestamp, timestamp)
+
+
+def _decode_whole(timestamp: Timestamp, record: bytes) -> Entity:
+    form, version, digest, created_at = _WHOLE_HEAD.unpack_from(record)
+    content, created_at = decode_block(record[_BLOCK:]), created_at or timestamp
+    properties = content["properties"]
+    if form & KIND_MASK == VERTEX:
+        return Vertex(digest, version, tuple(content["labels"]), properties, created_at, timestamp)
+    source, target = linked_digest(content["source"]), linked_digest(content["target"])
+    label = content["label"]
+    return Edge(digest, version, label, source, target, properties, created_at, timestamp)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import heapify, heappop, heapreplace
+from itertools import accumulate
 from struct import Struct
 from typing import Final
 
@@ -36,6 +38,9 @@ __all__ = ["count", "scan", "scan_position"]
 
 _pack_u16: Final = Struct(">H").pack
 
+_Fits = Callable[[bytes], bool]
+_Pairs = list[tuple[bytes, bytes]]
+
 _NULL: Final = order_key(None)
 _BURST_MAX: Final = 64
 """Entities loaded between checks of the limit."""
@@ -64,7 +69,7 @@ async def _scan(task: ScanTask, work: TaskContext) -> ScanResult:
 
 
 async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
-    fits = record_filter(task.kind, task.labels, task.where)
+    fits = _filter_of(task, work)
     result = ScanResult(0, [])
     size = 0
     for partition in sorted(set(task.partitions)):
@@ -74,16 +79,17 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         for pairs, told in _entities_by_id(task, partition, after, work):
             await work.yield_if_used_up()
-            for key, record in pairs:
-                if not fits(record):
-                    continue
-                if len(result.rows) >= task.limit or size >= work.budget.bytes:
-                    result.more = True
-                    result.bound = "bytes" if len(result.rows) < task.limit else None
-                    result.scanned = work.scanned
-                    return result
-                size += len(record)
-                result.rows.append(_stored(key, record))
+            found = _matching(pairs, fits)
+            room, weight = task.limit - len(result.rows), weight_of(found)
+            if size + weight >= work.budget.bytes:
+                room = min(room, _count_within(found, work.budget.bytes - size))
+            result.rows += _stored(found[:room])
+            size += weight
+            if len(found) > room:
+                result.more = True
+                result.bound = "bytes" if len(result.rows) < task.limit else None
+                result.scanned = work.scanned
+                return result
             if told and work.exhausted:
                 result.bound = "scanned"
                 result.stopped = scan_position(partition, told)
@@ -91,6 +97,27 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
                 return result
     result.scanned = work.scanned
     return result
+
+
+def _filter_of(task: ScanTask | CountTask, work: TaskContext) -> _Fits | None:
+    """Return the filter for the records that the access path finds, or None if all of them match.
+
+    In a snapshot, an index entry proves its entity's kind and label. A read that skips intents may
+    find a record that has changed since.
+    """
+    if not task.access.label or work.point.skip_intents:
+        return record_filter(task.kind, task.labels, task.where)
+    others = [label for label in task.labels if label != task.access.label]
+    return record_filter(None, others, task.where) if others or task.where else None
+
+
+def _matching(pairs: _Pairs, fits: _Fits | None) -> _Pairs:
+    return pairs if fits is None else [pair for pair in pairs if fits(pair[1])]
+
+
+def _count_within(pairs: _Pairs, size: int) -> int:
+    """Return the number of leading records that begin within ``size`` bytes."""
+    return bisect_left(list(accumulate((len(record) for _, record in pairs), initial=0)), size)
 
 
 def _after_in(partition: int, after: bytes) -> EntityId | None:
@@ -117,27 +144,30 @@ def _entities_by_id(
         yield [], b""
         for start_at in range(0, len(entities), burst):
             some = entities[start_at : start_at + burst]
-            yield [pair for each in some if (pair := work.load(partition, each))], some[-1]
+            yield work.load_all(partition, some), some[-1]
 
 
-def _stored(key: bytes, record: bytes) -> Stored:
-    return Stored(keys.entity_id(key), keys.split_version(key)[1], record)
+def _stored(pairs: Iterable[tuple[bytes, bytes]]) -> list[Stored]:
+    return [
+        Stored(entity, keys.TIMESTAMP_MAX - inverted, record)
+        for key, record in pairs
+        for entity, inverted in (keys.unpack_entity(key),)
+    ]
 
 
 async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
     """Top-k scan: keeps the best rows, and prunes when there are about twice as many as needed."""
-    fits = record_filter(task.kind, task.labels, task.where)
+    fits = _filter_of(task, work)
     best = _TopK(task.limit + 1, work.budget.bytes)
     order = compile_order(task.order_by)
     for partition in sorted(set(task.partitions)):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         here = _pack_u16(partition)
         for pairs in _in_any_order(task.access, task.kind, partition, work):
-            for key, record in pairs:
-                if fits(record):
-                    place = order(record_properties(record)) + keys.entity_id(key) + here
-                    if place > task.after:
-                        best.add(place, key, record)
+            for key, record in _matching(pairs, fits):
+                place = order(record_properties(record)) + keys.entity_id(key) + here
+                if place > task.after:
+                    best.add(place, key, record)
             await work.yield_if_used_up()
             if work.exhausted:
                 return best.result(work.scanned, task.limit, "scanned")
@@ -154,8 +184,7 @@ def _in_any_order(
             yield visible
         return
     for entries in entry_batches(access, kind, partition, work):
-        found = (work.load(partition, entry_id(key)) for key in entries)
-        yield [pair for pair in found if pair is not None]
+        yield work.load_all(partition, map(entry_id, entries))
 
 
 async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
@@ -181,7 +210,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
             result.bound = "bytes" if len(result.rows) < task.limit else None
             break
         size += len(record)
-        result.rows.append(_stored(key, record))
+        result.rows += _stored([(key, record)])
         row = await _next_match(streams[number], fits, work)
         if row is None:
             heappop(heads)
@@ -249,7 +278,7 @@ class _TopK:
         over_size = self._over_size and len(self._rows) <= limit
         return ScanResult(
             scanned,
-            [_stored(key, record) for _, key, record in self._rows[:limit]],
+            _stored(row[1:] for row in self._rows[:limit]),
             len(self._rows) > limit,
             bound or ("bytes" if over_size else None),
         )
@@ -266,7 +295,7 @@ async def count(task: CountTask, work: TaskContext) -> CountResult:
 
 
 async def _count(task: CountTask, work: TaskContext) -> CountResult:
-    """Count at about 1 µs per entity from the index alone, or 8 µs if records are read."""
+    """Count at about 1 µs per entity from the index alone, or 7 µs if records are read."""
     groups = _Groups(task.groups_max, work.budget.bytes)
     enter = _enter_entries if task.access.counts(task.group_by) else _enter_records
     for partition in sorted(set(task.partitions)):
@@ -322,10 +351,13 @@ def _enter_records(
     task: CountTask, partition: int, groups: _Groups, work: TaskContext
 ) -> Iterator[None]:
     """Count from records. Like all generators here, it never waits and yields often."""
-    fits = record_filter(task.kind, task.labels, task.where)
+    fits = _filter_of(task, work)
     for pairs in _in_any_order(task.access, task.kind, partition, work):
-        for _, record in pairs:
-            if fits(record):
+        found = _matching(pairs, fits)
+        if task.group_by is None and found:
+            groups.add(_NULL, None, len(found))
+        elif task.group_by is not None:
+            for _, record in found:
                 for value in _groups(task.group_by, record):
                     groups.add(order_key(value), value)
         yield
@@ -363,10 +395,8 @@ def _enter_values(
         yield
 
 
-def _groups(group_by: str | None, record: bytes) -> Sequence[Value]:
+def _groups(group_by: str, record: bytes) -> Sequence[Value]:
     """Return the groups that an entity belongs to; there is at least one."""
-    if group_by is None:
-        return (None,)
     if group_by == GROUP_BY_LABEL:
         return record_labels(record) or (None,)
     if group_by in (GROUP_BY_SOURCE, GROUP_BY_TARGET):

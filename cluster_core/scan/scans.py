@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import NamedTuple
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from heapq import merge
+from itertools import chain
+from typing import NamedTuple, cast
 
-from cluster_core.common.types import ID_BYTES, EntityId
+from msgspec import structs
+
+from cluster_core.common.types import ID_BYTES, EntityId, NodeId
 from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.entities import Edge, Entity
 from cluster_core.graph.records import EDGE, VERTEX
@@ -18,11 +24,17 @@ from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import Count, FindEdges, FindNodes
 from cluster_core.scan.predicates import encode_where
 from cluster_core.scan.results import CountRow, ResultBuilder
-from cluster_core.scan.scatter_gather import ScatterGather, decode_rows, in_chunks
+from cluster_core.scan.scatter_gather import (
+    PIECE_GROWTH,
+    ScatterGather,
+    decode_rows,
+    in_chunks,
+    together,
+)
 from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 
-__all__ = ["count", "find", "id_range"]
+__all__ = ["count", "find", "id_range", "stream"]
 
 
 class _Found(NamedTuple):
@@ -131,21 +143,120 @@ async def _begin(query: FindNodes | FindEdges, gather: ScatterGather) -> bytes:
 async def _scan_all(
     query: FindNodes | FindEdges, gather: ScatterGather, after: bytes
 ) -> list[ScanResult]:
-    if isinstance(query, FindNodes):
-        kind, labels = VERTEX, list(query.labels)
-    else:
-        kind, labels = EDGE, [] if query.label is None else [query.label]
-    where, order_by, limit = encode_where(query.where), query.order_by, query.limit
-    access = _access(query, gather)
+    task = _scan_task(query, gather, after)
     asked = await gather.ask_each(
         {
-            node: ScanTask(partitions, kind, labels, where, order_by, limit, after, access)
+            node: structs.replace(task, partitions=partitions)
             for node, partitions in gather.every_partition().items()
         },
         ScanResult,
     )
-    _note_index(gather, access, any(result.refused for _, result in asked))
+    _note_index(gather, task.access, any(result.refused for _, result in asked))
     return [result for _, result in asked]
+
+
+def _scan_task(query: FindNodes | FindEdges, gather: ScatterGather, after: bytes) -> ScanTask:
+    """Return the task for a page, without its partitions."""
+    if isinstance(query, FindNodes):
+        kind, labels = VERTEX, list(query.labels)
+    else:
+        kind, labels = EDGE, [] if query.label is None else [query.label]
+    where, access = encode_where(query.where), _access(query, gather)
+    return ScanTask([], kind, labels, where, query.order_by, query.limit, after, access)
+
+
+def stream(
+    query: FindNodes | FindEdges, gather: ScatterGather, limit_max: int
+) -> AsyncIterator[list[Entity]]:
+    """Yield all pages of a query. Their size grows from its ``limit`` to ``limit_max``.
+
+    The rows and their order are those of :func:`find`. If the scan budget runs out, it sets
+    ``gather.bound`` and ends early.
+    """
+    pages = _ordered_pages if query.order_by else _merged_pages
+    return pages(query, gather, limit_max)
+
+
+async def _ordered_pages(
+    query: FindNodes | FindEdges, gather: ScatterGather, limit_max: int
+) -> AsyncIterator[list[Entity]]:
+    while True:
+        answer = await find(query, gather)
+        if answer.bound == "scanned":
+            gather.bound = answer.bound
+            return
+        yield cast("list[Entity]", answer.rows)
+        if answer.cursor is None:
+            return
+        limit = min(PIECE_GROWTH * query.limit, limit_max)
+        query = structs.replace(query, limit=limit, cursor=answer.cursor)
+
+
+async def _merged_pages(
+    query: FindNodes | FindEdges, gather: ScatterGather, limit_max: int
+) -> AsyncIterator[list[Entity]]:
+    """Merge the servers' scans by position. Rows that must wait are buffered, not read again."""
+    task = _scan_task(query, gather, b"")
+    servers = [
+        _ServerScan(node, structs.replace(task, partitions=partitions), gather)
+        for node, partitions in sorted(gather.every_partition().items())
+    ]
+    while servers:
+        await together([one.read(limit_max) for one in servers if not one.rows])
+        if gather.bound is not None:
+            return
+        horizon = min((one.task.after for one in servers if one.has_more), default=None)
+        parts = [part for one in servers if (part := one.take(horizon))]
+        if len(parts) > 1:
+            parts = [await _interleaved(parts, gather)]
+        for page in in_chunks(chain.from_iterable(parts), limit_max):
+            yield page
+        servers = [one for one in servers if one.rows or one.has_more]
+
+
+async def _interleaved(parts: list[list[Entity]], gather: ScatterGather) -> list[Entity]:
+    merged: list[Entity] = []
+    for chunk in in_chunks(merge(*parts, key=partial(_position, gather=gather)), PAUSE_AFTER):
+        merged += chunk
+        await gather.spend(len(chunk))
+    return merged
+
+
+class _ServerScan:
+    """One server's part of a scan without ``order_by``."""
+
+    def __init__(self, node: NodeId, task: ScanTask, gather: ScatterGather) -> None:
+        self.task = task
+        """The task for the next page."""
+        self.rows: list[Entity] = []
+        """The rows that were read and not yet taken."""
+        self.has_more = True
+        self._node = node
+        self._gather = gather
+
+    async def read(self, limit_max: int) -> None:
+        result = await self._gather.ask(self._node, self.task, ScanResult)
+        if result.bound == "scanned":
+            self._gather.bound = result.bound
+            return
+        self.rows, self.has_more = await decode_rows(result.rows), result.more
+        if result.more:
+            last = _position(self.rows[-1], self._gather)
+            home = int.from_bytes(last[:2], "big")
+            self.task = structs.replace(
+                self.task,
+                partitions=[one for one in self.task.partitions if one >= home],
+                limit=min(PIECE_GROWTH * self.task.limit, limit_max),
+                after=last,
+            )
+
+    def take(self, horizon: bytes | None) -> list[Entity]:
+        """Remove and return the rows up to the position ``horizon``, or all of them."""
+        count = len(self.rows)
+        if horizon is not None:
+            count = bisect_right(self.rows, horizon, key=partial(_position, gather=self._gather))
+        taken, self.rows = self.rows[:count], self.rows[count:]
+        return taken
 
 
 def _access(query: FindNodes | FindEdges | Count, gather: ScatterGather) -> Access:

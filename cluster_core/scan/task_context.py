@@ -146,6 +146,19 @@ class TaskContext:
         self.note(1, len(pair[1]))
         return pair
 
+    def load_all(self, partition: int, entities: Iterable[EntityId]) -> list[tuple[bytes, bytes]]:
+        """Like :meth:`load` for several entities; the absent ones are left out."""
+        table, first = keys.table_prefix(group_of(partition), keys.ENTITY), self.engine.first
+        newest, end = _pack_u64(keys.TIMESTAMP_MAX - self.timestamp), keys.ALL_VERSIONS
+        pairs = [
+            pair
+            for entity in entities
+            if (pair := first(DATA, (user_key := table + entity) + newest, user_key + end))
+            and pair[1]
+        ]
+        self.note(len(pairs), weight_of(pairs))
+        return pairs
+
     def batches(self, begin: bytes, end: bytes) -> Iterator[tuple[int, list[tuple[bytes, bytes]]]]:
         """Scan ``[begin, end)`` at the read timestamp, one engine batch at a time.
 
@@ -155,7 +168,7 @@ class TaskContext:
 
 
 def weight_of(visible: list[tuple[bytes, bytes]]) -> int:
-    return sum(len(value) for _, value in visible)
+    return sum([len(value) for _, value in visible])
 
 
 def record_filter(kind: int | None, labels: list[str], where: bytes) -> Callable[[bytes], bool]:
@@ -172,7 +185,7 @@ def record_filter(kind: int | None, labels: list[str], where: bytes) -> Callable
             return False
         if needles and not all(needle in record for needle in needles):
             return False
-        if not wanted.issubset(record_labels(record)):
+        if wanted and not wanted.issubset(record_labels(record)):
             return False
         return holds is None or holds(record_properties(record))
 

@@ -142,6 +142,9 @@ def entity_id(key: bytes) -> EntityId:
     return key[3:ADJACENCY_PREFIX]
 
 
+unpack_entity: Final = Struct(f">3x{ID_BYTES}sQ").unpack
+"""Splits an ENTITY key into the id and the inverted timestamp."""
+
 ALL_VERSIONS: Final = b"\xff" * 9
 """Appended to a user key, this sorts after all its versions."""
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, cast
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
@@ -101,6 +101,16 @@ class Elements:
         if element.record is None:
             self._read(element, entity)
         return element
+
+    def of_page(self, entities: list[Entity]) -> list[Element]:
+        """Like :meth:`of` for entities of one kind; faster for nodes that need no identity."""
+        if self.keeps or self._nodes or not (entities and isinstance(entities[0], Vertex)):
+            return list(map(self.of, entities))
+        nodes: list[Element] = []
+        for vertex in cast("list[Vertex]", entities):
+            nodes.append(node := Node(vertex.digest[:ID_BYTES], vertex.labels, vertex.properties))
+            node.record = vertex
+        return nodes
 
     def _read(self, element: Element, entity: Entity | None) -> None:
         if entity is None:

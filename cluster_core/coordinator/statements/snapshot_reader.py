@@ -182,31 +182,20 @@ class SnapshotReader:
         """Yield the pages of a scan. Some may be empty."""
         gather = await self._searching(search)
         order_by = () if order is None else (order,)
-        limit, cursor = max(1, min(first, PAGE_MAX)), None
-        while True:
-            query: FindNodes | FindEdges
-            if search.of == "nodes":
-                query = FindNodes(
-                    labels=search.labels,
-                    where=search.where,
-                    order_by=order_by,
-                    limit=limit,
-                    cursor=cursor,
-                )
-            else:
-                query = FindEdges(
-                    label=next(iter(search.labels), None),
-                    where=search.where,
-                    order_by=order_by,
-                    limit=limit,
-                    cursor=cursor,
-                )
-            answer = await scans.find(query, gather)
-            self._require_whole(gather, answer.bound)
-            yield cast("list[Entity]", answer.rows)
-            if answer.cursor is None:
-                return
-            limit, cursor = min(PIECE_GROWTH * limit, PAGE_MAX), answer.cursor
+        limit = max(1, min(first, PAGE_MAX))
+        query: FindNodes | FindEdges
+        if search.of == "nodes":
+            query = FindNodes(
+                labels=search.labels, where=search.where, order_by=order_by, limit=limit
+            )
+        else:
+            label = next(iter(search.labels), None)
+            query = FindEdges(label=label, where=search.where, order_by=order_by, limit=limit)
+        async for page in scans.stream(query, gather, PAGE_MAX):
+            self._require_whole(gather)
+            yield page
+        if gather.bound is not None:
+            self._require_whole(gather)
 
     async def counts(self, search: Search, group_by: str | None = None) -> list[CountRow]:
         gather = await self._searching(search)

@@ -128,7 +128,7 @@ class WriteOverlay:
         lookup = await self._unique_lookup(search)
         if lookup is None or (order is not None and lookup.size > 1):
             async for page in self._snapshot_reader.pages(search, first, order):
-                yield list(map(self._elements.of, page))
+                yield self._elements.of_page(page)
             return
         fits, seen = _fitting(search), set[Digest]()
         for some in in_chunks(map(list, product(*lookup.values)), KEYS_PER_PAGE):
