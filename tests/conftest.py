@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 from collections.abc import Iterator
 
@@ -29,6 +30,15 @@ def pytest_configure() -> None:
     share = (end - first) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     begin = first + int(worker) * share
     dev_cluster.PORTS = (begin, begin + share)
+
+
+def pytest_collection_finish() -> None:
+    """Exempt the imported modules and the collected tests from garbage collection.
+
+    Every simulated run ends with a full collection, which would spend a third of a second on them.
+    """
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture

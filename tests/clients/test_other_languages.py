@@ -28,6 +28,12 @@ JAVA_ANNOTATIONS: Final = Path("/usr/share/java/jakarta-annotation-api.jar")
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 
+@pytest.fixture(autouse=True)
+def short_lived_jvm(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The optimizing compiler and the parallel collector only cost time in a run of seconds."""
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
+
+
 @pytest.fixture(scope="module")
 def generator() -> Path:
     """The generator's jar. It has every dependency of the Java client except the annotations."""

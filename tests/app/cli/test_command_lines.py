@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import typer
 
+from kotoba_client import AsyncClient
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.examples import used
@@ -167,8 +169,10 @@ def test_the_client_reports_bad_input_in_one_line_and_exit_code_2(
 
 @pytest.mark.slow
 def test_nobody_at_the_url_is_one_line_and_exit_code_1(
-    capsys: pytest.CaptureFixture[str], unused_tcp_port: int
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, unused_tcp_port: int
 ) -> None:
+    impatient = partial(AsyncClient, timeout_s=1)  # kotoba events reconnects for half a minute
+    monkeypatch.setattr("kotoba_server.cli.commands.client.AsyncClient", impatient)
     url = f"http://127.0.0.1:{unused_tcp_port}"
     assert client(f"--url={url}", "status") == 1
     assert client(f"--url={url}", "events") == 1
