@@ -31,6 +31,7 @@ from typing import Annotated, Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Protocols, Transport
 from cluster_core.common.types import (
     NODE_ID_PATTERN,
@@ -70,8 +71,8 @@ BOOTSTRAP: Final = "forming"
 CALL_TIMEOUT_S: Final = 1.0
 
 ROUND_S_MAX: Final = 1.1
-"""The longest that a round of polling waits. A call that the transport allows more time continues
-during the next rounds, so a slow or suspended peer delays no decision that does not need it.
+"""Limit for a round of polling, once the transport has allowed a call more time than that. Such
+calls continue during the next rounds, so a suspended peer delays no decision that does not need it.
 """
 
 PATIENCE_S: Final = 2.0
@@ -561,6 +562,7 @@ class _Poller:
         self._bootstrap = bootstrap
         self._transport = transport
         self._calls: dict[str, asyncio.Task[None]] = {}
+        self._limit_s: float | None = None
 
     async def poll(self) -> None:
         """Run one round."""
@@ -568,8 +570,11 @@ class _Poller:
             if peer not in self._calls:
                 call = _ask(self._bootstrap, peer, self._transport)
                 self._calls[peer] = asyncio.create_task(call)
+        overdue_at = within(ROUND_S_MAX)
         if self._calls:
-            await asyncio.wait(self._calls.values(), timeout=ROUND_S_MAX)
+            await asyncio.wait(self._calls.values(), timeout=self._limit_s)
+        if asyncio.get_running_loop().time() > overdue_at:
+            self._limit_s = ROUND_S_MAX
         for peer in [peer for peer, call in self._calls.items() if call.done()]:
             self._calls.pop(peer).result()
 

@@ -333,12 +333,14 @@ class Wire:
 
     def __init__(self) -> None:
         self.answers: dict[str, Callable[[], bytes]] = {}
-        self.delays: dict[str, float] = {}
+        self.delays: dict[str, list[float]] = {}
+        """The durations of the calls to each address. The last one repeats."""
         self.calls: list[str] = []
 
     async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
         self.calls.append(address)
-        await asyncio.sleep(self.delays.get(address, 0))
+        delays = self.delays.get(address, [0])
+        await asyncio.sleep(delays.pop(0) if len(delays) > 1 else delays[0])
         if address not in self.answers:
             raise Unreachable(f"no answer from {address}")
         return self.answers[address]()
@@ -383,7 +385,7 @@ async def test_the_driver_forms_a_cluster_of_nodes_that_start_one_after_the_othe
 async def test_a_cluster_forms_although_every_call_outlasts_a_round(monkeypatch):
     monkeypatch.setattr("cluster_core.topology.membership.bootstrap.ROUND_S_MAX", 0.01)
     wire = Wire()
-    wire.delays = {"a:1": 0.03, "b:1": 0.05, "c:1": 0.07}
+    wire.delays = {"a:1": [0.03], "b:1": [0.05], "c:1": [0.07]}
     runs = [run(name, "abc", wire, []) for name in "abc"]
     a, b, c = await asyncio.wait_for(asyncio.gather(*runs), 30)
     assert a == b == c
@@ -393,12 +395,12 @@ async def test_a_suspended_peer_is_reported_while_its_call_is_in_flight(monkeypa
     monkeypatch.setattr("cluster_core.topology.membership.bootstrap.ROUND_S_MAX", 0.01)
     monkeypatch.setattr("cluster_core.topology.membership.bootstrap.PATIENCE_S", 0.002)
     wire, problems = Wire(), []
-    wire.delays["b:1"] = 3600
+    wire.delays["b:1"] = [0.03, 3600]
     before = asyncio.all_tasks()
     bootstrap = asyncio.ensure_future(run("a", "b", wire, problems))
     await asyncio.wait_for(reported(problems, 5), 30)
     assert problems[-1] == "no response yet from b:1"
-    assert wire.calls == ["b:1"]
+    assert wire.calls == ["b:1", "b:1"]
     bootstrap.cancel()
     await asyncio.gather(bootstrap, return_exceptions=True)
     assert asyncio.all_tasks() <= before
