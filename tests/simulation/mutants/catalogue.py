@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Final
 
 from tests.simulation.mutants import (
@@ -64,6 +65,7 @@ Outcome = tuple[int, float, str, str]
 def hunt_by_name(name: str) -> Outcome:
     """Test the named mutant. Runs in a worker process."""
     mutant = next(one for one in CATALOGUE if one.name == name)
+    gc.freeze()  # the collection after each run skips the imported modules
     try:
         found = hunt(mutant)
     except Exception as error:
