@@ -76,7 +76,7 @@ def test_ports_are_open_to_this_machine_alone(
     assert all(port.startswith("127.0.0.1:") for port in published)
 
 
-def test_who_is_insecure_says_so(nodes: dict[str, NodeSettings]) -> None:
+def test_an_insecure_service_says_so(nodes: dict[str, NodeSettings]) -> None:
     for node in nodes.values():
         lacks_only_the_key = all("--admin-key-file" in one for one in missing_defences(node))
         assert node.insecure != lacks_only_the_key

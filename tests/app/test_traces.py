@@ -26,7 +26,7 @@ def test_nothing_is_traced_unless_a_collector_is_named(
     assert isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider)
 
 
-def test_who_wants_traces_without_the_packages_is_told_what_to_install(
+def test_tracing_without_its_packages_says_what_to_install(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1")
@@ -35,7 +35,7 @@ def test_who_wants_traces_without_the_packages_is_told_what_to_install(
         _start_traces("node1")
 
 
-def test_headers_of_whoever_it_may_be_do_not_fill_the_log(
+def test_untrusted_headers_do_not_fill_the_log(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1")

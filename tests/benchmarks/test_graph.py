@@ -27,7 +27,7 @@ def test_the_same_seed_grows_the_same_graph() -> None:
     assert Graph.grow(200, 1_000).edges != Graph.grow(200, 1_000, seed=1).edges
 
 
-def test_who_has_gets() -> None:
+def test_edges_follow_preferential_attachment() -> None:
     graph = Graph.grow(2_000, 10_000)
     degrees = sorted(len(followers) for followers in graph.followers)
     assert degrees[-1] > 20 * (10_000 / 2_000) / 2

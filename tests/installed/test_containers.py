@@ -158,7 +158,7 @@ def images_of_the_three(shell: Shell) -> set[str]:
     return set(inspect(shell, "node1 node2 node3", ".Image"))
 
 
-def test_grafana_has_the_dashboard_for_whoever_comes(shell: Shell) -> None:
+def test_grafana_shows_the_dashboard_to_any_visitor(shell: Shell) -> None:
     do(shell, "Watch it")
     drawn = json.loads((ROOT / "monitoring/grafana/dashboards/kotoba.json").read_text())
     found = eventually(lambda: get(f"{GRAFANA}/search"), COMMAND_S, "Grafana has a dashboard")

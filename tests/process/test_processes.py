@@ -48,7 +48,7 @@ def get(cluster: LocalCluster, url: str) -> httpx.Response:
 
 
 @pytest.mark.slow
-def test_a_machine_is_one_service_and_starts_again_who_dies(
+def test_a_machine_is_one_service_and_restarts_a_dead_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))

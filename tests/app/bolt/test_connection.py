@@ -84,7 +84,7 @@ async def pass_time(port: Port, seconds: float) -> None:
     await port.server.connections.close_overdue(asyncio.get_running_loop().time() + seconds)
 
 
-async def test_who_speaks_something_else_is_told_so(port: Port) -> None:
+async def test_a_client_of_another_protocol_is_refused(port: Port) -> None:
     assert await (await port.open(MAGIC + bytes((0, 0, 4, 4)) * 4)).reader.read() == NO_VERSION
     assert b"is for Bolt" in await (await port.open(b"GET / HTTP/1.1\r\n\r\n")).reader.read()
     assert await (await port.open(b"\x16\x03\x01")).reader.read() == b""
@@ -250,9 +250,7 @@ async def test_a_reset_ends_a_read_at_once_and_waits_for_a_write(
     assert [(await writer.next())[0] for _ in range(3)] == [OK, IGNORED, OK]
 
 
-async def test_who_is_gone_has_his_transaction_rolled_back(
-    port: Port, database: FakeDatabase
-) -> None:
+async def test_a_disconnect_rolls_back_the_transaction(port: Port, database: FakeDatabase) -> None:
     wire = await port.client("writer")
     await wire.ask((BEGIN, {}), run("CREATE"))
     wire.writer.close()
@@ -282,7 +280,7 @@ async def test_the_routing_table_has_addresses_that_can_be_reached(
     assert [one["addresses"] for one in (await wire.next())[1]["rt"]["servers"]] == [[told]] * 3
 
 
-async def test_each_may_keep_the_node_waiting_for_his_own_time(port: Port) -> None:
+async def test_each_connection_state_has_its_own_time_limit(port: Port) -> None:
     silent, stranger = await port.open(), await port.stranger()
     pooled, holding = await port.client("reader"), await port.client("reader")
     await holding.ask((BEGIN, {}))
@@ -309,7 +307,7 @@ async def test_where_places_are_short_strangers_go_first_and_transactions_stay(
 
 
 @pytest.mark.slow
-async def test_who_does_not_read_his_answers_gets_no_more_of_them() -> None:
+async def test_unread_responses_pause_the_output() -> None:
     gateway = limited(key_bytes_per_s_max=1 << 40)
     async with serving_bolt(gateway) as port:
         wire = await port.client("writer")

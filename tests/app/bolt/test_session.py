@@ -45,7 +45,7 @@ def after(*requests: Request, minor: int = 8) -> Session:
 
 
 @pytest.mark.parametrize("early", [RUN, BEGIN, PULL, Reset(), Commit(), Logoff()])
-def test_nothing_is_done_for_who_has_not_said_who_he_is(early: Request) -> None:
+def test_requests_before_authentication_are_refused(early: Request) -> None:
     for session in after(), after(GREETING[0]), after(*GREETING, Logoff()):
         session.interrupt()
         with pytest.raises(Violation):
@@ -54,7 +54,7 @@ def test_nothing_is_done_for_who_has_not_said_who_he_is(early: Request) -> None:
         assert session.state is State.DEFUNCT
 
 
-def test_in_the_first_version_hello_says_who_it_is() -> None:
+def test_hello_carries_the_credentials_in_the_first_version() -> None:
     assert after(GREETING[0], minor=0).state is State.READY
 
 

@@ -363,7 +363,7 @@ async def test_a_full_disk_is_waited_for_and_fails_no_row(
     assert names_of(node) == Counter({f"Person {n}": 1 for n in range(10)})
 
 
-async def test_who_waits_for_the_cluster_is_told_why(
+async def test_a_stalled_import_reports_what_it_waits_for(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kotoba_server.cli.connection.api._TOLD_AFTER_S", 0.0)

@@ -18,7 +18,7 @@ def test_what_is_waited_for_is_not_said_with_every_request(
     assert capsys.readouterr().err == "waiting for the cluster: storage_full: no room\n"
 
 
-def test_who_compares_huge_files_says_how_far_it_is(
+def test_comparing_huge_files_reports_progress(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     now = [0.0]

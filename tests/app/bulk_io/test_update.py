@@ -108,7 +108,7 @@ def test_an_empty_field_removes_the_property_and_a_missing_column_does_not(
 
 
 @pytest.mark.slow
-def test_the_same_command_goes_on_after_an_interruption_and_begins_anew_after_the_end(
+def test_the_same_command_resumes_after_an_interruption_and_restarts_after_the_end(
     node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.failing = lambda one: "internal" if one["key"]["id"] == "p7" else None
@@ -189,7 +189,9 @@ def test_of_several_unique_indexes_one_is_chosen(node: FakeNode, folder: Folder)
     assert len(node.indexes) == 2
 
 
-def test_twins_are_told_before_anything_is_written(node: FakeNode, folder: Folder) -> None:
+def test_duplicate_keys_are_reported_before_anything_is_written(
+    node: FakeNode, folder: Folder
+) -> None:
     node.indexes = [{**unique("Person", "id", state="conflicted"), "twins": [["bafy1", "bafy2"]]}]
     told = r"the same value \(bafy1 and bafy2\).*: kotoba indexes drop --unique Person id"
     with pytest.raises(CommandFailed, match=told):

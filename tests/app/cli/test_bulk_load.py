@@ -116,7 +116,7 @@ def test_a_first_load_is_interrupted_given_up_and_done(
 
 
 @pytest.mark.slow
-def test_a_first_load_is_begun_anew_of_a_file_that_was_mended(
+def test_a_bulk_load_restarts_from_a_corrected_file(
     url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     people = tmp_path / "people.csv"
@@ -134,7 +134,9 @@ def test_a_first_load_is_begun_anew_of_a_file_that_was_mended(
 
 
 @pytest.mark.slow
-def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_uploaded_segments_must_match_their_checksum(
+    url: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     as_of = parse_timestamp(httpx.put(f"{url}/v1/loads/mine").json()["as_of"])
 
     def send(name: str, page: bytes) -> httpx.Response:

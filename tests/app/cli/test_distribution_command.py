@@ -23,7 +23,9 @@ DISTRIBUTION = {
 
 
 @respx.mock
-def test_it_says_who_has_how_much(capsys: pytest.CaptureFixture[str]) -> None:
+def test_it_shows_the_replicas_and_leaders_of_each_server(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     respx.get(f"{URL}/v1/distribution").respond(json=DISTRIBUTION)
     assert run(client_app, "kotoba", ["distribution"]) == 0
     assert [line.rstrip() for line in capsys.readouterr().out.splitlines()] == [

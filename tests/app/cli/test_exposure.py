@@ -35,7 +35,7 @@ def test_keys_tls_and_peer_authentication_are_needed(tmp_path: Path) -> None:
     assert missing(admin_key_file=str(file), **TLS) == []
 
 
-def test_who_encrypts_elsewhere_still_needs_keys_and_a_secret() -> None:
+def test_external_encryption_still_needs_keys_and_a_secret() -> None:
     assert missing(no_tls=True) == ["--admin-key-file", "KOTOBA_CLUSTER_SECRET"]
     assert missing(no_tls=True, admin_key=KEY, cluster_secret=SECRET) == []
 

@@ -91,7 +91,7 @@ def test_edges_can_follow_later_with_the_same_state(
     assert len(node.entities) == 5
 
 
-def test_who_loads_corrected_rows_is_told_of_these(
+def test_importing_corrected_rows_reports_on_those_rows(
     node: FakeNode, people: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     state = f"--state={tmp_path / 'state'}"

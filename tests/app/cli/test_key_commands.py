@@ -85,7 +85,7 @@ def test_a_key_comes_from_a_file_or_a_variable(
     ("code", "status", "advice"),
     [("unauthorized", 401, "KOTOBA_API_KEY"), ("forbidden", 403, "kotoba keys create")],
 )
-def test_who_is_refused_learns_what_to_do(
+def test_a_refusal_says_what_to_do(
     code: str, status: int, advice: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     respx.get(f"{URL}/v1/keys").respond(status, json={"code": code, "detail": "No."})

@@ -162,7 +162,7 @@ def test_what_others_have_named_is_shown_as_it_is(capsys: pytest.CaptureFixture[
         ),
     ],
 )
-def test_who_comes_and_goes_is_told(
+def test_joining_and_leaving_servers_are_shown(
     one: dict[str, Any], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     answer = listed(member("node1"), member("node2"), member("node3", **one))
@@ -173,7 +173,7 @@ def test_who_comes_and_goes_is_told(
 
 
 @respx.mock
-def test_who_waits_for_moves_hears_that_they_are_paused(
+def test_waiting_for_moves_reports_that_they_are_paused(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     leaving = member("node3", state="draining")
@@ -261,7 +261,7 @@ def test_one_can_wait_until_a_node_may_be_switched_off(
 
 
 @respx.mock
-def test_who_waits_in_vain_is_told_what_is_left(
+def test_a_wait_that_times_out_reports_what_is_left(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(members, "_POLL_S", 0)
@@ -400,7 +400,7 @@ def test_moving_is_paused_and_leaders_are_told_where_to_stand() -> None:
 
 
 @respx.mock
-def test_who_watches_through_a_pipe_is_told_what_changes_and_what_fails(
+def test_watching_through_a_pipe_prints_changes_and_failures(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(views, "REFRESH_S", 0)

@@ -49,7 +49,7 @@ def kotoba(url: str, *arguments: str) -> str:
     return done.stdout
 
 
-def test_who_leaves_may_be_asked_how_far_that_is(cluster: LocalCluster) -> None:
+def test_a_leaving_server_reports_its_progress(cluster: LocalCluster) -> None:
     first, second = cluster.urls
     assert "2 servers, all well" in kotoba(first, "members")
     until = time.monotonic() + START_S

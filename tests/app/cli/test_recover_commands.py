@@ -136,7 +136,7 @@ def with_address(remains: str, name: str, address: str) -> str:
 
 
 @pytest.mark.slow
-def test_nobody_is_given_up_who_lives(
+def test_a_live_server_is_never_declared_lost(
     nodes: list[Store], tmp_path: Path, living: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     recover("inspect", f"--data-dir={tmp_path / 'node1'}")

@@ -119,7 +119,7 @@ async def test_a_route_without_a_role_is_refused_also_to_an_admin(database: Fake
         assert (await client.get("/v1/forgotten")).status_code == 403
 
 
-async def test_what_is_not_there_is_only_told_to_who_has_a_key(client: httpx.AsyncClient) -> None:
+async def test_not_found_is_revealed_only_with_a_key(client: httpx.AsyncClient) -> None:
     assert (await client.get("/v1/nothing")).status_code == 401
     assert (await client.get("/v1/nothing", headers=bearer("reader"))).status_code == 404
     assert (await client.put("/v1/query", headers=bearer("reader"))).status_code == 405
@@ -136,7 +136,7 @@ async def test_pages_need_no_key(client: httpx.AsyncClient, path: str) -> None:
 
 
 @pytest.mark.parametrize(("path", "makes_room"), [("/docs", True), ("/v1/status", False)])
-async def test_only_who_needs_no_key_makes_room_while_he_is_answered(
+async def test_only_a_request_that_needs_no_key_can_be_evicted_while_it_is_served(
     gateway: Gateway, path: str, makes_room: bool
 ) -> None:
     made: list[bool] = []
@@ -188,7 +188,7 @@ async def test_what_is_no_single_bearer_key_is_none(gateway: Gateway, given: Any
 
 @pytest.mark.parametrize("path", sorted({path for method, path in OPERATIONS if method == "POST"}))
 @pytest.mark.parametrize("is_first", [False, True])
-async def test_who_waits_with_his_body_does_not_outlast_his_key(
+async def test_a_delayed_body_does_not_outlast_its_key(
     gateway: Gateway,
     database: FakeDatabase,
     caplog: pytest.LogCaptureFixture,
@@ -460,7 +460,7 @@ async def test_a_first_message_without_a_good_key_is_the_last(
     assert [line["outcome"] for line in lines(caplog)] == ["unauthorized"]
 
 
-async def test_who_says_nothing_is_closed(
+async def test_a_silent_client_is_disconnected(
     gateway: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(websockets, "FIRST_MESSAGE_S", 0.01)
@@ -531,7 +531,7 @@ async def test_refusals_and_administration_are_written_down(
     assert made["key"] not in text
 
 
-async def test_who_is_refused_later_or_on_a_socket_is_written_down_too(
+async def test_late_refusals_and_those_on_a_socket_are_audited_too(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     database, client = limited(LimitConfig(key_subscribers_max=1, key_idempotency_max=1))

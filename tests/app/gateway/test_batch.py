@@ -130,7 +130,7 @@ async def test_a_malformed_operation_fails_alone(
     assert len(database.call[0]) == 2
 
 
-async def test_who_names_a_malformed_operation_fails_for_it(
+async def test_a_reference_to_a_malformed_operation_fails(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     bad = {**NODE, "ref": "a", "labels": 5}
@@ -142,7 +142,7 @@ async def test_who_names_a_malformed_operation_fails_for_it(
     assert not database.calls
 
 
-async def test_who_names_an_operation_that_fails_at_the_database_fails_for_it(
+async def test_a_reference_to_an_operation_that_the_database_refuses_fails(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failing[0] = NotFound("gone")

@@ -11,7 +11,9 @@ from kotoba_server.gateway.schemas.distribution import Distribution
 from tests.app.fake_database import FakeDatabase
 
 
-async def test_it_says_who_has_how_much(client: httpx.AsyncClient) -> None:
+async def test_it_returns_the_replicas_and_leaders_of_each_server(
+    client: httpx.AsyncClient,
+) -> None:
     answer = await client.get("/v1/distribution")
     assert answer.status_code == 200
     document = answer.json()

@@ -182,7 +182,7 @@ async def test_a_slow_reader_is_closed_with_its_last_resolved(
     assert database.subscription.closed
 
 
-async def test_who_is_gone_when_told_that_he_is_too_slow_is_no_error(
+async def test_a_slow_subscriber_that_has_already_disconnected_is_no_error(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     database.subscription.queue.put_nowait(SlowReader(None))

@@ -169,7 +169,7 @@ async def test_no_answer_allows_another_origin(client: httpx.AsyncClient) -> Non
         ("GET", "/v1/keys", b"", 503, "unavailable"),
     ],
 )
-async def test_who_is_given_up_by_a_node_that_stops_hears_what_to_do(
+async def test_a_request_cancelled_by_shutdown_is_told_whether_to_retry(
     method: str, path: str, content: bytes, status: int, code: str
 ) -> None:
     """Only a write may have been done; whoever got a bare 500 could not tell."""

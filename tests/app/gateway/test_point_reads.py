@@ -193,7 +193,7 @@ def held(monkeypatch: pytest.MonkeyPatch) -> asyncio.Queue[Any]:
     return rounds
 
 
-async def test_its_time_is_not_begun_anew(node: Node, held: asyncio.Queue[Any]) -> None:
+async def test_its_timeout_is_not_restarted(node: Node, held: asyncio.Queue[Any]) -> None:
     path, line = await node.create(), await node.known()
     given, execute = [], node.cluster.execute_query
 
@@ -233,7 +233,9 @@ async def test_a_refusal_for_want_of_a_place_costs_nothing(
     assert status_of(await line.answer()) == 200
 
 
-async def test_who_asks_ahead_is_answered_in_order(node: Node, held: asyncio.Queue[Any]) -> None:
+async def test_pipelined_requests_are_answered_in_order(
+    node: Node, held: asyncio.Queue[Any]
+) -> None:
     path, line = await node.create(name="Ada"), await node.known()
     line.send(path)
     begin = await held.get()

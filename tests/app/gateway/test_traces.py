@@ -59,7 +59,7 @@ async def test_a_failure_of_ours_is_one_of_the_span(
     assert span.status.status_code is trace.StatusCode.ERROR
 
 
-async def test_who_looks_whether_it_is_well_leaves_no_trace(
+async def test_health_checks_are_not_traced(
     traced: httpx.AsyncClient, spans: InMemorySpanExporter
 ) -> None:
     for path in ("/livez", "/readyz", "/metrics"):

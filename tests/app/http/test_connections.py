@@ -204,7 +204,7 @@ async def test_a_body_of_nothing_but_tiny_chunks_is_refused(server: Server) -> N
     assert await client.is_closed()
 
 
-async def test_who_sends_much_is_read_once_a_turn(server: Server) -> None:
+async def test_a_fast_sender_is_read_once_per_loop_iteration(server: Server) -> None:
     client = await server.client()
     client.send(CHUNKED)
     await turns()
@@ -227,7 +227,7 @@ async def test_headers_below_the_bound_are_fine_in_any_pieces(server: Server) ->
     assert await client.ask(POST % (b"", 200_000) + b"x" * 200_000 + GET[:-2] % b"") == 200
 
 
-async def test_who_does_not_end_his_headers_is_closed(server: Server) -> None:
+async def test_a_connection_with_unfinished_headers_is_closed(server: Server) -> None:
     slow, idle = await server.client(), await server.client()
     assert await idle.is_open()
     assert await slow.is_open()
@@ -238,7 +238,7 @@ async def test_who_does_not_end_his_headers_is_closed(server: Server) -> None:
     assert await idle.is_open()
 
 
-async def test_who_asks_for_nothing_is_closed(server: Server) -> None:
+async def test_a_connection_without_a_request_is_closed(server: Server) -> None:
     client = await server.client()
     await server.until(lambda connections: len(connections.idle) == 1)
     await server.after(IDLE_S_MAX + 1)
@@ -258,7 +258,7 @@ async def test_a_body_that_trickles_is_closed_but_the_stream_of_a_peer_lasts(
     assert (await peer.answer())[0] == 200
 
 
-async def test_who_only_claims_to_be_the_stream_of_a_peer_is_counted(server: Server) -> None:
+async def test_a_connection_that_only_claims_to_be_a_peer_stream_is_counted(server: Server) -> None:
     for request in (UPGRADE, GET, POST.replace(b"%d", b"9")):
         client = await server.client()
         client.send(request % b"internal/v1/stream")
@@ -268,7 +268,7 @@ async def test_who_only_claims_to_be_the_stream_of_a_peer_is_counted(server: Ser
     await server.until(lambda connections: connections.count() == 0)
 
 
-async def test_who_does_not_read_his_answer_is_closed(either: Server) -> None:
+async def test_a_connection_with_an_unread_response_is_closed(either: Server) -> None:
     client = await either.client()
     client.send(GET % b"large")
     await turns()
@@ -276,7 +276,7 @@ async def test_who_does_not_read_his_answer_is_closed(either: Server) -> None:
     await either.until(lambda connections: connections.count() == 0)
 
 
-async def test_who_takes_a_large_answer_slowly_gets_all_of_it(either: Server) -> None:
+async def test_a_slow_reader_gets_all_of_a_large_response(either: Server) -> None:
     client = await either.client()
     client.send(GET % b"large")
     await turns()
@@ -288,7 +288,7 @@ async def test_who_takes_a_large_answer_slowly_gets_all_of_it(either: Server) ->
     await client.take(LARGE - LARGE // 4)
 
 
-async def test_a_subscriber_who_does_not_read_is_closed_without_a_word(
+async def test_a_subscriber_that_does_not_read_is_closed_silently(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     database = FakeDatabase()
@@ -331,7 +331,7 @@ async def test_the_longest_idle_one_makes_room(
 
 
 @pytest.mark.parametrize(("path", "status"), [(b"open", 200), (b"large", 503)])
-async def test_who_reads_slowly_what_is_for_everybody_makes_room(
+async def test_a_slow_reader_of_a_public_resource_is_evicted(
     server: Server, monkeypatch: pytest.MonkeyPatch, path: bytes, status: int
 ) -> None:
     monkeypatch.setattr(connections, "IDLE_S_MIN", 0.0)
@@ -378,7 +378,7 @@ async def test_a_websocket_without_a_key_makes_room(
     await server.close()
 
 
-async def test_who_breaks_a_websocket_is_no_fault_of_ours(
+async def test_a_websocket_protocol_error_is_no_server_fault(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     database = FakeDatabase()
@@ -411,7 +411,7 @@ async def test_a_flood_of_pings_ends_the_websocket() -> None:
     await server.close()
 
 
-async def test_with_tls_who_shakes_no_hands_makes_room(
+async def test_a_connection_without_a_tls_handshake_is_evicted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(descriptors, "for_clients", lambda: PLACES)

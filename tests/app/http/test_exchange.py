@@ -218,7 +218,7 @@ async def test_requests_behind_a_whole_one_wait_for_its_answer() -> None:
     assert all(answer.startswith(b"HTTP/1.1 200 ") for answer in answers)
 
 
-async def test_who_waits_for_the_end_of_a_connection_hears_of_it() -> None:
+async def test_a_handler_that_waits_for_a_disconnect_is_notified() -> None:
     ended = asyncio.Event()
 
     async def wait(scope: Scope, receive: Receive, send: Send) -> None:

@@ -75,7 +75,7 @@ async def test_refused_websockets_do_not_fill_the_log(caplog: pytest.LogCaptureF
     ],
     ids=["whole", "in pieces", "chunked"],
 )
-async def test_who_offers_http_2_is_heard_all_the_same(body: tuple[bytes, ...]) -> None:
+async def test_a_request_that_offers_http_2_is_served(body: tuple[bytes, ...]) -> None:
     """Java's client does, with each request."""
     asked: list[bytes] = []
 

@@ -20,7 +20,7 @@ async def nothing(scope: Scope, receive: Receive, send: Send) -> None:
     raise AssertionError("nobody asks")
 
 
-def test_who_come_together_do_not_wait_a_turn_each() -> None:
+def test_simultaneous_connections_are_accepted_in_one_loop_iteration() -> None:
     async def turns_for(clients: int) -> int:
         (port,), server, turns = free_ports(1), EmbeddedServer(nothing), 0
         await server.listen(f"{HOST}:{port}")
@@ -39,7 +39,7 @@ def test_who_come_together_do_not_wait_a_turn_each() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 @pytest.mark.parametrize("places", [1, 10], ids=["without room", "with room"])
-def test_who_comes_while_the_server_closes_is_not_forgotten(
+def test_a_connection_that_arrives_during_shutdown_is_closed(
     run: Callable[[Coroutine[Any, Any, None]], None], places: int
 ) -> None:
     """A socket that nobody closes is a warning, and that fails a test."""

@@ -318,7 +318,7 @@ async def test_what_was_seen_on_the_wire_is_of_no_use() -> None:
                 assert again.status_code == 401
 
 
-async def test_who_answers_has_to_know_the_secret_too() -> None:
+async def test_the_responder_must_know_the_secret_too() -> None:
     a, b = Node("a"), Node("b")
 
     async def pretend(scope: Scope, receive: Receive, send: Send) -> None:

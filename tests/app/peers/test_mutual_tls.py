@@ -128,7 +128,7 @@ async def test_any_certificate_of_the_authority_is_not_enough_for_a_peer(folder:
 
 @pytest.mark.slow
 @on_both_loops
-async def test_who_lets_wait_for_his_handshake_makes_room_for_a_peer(
+async def test_a_stalled_handshake_is_evicted_for_a_peer(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(descriptors, "for_peers", lambda: 4)

@@ -171,7 +171,7 @@ class Cuttable:
 
 
 @on_both_loops
-async def test_a_cut_connection_is_noticed_by_both_ends_and_mended() -> None:
+async def test_a_cut_connection_is_noticed_by_both_ends_and_restored() -> None:
     a, b = Node("a", config=PATIENT), Node("b", config=PATIENT)
     async with closing(a, b), Cuttable(b.address) as relay:
         await a.start()
@@ -324,7 +324,7 @@ async def _website(scope: Scope, receive: Receive, send: Send) -> None:
     await send({"type": "http.response.body", "body": b"<html>not here</html>"})
 
 
-async def test_who_answers_a_hello_with_something_else_is_asked_again() -> None:
+async def test_a_hello_is_repeated_after_a_foreign_response() -> None:
     a, b = Node("a"), Node("b")
     asgi, asked = b.transport.asgi, asyncio.Event()
 

@@ -121,7 +121,7 @@ def test_where_something_new_belongs_is_left_to_the_nodes() -> None:
     assert Attempts(known_cluster("a:8080"), CREATION, 30, now=0).place(0).forward
 
 
-def test_who_is_not_available_is_passed_over() -> None:
+def test_an_unavailable_server_is_skipped() -> None:
     attempts = Attempts(known_cluster("a:8080", "b:8080"), CREATION, 30, now=0)
     first = attempts.place(0).url
     assert attempts.refused(problem(Unavailable, retry_after_s=1.0), now=0) == 0
@@ -140,7 +140,7 @@ def test_retry_after_is_heeded_until_there_is_no_time_left() -> None:
     assert caught.value.retry_with is None, "it was certainly not executed"
 
 
-def test_who_cannot_know_whether_it_was_executed_is_told_how_to_find_out() -> None:
+def test_an_unknown_outcome_says_how_to_resolve_it() -> None:
     attempts = Attempts(known_cluster("a:8080"), WRITE, 10, now=0)
     assert attempts.place(0).answer_s == 5
     attempts.refused(problem(Timeout), now=5)

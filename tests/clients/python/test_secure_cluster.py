@@ -45,7 +45,7 @@ def test_writes_reads_and_events(cluster: LocalCluster, certs: Path) -> None:
         assert first.cid == made[0].cid
 
 
-def test_who_has_no_key_or_a_smaller_one_is_refused(cluster: LocalCluster, certs: Path) -> None:
+def test_a_missing_or_insufficient_key_is_refused(cluster: LocalCluster, certs: Path) -> None:
     with Client(cluster.urls[0], tls=certs / "ca.crt") as nobody:
         with pytest.raises(Unauthorized):
             nobody.find_nodes().all()

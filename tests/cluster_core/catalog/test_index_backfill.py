@@ -113,7 +113,7 @@ async def test_declaring_again_changes_nothing(cluster: KotobaCluster) -> None:
 
 
 @pytest.mark.slow
-async def test_a_dropped_index_leaves_nothing_and_may_be_declared_anew(
+async def test_a_dropped_index_leaves_nothing_and_may_be_declared_again(
     cluster: KotobaCluster,
 ) -> None:
     await execute(cluster, [CreateNode(("Person",), {"age": n % 10}) for n in range(100)])

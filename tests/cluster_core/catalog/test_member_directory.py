@@ -10,7 +10,7 @@ from cluster_core.errors import Refused, Unavailable
 from tests.cluster_core.single_node import single_node
 
 
-async def test_who_has_a_newer_list_may_be_a_member_that_we_have_not_heard_of() -> None:
+async def test_a_server_with_a_newer_list_may_be_an_unknown_member() -> None:
     """No refusal, which an operator would be warned of: every second newcomer meets with it."""
     async with single_node(ClusterConfig(partition_count=1)) as cluster:
         ours = cluster.node.member_directory.hello()

@@ -150,7 +150,7 @@ def test_an_edge_that_comes_again_gives_the_first_answer_also_after_its_deletion
     assert graph.in_edges(target) == graph.out_edges(source) == []
 
 
-def test_a_new_edge_that_is_there_meanwhile_or_was_is_decomposed_anew(graph: SmallGraph) -> None:
+def test_a_new_edge_that_exists_or_existed_meanwhile_is_decomposed_again(graph: SmallGraph) -> None:
     source, target = graph.node(), graph.node()
     parts = graph.parts(CreateEdge("L", source, target), nonce=NONCE)
     edge = answer_of(graph.run(parts)[0]).digest
@@ -372,7 +372,7 @@ def test_detaching_takes_all_edges_along_and_tells_of_each(graph: SmallGraph) ->
 # What changed between decomposition and evaluation
 
 
-def test_detaching_is_decomposed_anew_when_an_edge_came_or_went(graph: SmallGraph) -> None:
+def test_detaching_is_decomposed_again_when_an_edge_came_or_went(graph: SmallGraph) -> None:
     node, other = graph.node(), graph.node()
     operation = DeleteNode(node, detach=True)
     parts = graph.parts(operation)
@@ -386,7 +386,7 @@ def test_detaching_is_decomposed_anew_when_an_edge_came_or_went(graph: SmallGrap
     graph.execute(operation)
 
 
-def test_an_edge_that_went_meanwhile_is_a_conflict_for_who_detaches() -> None:
+def test_a_concurrently_deleted_edge_conflicts_with_a_detach() -> None:
     graph = SmallGraph(1)
     node, other = graph.node(), graph.node()
     link = graph.edge(other, "L", node)
@@ -396,7 +396,7 @@ def test_an_edge_that_went_meanwhile_is_a_conflict_for_who_detaches() -> None:
         graph.run(rest)
 
 
-def test_an_edge_that_came_meanwhile_is_a_conflict_for_who_deletes_it() -> None:
+def test_a_concurrently_created_edge_conflicts_with_a_deletion() -> None:
     graph = SmallGraph(1)
     node = graph.node()
     creation = graph.parts(CreateEdge("L", node, node), nonce=NONCE)

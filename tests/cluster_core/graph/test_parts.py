@@ -98,7 +98,7 @@ def test_a_deletion_in_chunks_holds_the_vertex_in_every_partition_and_is_the_onl
     assert locks_of(HoldEdges(S)) == held
 
 
-def test_who_depends_on_an_edge_holds_the_vertex_at_its_far_end() -> None:
+def test_depending_on_an_edge_locks_the_vertex_at_its_far_end() -> None:
     graph = SmallGraph()
     source, target = graph.node(), graph.node()
     edge = graph.edge(source, "L", target)

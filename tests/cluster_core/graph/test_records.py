@@ -125,7 +125,7 @@ def test_as_many_labels_as_another_limit_allows_are_kept(count: int, length: int
     assert record_labels(record) == drawn
 
 
-def test_a_namesake_is_another_entity() -> None:
+def test_an_id_collision_is_another_entity() -> None:
     block = first_node_block((), {}, NONCE)
     digest = digest_of(block)
     record = first_record(VERTEX, digest, block)
@@ -135,7 +135,7 @@ def test_a_namesake_is_another_entity() -> None:
     assert not is_named(id_of(digest), b"")
 
 
-def test_a_damaged_edge_is_no_namesake() -> None:
+def test_a_damaged_edge_is_no_id_collision() -> None:
     """It would free its id, and be written over."""
     block = first_edge_block("A", bytes(32), bytes(32), {"x": 1}, NONCE)
     digest = digest_of(block)

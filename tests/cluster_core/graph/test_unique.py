@@ -74,7 +74,7 @@ def test_a_vertex_has_a_key_for_each_index_whose_properties_it_has() -> None:
     assert not unique_keys(INDEXES, ["Other"], everything)
 
 
-def test_a_second_vertex_with_the_values_is_refused_and_told_who_has_them() -> None:
+def test_a_duplicate_vertex_is_refused_and_the_owner_of_the_key_is_named() -> None:
     graph = graph_with_index()
     first = graph.node("Person", email="a")
     with pytest.raises(AlreadyExists) as refused:
@@ -86,7 +86,7 @@ def test_a_second_vertex_with_the_values_is_refused_and_told_who_has_them() -> N
     graph.node("Person", email="b")
 
 
-def test_a_write_that_leaves_its_keys_behind_is_decomposed_anew() -> None:
+def test_a_write_that_leaves_its_keys_behind_is_decomposed_again() -> None:
     graph = SmallGraph()
     parts = graph.parts(CreateNode(("Person",), {"email": "a"}))
     for view in graph.views:
@@ -95,7 +95,7 @@ def test_a_write_that_leaves_its_keys_behind_is_decomposed_anew() -> None:
         graph.run(parts)
 
 
-def test_who_was_led_by_a_key_finds_out_that_it_moved() -> None:
+def test_a_write_by_key_detects_that_the_key_moved() -> None:
     graph = graph_with_index()
     ann = graph.node("Person", email="a")
     key = unique_key(EMAIL.id, ["a"])

@@ -47,7 +47,7 @@ class TestTerms:
     """§5.1"""
 
     @pytest.mark.parametrize("role", [Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE])
-    def test_whoever_hears_of_a_higher_term_follows_it(self, role: Role) -> None:
+    def test_a_higher_term_makes_any_replica_a_follower(self, role: Role) -> None:
         raft, _ = follower()
         raft.role = role
         raft.step(Append(GROUP, 2, 1, 5, 0, 0, 0, ()))
@@ -71,7 +71,7 @@ class TestTerms:
             raft.step(message)
             assert (raft.term, raft.leader, raft.vote) == (before + TERMS_AT_ONCE, NOBODY, NOBODY)
 
-    def test_who_was_away_for_many_terms_follows_in_a_few_messages(self) -> None:
+    def test_a_replica_absent_for_many_terms_catches_up_in_a_few_messages(self) -> None:
         raft, _ = follower()
         term = 1 + TERMS_AT_ONCE * 3
         for _ in range(3):
@@ -175,7 +175,7 @@ class TestElection:
             raft.step(Heartbeat(GROUP, 2, 1, 1, 0))
         assert role_of(raft) is Role.FOLLOWER
 
-    def test_timeouts_are_drawn_anew_between_one_and_two_election_timeouts(self) -> None:
+    def test_timeouts_are_redrawn_between_one_and_two_election_timeouts(self) -> None:
         group = Group(randoms={1: Random(1)})
         raft = group.raft(1)
         seen = set()
@@ -397,7 +397,7 @@ class TestLeases:
     """D §4.2.3 and §6.2, and what happens when the leader's node is seen to go."""
 
     @pytest.mark.parametrize("pre", [False, True])
-    def test_who_hears_a_leader_ignores_campaigns(self, pre: bool) -> None:
+    def test_a_follower_with_a_live_leader_ignores_campaigns(self, pre: bool) -> None:
         raft, group = follower(leader=2)
         raft.step(Vote(GROUP, 3, 1, 8, 9, 9, pre))
         assert not raft.has_ready()

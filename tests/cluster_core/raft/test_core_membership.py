@@ -275,7 +275,7 @@ class TestRemovedReplicas:
         group.tick(30, 1)
         assert raft.role is Role.FOLLOWER
 
-    def test_who_has_the_only_log_that_can_win_campaigns_though_it_removed_itself(self) -> None:
+    def test_a_removed_replica_campaigns_if_only_its_log_can_win(self) -> None:
         """D §4.2.2: it might be needed until that entry is committed."""
         group = Group([1, 2])
         raft = group.elect(1)

@@ -116,7 +116,7 @@ class TestTruncation:
         group.tick(2 * CONFIG.election_ticks)
         assert follower.truncation_point(0) == 5, "not for ever"
 
-    def test_a_new_leader_asks_first_who_needs_what(self) -> None:
+    def test_a_new_leader_first_probes_its_followers(self) -> None:
         image = log_of([1, 1])
         image.applied = 2
         group = Group(images={1: image})

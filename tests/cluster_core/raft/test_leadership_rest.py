@@ -85,7 +85,7 @@ def test_what_a_leader_has_alone_is_nothing_to_rest_on() -> None:
     assert tick(group, (2,), (3,)) == 2
 
 
-def test_who_is_out_of_reach_does_not_keep_a_group_awake() -> None:
+def test_an_unreachable_follower_does_not_prevent_quiescence() -> None:
     group = Group()
     raft = at_rest(group)
     group.isolate(3)

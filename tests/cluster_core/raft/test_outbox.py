@@ -74,7 +74,7 @@ def test_an_acknowledgement_waits_for_the_disk_and_a_rejection_does_not() -> Non
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_whoever_is_stale_learns_our_term(stale: Message, answer: Message | None) -> None:
+def test_a_stale_sender_learns_our_term(stale: Message, answer: Message | None) -> None:
     box = outbox()
     box.refuse(stale, 4)
     assert box.messages == ([] if answer is None else [answer])

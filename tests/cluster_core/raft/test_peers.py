@@ -42,7 +42,7 @@ def test_a_quorum_is_heard_in_one_period_or_not() -> None:
     assert not made.heard_quorum()
 
 
-def test_who_answers_could_decide_by_another_configuration_or_not() -> None:
+def test_whether_the_responders_are_a_quorum_of_another_configuration() -> None:
     made = peers(Configuration.of([1, 2, 3], [4]), 2)
     assert made.could_decide(Configuration.of([1, 2]))
     assert not made.could_decide(Configuration.of([1, 3]))

@@ -225,7 +225,7 @@ def behind_a_snapshot(*, written: int) -> Progress:
     return made
 
 
-def test_who_is_level_behind_a_snapshot_does_not_catch_up() -> None:
+def test_a_follower_that_is_level_after_a_snapshot_needs_no_catch_up() -> None:
     assert not behind_a_snapshot(written=0).catches_up
     assert not replicating(5).catches_up
 

@@ -220,7 +220,7 @@ async def test_a_node_that_was_taken_far_ahead_before_says_so() -> None:
     assert node.watch.strayed_ms > HOUR_MS
 
 
-async def test_who_answers_nonsense_keeps_nobody_from_being_believed() -> None:
+async def test_one_wrong_clock_does_not_discredit_the_others() -> None:
     node, _, confused = cluster(0, 0, 0)
 
     async def nonsense(_peer: str, _body: bytes) -> bytes:

@@ -29,7 +29,9 @@ def leaders(told: list[Any]) -> ConfirmedLeaders:
     return ConfirmedLeaders(host, 1, lambda node, groups: told.append((node, groups)))
 
 
-def test_a_table_of_another_life_is_judged_anew(leaders: ConfirmedLeaders) -> None:
+def test_a_partition_table_of_another_incarnation_is_judged_again(
+    leaders: ConfirmedLeaders,
+) -> None:
     """Though it may have the same version: a process may end before it has synced anything."""
     versions = {"old": 5, "voter": 5}
     leaders.learn("old", 5, [here(1, 2, leads=True)])
@@ -40,9 +42,7 @@ def test_a_table_of_another_life_is_judged_anew(leaders: ConfirmedLeaders) -> No
     assert GROUP not in leaders.confirmed(versions)
 
 
-def test_who_was_replaced_says_nothing_of_who_leads(
-    leaders: ConfirmedLeaders, told: list[Any]
-) -> None:
+def test_a_replaced_replica_confirms_no_leader(leaders: ConfirmedLeaders, told: list[Any]) -> None:
     leaders.learn("old", 5, [here(1, 2, leads=True)])
     leaders.learn("new", 5, [here(2, 3, leads=True)])
     leaders.learn("old", 6, [here(1, 2, leads=True)])  # something else has changed there

@@ -98,7 +98,7 @@ def run(scenario: Awaitable[None]) -> None:
         ({4: OTHER, 3: OTHER, 2: SAME, 1: SAME}, ["node3", "node4"]),
     ],
 )
-def test_whoever_differs_from_a_quorum_of_voters(
+def test_a_replica_that_differs_from_a_quorum_of_voters_is_divergent(
     digests: dict[int, bytes], convicted: list[str]
 ) -> None:
     async def scenario() -> None:
@@ -122,7 +122,7 @@ def test_only_digests_of_one_checkpoint_are_compared() -> None:
     run(scenario())
 
 
-def test_reports_are_taken_by_a_leader_and_from_who_has_the_replica() -> None:
+def test_only_a_leader_accepts_reports_and_only_from_the_replicas_server() -> None:
     async def scenario() -> None:
         with pytest.raises(NoLeader):
             await Leader(leads=False).report(2, SAME)

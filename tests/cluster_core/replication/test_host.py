@@ -75,7 +75,7 @@ def test_what_is_written_during_a_sync_waits_for_the_next_one() -> None:
     run(scenario)
 
 
-def test_who_waits_for_a_sync_that_fails_is_told() -> None:
+def test_a_failed_sync_fails_its_waiters() -> None:
     async def scenario(host: Host) -> None:
         during = await host.waiting(b"during")
         behind = await host.waiting(b"behind")
@@ -88,7 +88,7 @@ def test_who_waits_for_a_sync_that_fails_is_told() -> None:
     run(scenario)
 
 
-def test_who_waits_for_a_sync_when_the_host_stops_is_told() -> None:
+def test_stopping_the_host_fails_the_waiters_for_a_sync() -> None:
     async def scenario(host: Host) -> None:
         during = await host.waiting(b"during")
         behind = await host.waiting(b"behind")

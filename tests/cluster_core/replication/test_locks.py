@@ -60,7 +60,7 @@ def priority_of(transaction: bytes) -> tuple[int, bytes]:
     LOCKS,
     st.sampled_from(TRANSACTIONS),
 )
-def test_who_is_in_the_way_is_what_the_rule_says(
+def test_blockers_follow_the_conflict_rule(
     steps: list[tuple[bool, bytes, list[tuple[bytes, LockKind]]]],
     wanted: list[tuple[bytes, LockKind]],
     transaction: bytes,
@@ -77,7 +77,7 @@ def test_who_is_in_the_way_is_what_the_rule_says(
     assert table.conflict(wanted, transaction) == plain.conflict(wanted, transaction)
 
 
-async def test_who_waits_is_woken_by_the_release_of_either_kind() -> None:
+async def test_releasing_either_kind_of_lock_wakes_a_waiter() -> None:
     for kind in (SHARED, EXCLUSIVE):
         table = LockTable()
         table.acquire([(b"a", kind)], (1, b"1"))

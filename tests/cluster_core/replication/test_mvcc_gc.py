@@ -157,7 +157,7 @@ def test_to_compare_versions_is_no_walk_over_all_of_them(monkeypatch: pytest.Mon
     scan.assert_called_once()
 
 
-def test_who_lacks_a_pointer_differs() -> None:
+def test_a_replica_that_lacks_a_pointer_differs() -> None:
     engine, other = (engine_with({(1, 3): True, (2, 4): True}) for _ in range(2))
     batch = other.batch()
     batch.delete(DATA, keys.version(GROUP, version_of(2, 4)))

@@ -120,7 +120,7 @@ async def _turns(count: int = 10) -> None:
         await asyncio.sleep(0)
 
 
-async def test_who_gives_up_waiting_ends_the_work_at_the_other_node() -> None:
+async def test_a_cancelled_call_cancels_the_work_at_the_other_server() -> None:
     _, _, slow, asking = await _asked(cancellable=True)
     asking.cancel()
     await _turns()
@@ -215,7 +215,7 @@ async def test_what_a_handler_cannot_read_is_no_bug_of_ours(
     assert [record.exc_info for record in caplog.records] == [None, None]
 
 
-async def test_who_is_asked_knows_the_request_of_the_client() -> None:
+async def test_the_called_server_knows_the_request_id_of_the_client() -> None:
     a, b = pair()
     known = []
 
@@ -230,7 +230,7 @@ async def test_who_is_asked_knows_the_request_of_the_client() -> None:
     assert known == [None, "shop-17"]
 
 
-async def test_a_trace_goes_on_at_who_is_asked_and_at_whom_that_one_asks(
+async def test_a_trace_continues_through_nested_calls(
     spans: InMemorySpanExporter,
 ) -> None:
     a, b = pair()

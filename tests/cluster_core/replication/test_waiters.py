@@ -8,7 +8,7 @@ from cluster_core.errors import NoLeader
 from cluster_core.replication.waiters import PRUNE_MIN, Waiters
 
 
-async def test_who_waits_is_told_when_his_place_is_reached() -> None:
+async def test_a_waiter_is_woken_when_its_index_is_reached() -> None:
     waiters: Waiters[str] = Waiters()
     early, late = waiters.wait(3), waiters.wait(4)
     waiters.tell("three", up_to=3)
@@ -17,7 +17,7 @@ async def test_who_waits_is_told_when_his_place_is_reached() -> None:
     assert (late.result(), len(waiters)) == ("five", 0)
 
 
-async def test_who_waits_is_told_that_it_will_not_happen() -> None:
+async def test_waiters_can_be_failed() -> None:
     waiters: Waiters[None] = Waiters()
     waiting = waiters.wait()
     waiters.fail(NoLeader("gone"))
@@ -26,7 +26,7 @@ async def test_who_waits_is_told_that_it_will_not_happen() -> None:
     assert not waiters
 
 
-async def test_those_who_gave_up_are_let_go_while_others_come() -> None:
+async def test_cancelled_waiters_are_dropped_as_others_arrive() -> None:
     waiters: Waiters[None] = Waiters()
     patient = waiters.wait(1)
     for _ in range(10 * PRUNE_MIN):
@@ -36,7 +36,7 @@ async def test_those_who_gave_up_are_let_go_while_others_come() -> None:
     assert patient.done()
 
 
-async def test_who_gave_up_is_not_told() -> None:
+async def test_a_cancelled_waiter_is_not_woken() -> None:
     waiters: Waiters[None] = Waiters()
     waiters.wait().cancel()
     waiters.tell(None)

@@ -83,7 +83,7 @@ async def test_what_cannot_be_read_or_is_of_another_cluster_changes_nothing() ->
         assert cluster.node.member_directory.members.version == 0
 
 
-async def test_who_is_missing_in_a_list_that_forgets_was_removed_long_ago() -> None:
+async def test_a_server_missing_from_a_pruned_list_was_removed_long_ago() -> None:
     async with single_node(CONFIG) as cluster:
         without_us = replace(LATER, forgets=True)
         await cluster.lifecycle.on_call(EXCHANGE_MEMBERS, introduction(cluster, without_us))

@@ -399,7 +399,7 @@ def test_there_is_a_case_for_every_code() -> None:
     assert {code for _, expected in CASES for _, code, _ in expected} == set(get_args(Code))
 
 
-def test_who_has_another_nodes_name_is_not_taken_for_it() -> None:
+def test_a_server_with_the_name_of_another_is_not_mistaken_for_it() -> None:
     """``node3`` was lost, and came back with an empty folder as another member."""
     lost = member("node3", state="lost", heard="failed", replicas=0)
     anew = member("node3#9", node_id="node3")

@@ -20,7 +20,7 @@ def news(before: MemberList, after: MemberList) -> list[tuple[str, str, str | No
     return [(str(one.type), one.node, one.detail) for one in member_events(before, after)]
 
 
-def test_who_asks_to_join_is_news_when_it_has_come() -> None:
+def test_a_join_is_published_when_the_server_has_arrived() -> None:
     asked = MEMBERS.admit(profile("node3"), heard=())
     assert news(MEMBERS, asked) == []
     assert news(asked, asked.activate("node3")) == [("NodeJoined", "node3", None)]
@@ -43,7 +43,7 @@ def test_it_is_logged_as_a_sentence() -> None:
     ]
 
 
-def test_who_leaves_is_told_of_when_it_is_decided_and_when_it_is_gone() -> None:
+def test_a_departure_is_published_when_decided_and_when_complete() -> None:
     drained = MEMBERS.drain("node2")
     ((type_, node, detail),) = news(MEMBERS, drained)
     assert (type_, node) == ("ConfigChanged", "node2")
@@ -68,7 +68,7 @@ def test_where_a_node_stands_is_told() -> None:
     assert news(moved, back) == [("ConfigChanged", "node1", "it is a voter in no zone")]
 
 
-def test_who_is_given_up_or_counts_as_another_number_is_told() -> None:
+def test_a_lost_server_and_a_changed_weight_are_published() -> None:
     known = MEMBERS.describe("node1", zone=None, role="voter", given_up=True)
     assert news(MEMBERS, known) == [
         ("ConfigChanged", "node1", "it was declared dead; others replace it")

@@ -11,7 +11,7 @@ from tests.cluster_core.single_node import single_node
 
 
 @pytest.mark.parametrize(("factor", "count"), [(1, 0), (3, 1)])
-async def test_who_wants_copies_is_told_while_there_are_none(factor: int, count: int) -> None:
+async def test_missing_copies_are_reported_if_copies_are_wanted(factor: int, count: int) -> None:
     config = ClusterConfig(partition_count=1, replication_factor=factor)
     async with single_node(config) as cluster:
         cautions = cluster.cautions()
@@ -29,7 +29,7 @@ async def test_to_know_the_addresses_no_partition_is_looked_at(
         assert cluster.addresses() == listed == ["node1:1"]
 
 
-async def test_who_should_start_another_node_is_told_where_it_is_let_in() -> None:
+async def test_the_advice_to_add_a_server_says_where_it_can_join() -> None:
     cluster = KotobaCluster("node1", ClusterConfig(partition_count=1), peer_address="node1:2")
     await cluster.start("node1:1")
     try:

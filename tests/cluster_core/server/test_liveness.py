@@ -67,7 +67,7 @@ class Cluster:
                 node.look()
 
 
-async def test_who_is_not_heard_here_is_alive_while_another_hears_it(
+async def test_a_server_is_alive_while_any_other_hears_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = Cluster(monkeypatch)
@@ -84,7 +84,7 @@ async def test_who_is_not_heard_here_is_alive_while_another_hears_it(
     assert [change.after for change in cluster.changes["a"]] == ["suspected", "failed"]
 
 
-async def test_who_comes_back_has_recovered(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_returning_server_has_recovered(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(monkeypatch)
     cluster.cut("a", "c")
     cluster.cut("b", "c")

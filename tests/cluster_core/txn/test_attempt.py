@@ -49,7 +49,7 @@ def test_what_lost_against_another_or_found_no_leader_is_tried_again(error: Koto
 
 
 @pytest.mark.parametrize("error", [Conflict("locked"), failed(0)])
-def test_who_refuses_for_certain_holds_nothing_of_it(error: KotobaError) -> None:
+def test_a_participant_that_definitely_refused_holds_nothing(error: KotobaError) -> None:
     one = attempt()
     one.holding = {1, 2}
     one.refuse(2, error)
@@ -58,7 +58,7 @@ def test_who_refuses_for_certain_holds_nothing_of_it(error: KotobaError) -> None
 
 
 @pytest.mark.parametrize("error", [NoLeader("moved"), OutcomeUnknown("late"), StorageFull("full")])
-def test_who_may_have_prepared_before_it_failed_may_hold_it(error: KotobaError) -> None:
+def test_a_participant_that_failed_may_have_prepared(error: KotobaError) -> None:
     one = attempt()
     one.holding = {1, 2}
     one.refuse(2, error)

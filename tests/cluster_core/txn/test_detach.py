@@ -111,7 +111,7 @@ async def test_all_edges_go_with_it_and_no_entry_is_large(cluster: KotobaCluster
 
 
 @pytest.mark.slow
-async def test_while_edges_go_only_who_looks_for_edges_waits(
+async def test_only_edge_reads_wait_while_edges_are_deleted(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hub, others = await hub_with(cluster, EDGES)
@@ -145,7 +145,7 @@ async def nodes_once_deleted(cluster: KotobaCluster, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
-async def test_who_looks_for_nodes_waits_until_it_is_carried_out(
+async def test_node_reads_wait_until_the_deletion_is_applied(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert await nodes_once_deleted(cluster, monkeypatch) == 50
@@ -264,7 +264,7 @@ async def test_a_deletion_evaluates_behind_the_edges_that_were_deleted_before(
 
 
 @pytest.mark.slow
-async def test_who_tries_again_goes_on_where_the_last_try_failed(
+async def test_a_retry_resumes_where_the_last_attempt_failed(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hub, _ = await hub_with(cluster, EDGES)

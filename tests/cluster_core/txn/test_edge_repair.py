@@ -90,7 +90,7 @@ async def until(node: KotobaCluster, holds: Callable[[Replica], bool]) -> None:
 
 
 @pytest.mark.slow
-async def test_a_half_that_is_still_an_intent_is_mended_too() -> None:
+async def test_a_half_that_is_still_an_intent_is_repaired_too() -> None:
     resolve, disk = IntentResolver.resolve, MemoryDisk()
 
     async def at_the_source_alone(self: IntentResolver, decided: Sequence[Decided]) -> None:

@@ -132,7 +132,7 @@ async def test_a_look_at_very_many_requests_holds_nobody_up(cluster: KotobaClust
     assert partition(cluster).dedupe_refused == {owner_of(bytes(16))}
 
 
-async def test_what_was_remembered_anew_during_a_look_stays(cluster: KotobaCluster) -> None:
+async def test_a_record_rewritten_during_a_sweep_stays(cluster: KotobaCluster) -> None:
     await put(cluster, {dedupe_key(number): entry(OLD) for number in range(ENTRIES)})
     forgetting = asyncio.ensure_future(forget(cluster))
     await asyncio.sleep(0)
@@ -160,7 +160,7 @@ async def test_an_answer_that_comes_while_its_batch_is_forgotten_keeps_the_entry
     assert replica.table(keys.ANSWER) == [(new, entry(now))]
 
 
-def test_a_full_partition_refuses_whoever_has_an_equal_share() -> None:
+def test_a_full_partition_refuses_a_client_that_has_its_equal_share() -> None:
     assert owners_refused({}, 100) == frozenset()
     assert owners_refused({b"a": 99}, 100) == frozenset()
     assert owners_refused({b"a": 100}, 100) == {b"a"}

@@ -175,7 +175,7 @@ def test_the_dead_answer_nobody() -> None:
     in_loop(main)
 
 
-def test_a_caller_who_gives_up_cancels_what_it_asked_for() -> None:
+def test_a_caller_that_gives_up_cancels_its_request() -> None:
     async def main(loop: SimLoop) -> None:
         process = Process("node", loop)
         cancelled = []

@@ -46,7 +46,7 @@ def test_a_verdict_without_a_quorum_is_found(monkeypatch: pytest.MonkeyPatch) ->
     assert_found(5, lambda seed: play_compared(seed, differ_without_a_quorum))
 
 
-def test_who_differs_and_leads_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_divergent_replica_that_leads_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """The diverged replica forgets its state on restart, and the others trust it."""
     monkeypatch.setattr(ConsistencyChecker, "load", lambda self, groups: None)
     monkeypatch.setattr(Raft, "distrust", lambda self: None)
@@ -54,7 +54,7 @@ def test_who_differs_and_leads_again_is_found(monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.mark.slow
-def test_who_passes_over_a_missing_intent_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_skipping_a_missing_intent_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     carry_out = Replica._carry_out
 
     def careless(self: Replica, batch: Batch, transaction: bytes, commit: Timestamp) -> None:

@@ -144,7 +144,7 @@ async def miss_the_first_key(world: World) -> None:
     assert await who(late, SHOP) is not None
 
 
-def test_who_missed_the_first_key_lets_nobody_in_before_it_has_heard_of_it() -> None:
+def test_a_server_that_missed_the_first_key_admits_nobody_until_it_learns_of_it() -> None:
     play(1, miss_the_first_key)
 
 
@@ -158,7 +158,7 @@ def test_a_node_that_believes_what_it_has_on_its_disk_is_found(
     gc.collect()
 
 
-def test_a_node_whose_table_is_being_made_anew_is_not_open_for_it() -> None:
+def test_a_server_whose_table_is_being_rebuilt_is_not_open_meanwhile() -> None:
     """While its meta replica is rebuilt, the server has only the keyless bootstrap state."""
 
     async def scenario(world: World) -> None:
@@ -182,7 +182,7 @@ def test_a_node_whose_table_is_being_made_anew_is_not_open_for_it() -> None:
     play(1, scenario)
 
 
-def test_who_does_not_reach_the_meta_leader_hears_of_the_first_key_from_others() -> None:
+def test_a_server_cut_off_from_the_meta_leader_learns_of_the_first_key_from_others() -> None:
     """The server can still forward writes to its peers, so it must enforce the key."""
 
     async def scenario(world: World) -> None:

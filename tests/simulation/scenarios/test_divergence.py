@@ -35,7 +35,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.timeout(120)]
 
 @pytest.mark.slow
 @pytest.mark.parametrize("what", [a_changed_byte, a_lost_pair, a_surplus_pair])
-def test_a_follower_that_differs_is_quarantined_and_made_anew(what: Damage) -> None:
+def test_a_divergent_follower_is_quarantined_and_rebuilt(what: Damage) -> None:
     async def scenario(world: World) -> None:
         leader, _ = leading(world, GROUP)
         victim = followers(world)[0]
@@ -73,12 +73,12 @@ def test_a_leader_that_differs_hands_over_first(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_who_lacks_what_a_commit_refers_to_serves_nobody_and_is_made_anew() -> None:
+def test_a_replica_that_lacks_the_intent_of_a_commit_serves_nobody_and_is_rebuilt() -> None:
     play_compared(7, lack_an_intent, config=SEVERAL)
 
 
 @pytest.mark.slow
-def test_who_gets_a_new_disk_for_it_is_not_held_to_differ_for_ever() -> None:
+def test_a_server_with_a_new_disk_is_no_longer_considered_divergent() -> None:
     async def scenario(world: World) -> None:
         leader, _ = leading(world, GROUP)
         victim = followers(world)[0]

@@ -175,7 +175,7 @@ def test_each_change_brings_the_entity_as_it_was_then(nodes: int, queue_bytes: i
     play(20, scenario, nodes=nodes, config=replace(SIM_CONFIG, limits=limits))
 
 
-def test_who_follows_a_label_hears_of_what_leaves_it_however_it_does() -> None:
+def test_a_label_subscriber_sees_every_way_of_losing_the_label() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         hub, *things = [await create(world.nodes[0], n=number) for number in range(6)]

@@ -326,7 +326,7 @@ def test_a_single_node_has_all_that_was_written_on_its_pages() -> None:
 
 
 @pytest.mark.slow
-def test_what_is_elsewhere_is_read_at_whoever_is_left_of_its_nodes() -> None:
+def test_a_remote_partition_is_read_at_any_surviving_replica() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         for value in range(12):

@@ -45,7 +45,7 @@ def test_a_move_goes_on_though_its_leader_cannot_reach_the_target(cut_off: int) 
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_a_new_address_outlasts_a_power_cut_of_who_heard_it(seed: int) -> None:
+def test_a_learned_address_survives_a_power_cut(seed: int) -> None:
     async def scenario(world: World) -> None:
         await settle(world, 3)
         witness, moved, other = world.nodes

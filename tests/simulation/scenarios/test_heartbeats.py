@@ -197,7 +197,7 @@ def test_beats_may_be_lost() -> None:
 
 
 @pytest.mark.slow
-def test_who_sends_no_beats_is_told_what_is_closed_and_follows_heartbeats() -> None:
+def test_without_coalesced_heartbeats_plain_ones_carry_the_closed_timestamp() -> None:
     """Simulates an older release without coalesced heartbeats, as during a rolling upgrade."""
 
     async def scenario(world: World) -> None:
@@ -228,7 +228,7 @@ def test_a_round_that_is_lost_is_asked_again_though_the_group_is_at_rest() -> No
 
 
 @pytest.mark.slow
-def test_who_is_dead_lags_for_as_long_though_its_groups_sleep_now_and_then() -> None:
+def test_the_lag_of_a_dead_server_grows_although_its_groups_quiesce() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
         leader, _ = leading(world, next(iter(vertices)))

@@ -59,7 +59,7 @@ def test_without_a_majority_it_still_answers() -> None:
 
 
 @pytest.mark.slow
-def test_twins_of_a_unique_index() -> None:
+def test_duplicates_in_a_unique_index_are_reported() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
         first = world.nodes[0]

@@ -29,7 +29,7 @@ async def loads(node: SimNode) -> dict[str, NodeLoad]:
 
 
 @pytest.mark.slow
-def test_who_counts_as_more_nodes_gets_more_replicas() -> None:
+def test_a_server_with_more_weight_gets_more_replicas() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
         node = world.nodes[1]
@@ -78,7 +78,7 @@ def holds(node: SimNode, name: str) -> list[int]:
 
 
 @pytest.mark.slow
-def test_who_cannot_be_replaced_is_not_given_up() -> None:
+def test_an_irreplaceable_server_is_not_declared_lost() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
         await world.nodes[2].crash()

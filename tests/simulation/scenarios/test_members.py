@@ -83,7 +83,7 @@ def test_a_cluster_grows_from_one_node_to_five_and_shrinks_to_three_under_load(
     assert lines[-1] == ARRIVED
 
 
-def test_who_may_not_leave_stays_and_is_told_why() -> None:
+def test_a_server_that_may_not_leave_stays_and_is_told_why() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         one, other, _ = world.nodes
@@ -152,7 +152,7 @@ def test_a_first_node_without_its_disk_does_not_count_the_time_for_which_it_stoo
     play(1, scenario, nodes=1)
 
 
-def test_who_was_removed_while_it_was_off_is_told_so() -> None:
+def test_a_server_removed_while_it_was_off_is_told_so() -> None:
     play(1, sleep_through_its_removal, nodes=1)
 
 
@@ -227,7 +227,7 @@ def applied(node: SimNode) -> list[Member]:
     return [*node.cluster.node.members.applied]
 
 
-def test_who_writes_at_a_node_that_is_removed_is_not_kept_waiting() -> None:
+def test_a_write_at_a_server_that_is_removed_does_not_hang() -> None:
     """Its clients can fail over to another server only after they get a response."""
 
     async def scenario(world: World) -> None:
@@ -252,7 +252,7 @@ def test_who_writes_at_a_node_that_is_removed_is_not_kept_waiting() -> None:
     play(1, scenario, nodes=4)
 
 
-def test_who_is_stopped_while_it_hears_of_its_removal_stops_whole() -> None:
+def test_a_server_stopped_while_it_learns_of_its_removal_stops_cleanly() -> None:
     """Simulates a script that removes a server, waits for the removal, and stops the process."""
 
     async def scenario(world: World) -> None:

@@ -62,11 +62,11 @@ def test_a_replica_moves_and_nothing_of_it_stays_behind() -> None:
     play(1, scenario, nodes=5)
 
 
-def test_who_comes_back_is_another_replica() -> None:
+def test_a_returning_replica_has_a_new_id() -> None:
     play(2, leave_and_come_back, nodes=5)
 
 
-def test_nothing_is_placed_at_who_was_just_asked_to_leave() -> None:
+def test_nothing_is_placed_on_a_server_that_was_just_asked_to_leave() -> None:
     """Otherwise the empty server would be removed before it receives the replica."""
 
     async def scenario(world: World) -> None:
@@ -91,7 +91,7 @@ def test_nothing_is_placed_at_who_was_just_asked_to_leave() -> None:
     play(1, scenario, nodes=5)
 
 
-def test_a_replica_that_moved_here_stays_while_the_partition_table_is_made_anew() -> None:
+def test_a_moved_replica_stays_while_the_partition_table_is_rebuilt() -> None:
     """A crash during the rebuild leaves the bootstrap table, which places the replica elsewhere."""
 
     async def scenario(world: World) -> None:

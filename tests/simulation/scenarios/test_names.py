@@ -20,11 +20,11 @@ def test_nobody_answers_to_the_name_of_another() -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_who_finds_its_name_taken_gets_another_once(seed: int) -> None:
+def test_a_creation_whose_cid_is_taken_gets_another_once(seed: int) -> None:
     play(seed, create_under_taken_names)
 
 
-def test_who_finds_no_free_name_may_try_again() -> None:
+def test_a_creation_without_a_free_cid_may_be_retried() -> None:
     play(1, create_until_no_name_is_free)
 
 

@@ -128,7 +128,7 @@ def test_a_node_that_a_voter_has_left_vouches_for_nobody() -> None:
 
 
 @pytest.mark.slow
-def test_who_reaches_all_of_a_partition_reads_though_they_do_not_reach_each_other() -> None:
+def test_a_server_that_reaches_all_replicas_reads_although_they_are_partitioned() -> None:
     async def scenario(world: World) -> None:
         ((group, vertex),) = (await at_home(world)).items()
         leader, _ = leading(world, group)

@@ -53,7 +53,7 @@ def test_a_leader_that_stood_still_is_not_believed() -> None:
     play(1, scenario)
 
 
-def test_believing_whoever_says_that_it_leads_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_trusting_any_claim_of_leadership_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(world: World) -> None:
         assert await read_at_a_leader_that_stood_still(world) == [0]
 
@@ -176,7 +176,7 @@ def test_an_answer_that_cannot_be_read_counts_as_none(method: str) -> None:
     play(1, scenario)
 
 
-def test_who_waits_for_a_held_answer_of_a_node_that_stops_is_told_at_once() -> None:
+def test_a_held_response_fails_at_once_when_its_server_stops() -> None:
     async def scenario(world: World) -> None:
         group, vertex = next(iter((await at_home(world)).items()))
         leader, replica = leading(world, group)

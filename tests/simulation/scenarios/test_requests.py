@@ -79,7 +79,7 @@ def test_an_answer_to_a_process_that_is_gone_is_not_taken_for_another_one() -> N
     play(1, scenario)
 
 
-def test_whoever_looks_for_a_leader_among_nodes_that_stand_still_gives_up_in_time() -> None:
+def test_the_search_for_a_leader_among_suspended_servers_times_out() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         members = table_of(world.nodes[0], 1).nodes

@@ -45,7 +45,7 @@ Schedule = Callable[[World], Coroutine[Any, Any, None]]
         *(pytest.param(seed, 3 + seed % 2 * 2, marks=pytest.mark.slow) for seed in (1, 2)),
     ],
 )
-def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: int) -> None:
+def test_a_restore_survives_a_crash_of_any_server_at_any_step(seed: int, nodes: int) -> None:
     play(seed, restoring.crash_at_each_step, nodes=nodes)
 
 
@@ -92,7 +92,7 @@ def test_a_snapshot_has_what_was_gathered() -> None:
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))]
 )
-def test_tables_go_on_behind_the_last_whoever_leads(
+def test_sst_files_continue_after_the_last_one_under_any_leader(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(external_sort, "CHUNK_BYTES_MAX", 200)
@@ -215,7 +215,7 @@ def test_a_manifest_does_not_fill_the_log_of_the_meta_group() -> None:
     play(0, scenario, nodes=1)
 
 
-def test_a_unique_index_with_twins_is_conflicted_as_it_was() -> None:
+def test_a_unique_index_with_duplicates_is_restored_as_conflicted() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         node = world.nodes[0]

@@ -41,7 +41,7 @@ class ReadEntities:
         )
 
 
-def test_each_node_reads_its_own_replica_for_who_asks_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_server_serves_reads_from_its_own_replica(monkeypatch: pytest.MonkeyPatch) -> None:
     read = ReadEntities(monkeypatch)
 
     async def scenario(world: World) -> None:

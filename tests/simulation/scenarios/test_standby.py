@@ -190,7 +190,7 @@ def test_keys_and_the_answers_of_batches_follow() -> None:
 
 
 @pytest.mark.slow
-def test_who_cannot_follow_is_told_why_and_stays_as_it_is() -> None:
+def test_a_cluster_that_cannot_become_a_standby_is_told_why_and_stays_unchanged() -> None:
     async def scenario(world: World) -> None:
         pair = Pair(world)
         other = world.beside("other", replace(SIM_CONFIG, partition_count=2))

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.simulation
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
-def test_twins_are_told_apart_before_an_index_is_ready(seed: int) -> None:
+def test_duplicates_must_be_resolved_before_an_index_is_ready(seed: int) -> None:
     play(seed, tell_twins_apart)
 
 

@@ -37,7 +37,7 @@ def test_nodes_are_updated_one_after_the_other() -> None:
     play(1, scenario)
 
 
-def test_who_skips_a_version_is_told_so() -> None:
+def test_skipping_a_version_is_refused() -> None:
     async def scenario(world: World) -> None:
         await at_home(world)
         node = world.nodes[0]

@@ -50,7 +50,7 @@ async def test_a_subscription_begins_where_the_others_are(bus: EventBus) -> None
     assert await events_of(second) == [resolved(12), change(13)]
 
 
-async def test_who_catches_up_gets_nothing_twice_and_misses_nothing() -> None:
+async def test_catching_up_neither_repeats_nor_misses_a_change() -> None:
     bus = EventBus(10, BYTES)
     bus.subscribe()
     bus.resolved = 10
@@ -92,7 +92,7 @@ async def test_resolved_goes_along_with_changes_only(bus: EventBus) -> None:
     assert bus.change_listeners == 0
 
 
-async def test_who_follows_a_label_hears_of_what_leaves_it(bus: EventBus) -> None:
+async def test_a_label_subscriber_sees_nodes_lose_the_label(bus: EventBus) -> None:
     follower = bus.subscribe({"Change"}, labels={"Person"})
     leaves = replace(change(1, label="Robot"), lost_labels=("Person",))
     for event in (leaves, change(2, label="Robot")):
@@ -125,7 +125,7 @@ async def test_catching_up_waits_for_the_reader_and_passes_what_is_larger_than_a
     assert late.open
 
 
-async def test_what_is_too_much_to_be_published_is_caught_up_by_everybody_who_listens() -> None:
+async def test_all_subscribers_catch_up_on_what_is_too_large_to_publish() -> None:
     bus = EventBus(10, BYTES)
     live, ahead, other = bus.subscribe(), bus.subscribe(since=30), bus.subscribe({"NodeFailed"})
     bus.resolved = 10
@@ -145,7 +145,7 @@ async def test_what_is_too_much_to_be_published_is_caught_up_by_everybody_who_li
     assert await events_of(ahead) == await events_of(other) == []
 
 
-async def test_who_joined_ahead_of_the_others_falls_behind_to_where_it_was() -> None:
+async def test_a_subscriber_that_joined_ahead_falls_back_to_its_own_position() -> None:
     bus = EventBus(10, BYTES)
     bus.subscribe()
     bus.resolved = 10
@@ -189,7 +189,7 @@ async def test_a_queue_counts_bytes_too() -> None:
         await anext(slow)
 
 
-async def test_who_catches_up_waits_for_room_in_bytes_too() -> None:
+async def test_catching_up_also_respects_the_byte_limit() -> None:
     bus = EventBus(100, BYTES)
     late = bus.subscribe(since=5)
     late.catch_up([change(n, label="x" * 2_000) for n in (6, 7, 8)])

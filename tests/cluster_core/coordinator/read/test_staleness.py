@@ -74,7 +74,7 @@ def test_an_answer_that_was_overtaken_changes_nothing() -> None:
     assert (node.staleness_bound.of(10), node.staleness_bound.of(20)) == (None, 0)
 
 
-def test_who_answers_a_later_question_answers_all_before_it() -> None:
+def test_a_response_to_a_later_request_answers_all_earlier_ones() -> None:
     """It said at a later time how far its clock was, so nothing is taken for younger."""
     node = Node(size=4, quorum=2)
     early = node.ask()

@@ -83,7 +83,7 @@ def created(results: list[OperationResult | KotobaError]) -> Counter[bool]:
     return Counter(one.created for one in results if isinstance(one, OperationResult))
 
 
-async def test_whoever_merges_at_the_same_time_there_is_one(cluster: KotobaCluster) -> None:
+async def test_concurrent_merges_create_one_node(cluster: KotobaCluster) -> None:
     results = await asyncio.gather(
         *(cluster.execute_operation(merge("ann", turn=turn)) for turn in range(30))
     )
@@ -180,7 +180,7 @@ async def test_another_index_refuses_a_merge(cluster: KotobaCluster) -> None:
 
 
 @pytest.mark.slow
-async def test_twins_are_named_until_they_differ(cluster: KotobaCluster) -> None:
+async def test_duplicates_are_reported_until_they_differ(cluster: KotobaCluster) -> None:
     twins = [
         (await cluster.execute_operation(CreateNode(("Car",), {"plate": "ZH 1"}))).digest
         for _ in range(2)
@@ -229,7 +229,7 @@ def renaming(old: str, new: str) -> FindingOperation:
 
 
 @pytest.mark.parametrize("before", [deletion("ann"), renaming("ann", "bob")])
-async def test_a_merge_makes_anew_what_the_transaction_takes_away(
+async def test_a_merge_recreates_what_the_transaction_removes(
     cluster: KotobaCluster, before: FindingOperation
 ) -> None:
     old = await cluster.execute_operation(merge("ann"))
@@ -253,7 +253,7 @@ async def test_keys_find_what_the_transaction_creates(cluster: KotobaCluster) ->
 
 
 @pytest.mark.slow
-async def test_a_node_that_was_merged_may_be_renamed_and_merged_anew(
+async def test_a_merged_node_may_be_renamed_and_merged_again(
     cluster: KotobaCluster,
 ) -> None:
     done = await cluster.execute_transaction(
@@ -366,7 +366,7 @@ async def test_others_get_their_turns_while_many_are_merged(cluster: KotobaClust
 
 
 @pytest.mark.slow
-async def test_who_was_led_by_a_key_that_passes_on_looks_again(cluster: KotobaCluster) -> None:
+async def test_a_lookup_is_repeated_when_its_key_changes_owner(cluster: KotobaCluster) -> None:
     """The nodes swap their keys all the time; each of the updates finds one of them."""
     await cluster.execute_transaction([FindingOperation(merge(email)) for email in ("ann", "bob")])
     updates = [FindingOperation(UpdateNode(b"", {"n": n}), {"cid": by("ann")}) for n in range(30)]
@@ -378,7 +378,7 @@ async def test_who_was_led_by_a_key_that_passes_on_looks_again(cluster: KotobaCl
     assert len(updating.result()) == len(updates)
 
 
-async def test_a_merge_finds_who_takes_the_key_in_the_same_transaction(
+async def test_a_merge_finds_the_node_that_takes_the_key_in_the_same_transaction(
     cluster: KotobaCluster,
 ) -> None:
     ann = await cluster.execute_operation(merge("ann"))
@@ -522,7 +522,7 @@ async def test_equal_numbers_are_one_key_of_an_edge(cluster: KotobaCluster) -> N
     assert (await cluster.execute_operation(wrote(part=1.0))).digest == done.results[0].digest
 
 
-async def test_a_merged_edge_may_be_deleted_and_merged_anew(cluster: KotobaCluster) -> None:
+async def test_a_merged_edge_may_be_deleted_and_merged_again(cluster: KotobaCluster) -> None:
     await cluster.execute_operation(merge("ann"))
     old = await cluster.execute_operation(wrote())
     done = await cluster.execute_transaction(

@@ -53,7 +53,7 @@ def test_members_and_tables_are_those_of_the_founding_and_all_else_goes_along() 
     }
 
 
-def test_an_index_is_looked_at_anew() -> None:
+def test_an_index_is_checked_again() -> None:
     """A partition that begins empty lacks it."""
     assert carried([index(1, READY)], [index(1, READY), index(1, BUILDING)]) == {1: BUILDING}
 
@@ -78,7 +78,7 @@ def test_no_index_gets_an_id_that_a_partition_remembers() -> None:
     assert after[keys.state(META_GROUP, LAST_INDEX_STATE)] == (7).to_bytes(4, "big")
 
 
-def test_a_unique_index_is_built_anew_under_another_id() -> None:
+def test_a_unique_index_is_rebuilt_under_another_id() -> None:
     """Partitions may have gone back to different moments: some vertex may lack its key."""
     unique = msgspec.structs.replace(index(2, READY), unique=("age",))
     assert carried([index(1, READY), unique], [index(5, GONE, "x")]) == {

@@ -105,7 +105,7 @@ async def test_a_witness_that_is_alone_votes() -> None:
     assert {fate.node for fate in made.partitions[1:]} == {"node1"}
 
 
-async def test_who_is_no_survivor_of_one_cluster_is_refused() -> None:
+async def test_survivors_of_different_clusters_are_refused() -> None:
     one, two, *_ = await found("node1", "node2", "node3", "node4", "node5")
     (stranger,) = await found("node9")
     remains = await inspected(one, two, stranger)
@@ -121,7 +121,7 @@ async def test_who_is_no_survivor_of_one_cluster_is_refused() -> None:
             plan(given)
 
 
-async def test_who_was_removed_is_refused() -> None:
+async def test_a_removed_server_is_refused() -> None:
     (remains,) = await inspected((await found("node1", "node2", "node3"))[0])
     members = remains.known.members.remove(["node1"])
     known = msgspec.structs.replace(remains.known, members=members)

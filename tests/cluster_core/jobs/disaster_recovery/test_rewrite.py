@@ -44,7 +44,7 @@ async def test_a_node_goes_on_alone_and_takes_writes() -> None:
     await node.stop()
 
 
-async def test_who_has_seen_what_may_be_lost_begins_anew() -> None:
+async def test_a_client_that_has_seen_lost_history_must_start_again() -> None:
     one, *_ = await found("node1", "node2", "node3")
     one.write(1, 1, at=50)
     one.write(2, 1, at=60)

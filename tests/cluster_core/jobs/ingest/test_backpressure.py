@@ -7,7 +7,7 @@ import asyncio
 from cluster_core.jobs.ingest.backpressure import ByteBudget
 
 
-async def test_who_learns_his_size_late_is_the_only_one_beyond_the_bound() -> None:
+async def test_only_a_request_of_late_known_size_may_exceed_the_bound() -> None:
     allowance, under_way, most = ByteBudget(10), [], 0
 
     async def work(size: int) -> None:

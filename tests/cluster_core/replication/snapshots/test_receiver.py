@@ -145,7 +145,7 @@ def test_chunks_are_taken_in_order_and_each_may_come_twice() -> None:
         (chunk(0), Conflict),
     ],
 )
-def test_who_is_refused(request_: Request, error: type[KotobaError]) -> None:
+def test_invalid_senders_are_refused(request_: Request, error: type[KotobaError]) -> None:
     """Another cluster, a stranger, the wrong replica, an old leader, one whose term is not
     followed, an unknown transfer."""
 
@@ -156,7 +156,7 @@ def test_who_is_refused(request_: Request, error: type[KotobaError]) -> None:
     run(scenario())
 
 
-def test_a_sender_is_who_its_certificate_names() -> None:
+def test_a_sender_must_match_its_certificate() -> None:
     """Else any member, or one that was removed, could replace what others hold."""
 
     async def scenario() -> None:
@@ -200,7 +200,7 @@ def test_a_damaged_chunk_is_refused_and_comes_again() -> None:
     run(scenario())
 
 
-def test_who_has_everything_says_so() -> None:
+def test_an_up_to_date_receiver_says_so() -> None:
     async def scenario() -> None:
         here = Here()
         here.host.replicas[1].raft.commit = 9

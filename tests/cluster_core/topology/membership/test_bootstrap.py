@@ -267,7 +267,7 @@ def test_founders_may_count_as_different_numbers_of_nodes() -> None:
     assert nodes.founded["a"] == nodes.founded["b"]
 
 
-def test_who_is_empty_joins_the_cluster_of_its_peers() -> None:
+def test_an_empty_server_joins_the_cluster_of_its_peers() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "ababab":
         nodes.turn(name)
@@ -284,11 +284,11 @@ def test_a_wiped_disk_is_not_taken_for_the_one_the_cluster_knows() -> None:
     assert wiped.next() == Join(("a:1",))  # as a stranger: the members know that the name is taken
 
 
-def test_who_would_not_understand_the_members_does_not_join_them() -> None:
+def test_a_server_with_an_incompatible_protocol_does_not_join() -> None:
     meet_a_later_version(1)
 
 
-def test_who_has_agreed_to_found_a_cluster_joins_none() -> None:
+def test_a_server_that_has_proposed_a_cluster_joins_none() -> None:
     """The others may yet found it."""
     nodes = Nodes({"a": "b", "b": "a", "c": "d", "d": "c"})
     for name in "ababab":

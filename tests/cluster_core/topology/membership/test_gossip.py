@@ -267,7 +267,7 @@ def test_a_broken_link_between_two_zones_fails_nobody() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_neither_is_one_who_does_not_hear_another_that_hears_it(seed: int) -> None:
+def test_a_one_way_link_failure_accuses_nobody_either(seed: int) -> None:
     network = Network(6, seed)
     names = sorted(network.nodes)
     for name in names:
@@ -276,7 +276,7 @@ def test_neither_is_one_who_does_not_hear_another_that_hears_it(seed: int) -> No
     assert network.taken_for("suspected") == set()
 
 
-def test_who_hears_nobody_accuses_all_and_is_believed_by_none() -> None:
+def test_an_isolated_server_accuses_all_and_is_believed_by_none() -> None:
     network = Network(5)
     network.run(2)
     network.cut(sorted(network.nodes), [A])
@@ -288,7 +288,7 @@ def test_who_hears_nobody_accuses_all_and_is_believed_by_none() -> None:
     assert {network.nodes[A].gossip.state(node) for node in (B, C, D, E)} == {"active"}
 
 
-def test_who_gets_no_answer_leaves_the_others_time_to_connect_anew() -> None:
+def test_a_server_without_responses_gives_the_others_time_to_reconnect() -> None:
     """It has been stopped, and they have given up on it."""
     node = Network(3).nodes[A]
     for peer in (B, C):
@@ -352,7 +352,7 @@ def test_only_the_accused_raises_its_incarnation_above_that_of_the_accusation() 
     assert accused.step(B, Message((Claim(A, 9),)), 0.0).messages == []
 
 
-def test_who_hears_the_accused_tells_it_and_believes_nothing() -> None:
+def test_a_server_that_hears_the_accused_tells_it_and_ignores_the_accusation() -> None:
     network = Network(3)
     accusation = Message((Claim(A, 0, "failed"),))
     assert network.nodes[B].gossip.step(C, accusation, 0.0).messages == [(A, accusation)]
@@ -360,7 +360,7 @@ def test_who_hears_the_accused_tells_it_and_believes_nothing() -> None:
     assert network.opinions(A) == {"active"}
 
 
-def test_who_says_what_is_refuted_is_told_so() -> None:
+def test_a_refuted_claim_is_answered_with_the_refutation() -> None:
     network = Network(4)
     gossip = network.nodes[B].gossip
     gossip.step(A, Message((Claim(A, 2),)), 0.0)
@@ -371,7 +371,7 @@ def test_who_says_what_is_refuted_is_told_so() -> None:
 # Members.
 
 
-def test_who_joins_is_told_who_is_gone() -> None:
+def test_a_joining_server_learns_which_members_are_gone() -> None:
     network = Network(5)
     network.crash(A)
     network.run(7)

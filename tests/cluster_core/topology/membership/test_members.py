@@ -37,7 +37,7 @@ def test_a_store_that_asks_again_is_the_member_that_it_was() -> None:
     assert joined.admit(profile("d"), heard=()) is joined
 
 
-def test_a_name_belongs_to_whoever_has_it_until_that_one_is_lost() -> None:
+def test_a_name_stays_taken_until_its_server_is_lost() -> None:
     with pytest.raises(AlreadyExists, match="`kotoba members remove b --force`"):
         FOUNDED.admit(profile("b", disk=2), heard=())
     again = FOUNDED.lose("b").admit(profile("b", disk=2), heard=())
@@ -55,7 +55,7 @@ def test_a_disk_that_was_emptied_before_it_arrived_gives_its_name_back() -> None
         joined.admit(profile("d", disk=2), heard=["d"])
 
 
-def test_who_was_removed_stays_out_with_that_disk() -> None:
+def test_a_removed_server_cannot_return_with_the_same_disk() -> None:
     left = FOUNDED.remove(["c"])
     with pytest.raises(Refused, match="start it with an empty data folder"):
         left.admit(profile("c"), heard=())
@@ -71,7 +71,7 @@ def test_somebody_always_stays() -> None:
         FOUNDED.lose("a").lose("b").lose("c")
 
 
-def test_who_never_came_does_not_serve_when_it_is_let_go() -> None:
+def test_a_server_that_never_arrived_does_not_serve_once_removed() -> None:
     assert states(FOUNDED.admit(profile("d"), heard=()).lose("d"))["d"] == "removed"
 
 

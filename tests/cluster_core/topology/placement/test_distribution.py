@@ -27,7 +27,7 @@ def test_where_all_count_alike_it_is_the_variance_of_the_counts() -> None:
     assert stats(counting(a=100, b=100), ["a"], ["a"], factor=1).variance == 1.0
 
 
-def test_who_counts_as_two_should_have_twice_as_much() -> None:
+def test_twice_the_weight_means_twice_the_share() -> None:
     assert stats(counting(a=200, b=100), ["a"], ["a"], ["b"], factor=1).variance == 0.0
     assert stats(counting(a=100, b=200), ["a"], ["a"], ["b"], factor=1).variance == 1.0
 
@@ -38,7 +38,7 @@ def test_nobody_should_have_more_than_one_replica_of_a_partition() -> None:
     assert (found.variance, found.leads_variance) == (0.0, 0.0)
 
 
-def test_only_who_is_to_have_shares_is_counted() -> None:
+def test_only_servers_that_should_have_a_share_are_counted() -> None:
     holders = [
         *counting(a=100, b=100),
         Holder(node="c", standing="draining"),

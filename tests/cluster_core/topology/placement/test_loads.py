@@ -39,13 +39,13 @@ def test_small_numbers_are_rounded_away_from_the_share() -> None:
     assert (loads.most("a"), loads.least("a")) == (2, 1)
 
 
-def test_nobody_gives_to_who_may_take_nothing() -> None:
+def test_nothing_moves_to_a_server_that_may_take_nothing() -> None:
     loads = loads_of(a=12, b=1, c=2)
     assert next_hop(loads, "ac", to_all) == Hop("a", "c")
     assert next_hop(loads, "", to_all) is None
 
 
-def test_who_is_too_full_for_its_share_gives_although_others_have_more() -> None:
+def test_a_server_too_full_for_its_share_gives_although_others_have_more() -> None:
     loads = Loads({"big": 20, "small": 10}, {"big": 0.8, "small": 0.2})
     assert next_hop(loads, ["big", "small"], to_all) == Hop("small", "big")
 

@@ -65,14 +65,14 @@ def test_with_one_replica_there_is_no_second() -> None:
     assert only(cluster).nodes == ["node1"]
 
 
-def test_an_even_number_of_replicas_is_had_by_who_asks_for_it() -> None:
+def test_an_even_replication_factor_is_honored() -> None:
     cluster = alone(5, factor=4)
     cluster.rest()
     assert len(only(cluster).voters) == 4
 
 
 @pytest.mark.parametrize("standing", ["silent", "lost", "draining"])
-def test_who_leaves_keeps_its_place_until_there_is_another_for_it(standing: str) -> None:
+def test_a_leaving_server_keeps_its_replica_until_there_is_a_replacement(standing: str) -> None:
     cluster = alone(3)
     before = only(cluster).voter_nodes
     cluster.turn(standing, "node2")  # type: ignore[arg-type]
