@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 from pathlib import Path
 
@@ -24,6 +25,9 @@ async def folder(tmp_path: Path) -> Path:
     await node.ready()
     people = await execute(node, [CreateNode(("Person",), {"name": name}) for name in "abc"])
     await execute(node, [CreateEdge("FOLLOWS", one, people[0]) for one in people[1:]])
+    # An edge between partitions is acknowledged before its intents are resolved.
+    while any(replica.intents for replica in node.node.host.replicas.values()):  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
     await node.stop()
     return tmp_path / "node1"
 
