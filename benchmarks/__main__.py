@@ -23,8 +23,8 @@ _QUICK = Plan(seconds=2, rounds=1, connections=(1, 64), batch_connections=(16,),
 
 
 def main(
-    seconds: Annotated[float | None, typer.Option(help="Length of each load.  [5]")] = None,
-    rounds: Annotated[int | None, typer.Option(help="How often all is measured.  [3]")] = None,
+    seconds: Annotated[float | None, typer.Option(help="Duration of each workload.  [5]")] = None,
+    rounds: Annotated[int | None, typer.Option(help="Number of rounds.  [3]")] = None,
     kills: Annotated[int | None, typer.Option(help="Leaders killed in each round.  [2]")] = None,
     quick: Annotated[bool, typer.Option(help="A first impression in a minute.")] = False,
     etcd: Annotated[bool, typer.Option(help="Measure etcd as well.")] = True,

@@ -83,8 +83,10 @@ def _counts(cluster: LocalCluster) -> dict[str, Any]:
 def main(
     entities: Annotated[int, typer.Option(min=5, help="A fifth of them vertices.")] = 1_000_000,
     partitions: Annotated[int, typer.Option(min=1, max=512)] = 64,
-    share: Annotated[float, typer.Option(min=0.01, max=1, help="Of a core, on each node.")] = 0.2,
-    connections: Annotated[int, typer.Option(min=1, help="Of those who write.")] = 6,
+    share: Annotated[
+        float, typer.Option(min=0.01, max=1, help="Share of a core on each server.")
+    ] = 0.2,
+    connections: Annotated[int, typer.Option(min=1, help="Number of writers.")] = 6,
     s3: Annotated[bool, typer.Option(help="Also to moto's server.")] = True,
     restore: Annotated[bool, typer.Option(help="Also restore the last one.")] = True,
 ) -> None:

@@ -114,7 +114,7 @@ async def _read_answer(reader: asyncio.StreamReader) -> int:
     lines = head.lower().split(b"\r\n")
     length = next((line[15:] for line in lines if line.startswith(b"content-length:")), None)
     if length is None:
-        raise ValueError("an answer without a length")
+        raise ValueError("a response without a length")
     await reader.readexactly(int(length))
     return int(lines[0].split(b" ", 2)[1])
 

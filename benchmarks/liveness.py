@@ -24,10 +24,10 @@ __all__ = ["kill_lines", "load_lines"]
 
 
 def main(
-    kills: Annotated[int, typer.Option(min=0, help="How many nodes are killed.")] = 20,
-    rolling: Annotated[bool, typer.Option(help="Restart all nodes in turn under load.")] = True,
+    kills: Annotated[int, typer.Option(min=0, help="How many servers are killed.")] = 20,
+    rolling: Annotated[bool, typer.Option(help="Restart all servers in turn under load.")] = True,
     turnover: Annotated[
-        bool, typer.Option(help="Grow from one node to five under load, and shrink to three.")
+        bool, typer.Option(help="Grow from one server to five under load, and shrink to three.")
     ] = True,
     json: Annotated[Path | None, typer.Option(help="Write all samples to this file.")] = None,
 ) -> None:
@@ -40,11 +40,11 @@ def main(
     if rolling:
         restarted = measure_rolling(say)
         document["rolling"] = asdict(restarted)
-        print("\n".join(load_lines("rolling restart of three nodes", restarted)))
+        print("\n".join(load_lines("rolling restart of three servers", restarted)))
     if turnover:
         turned = measure_turnover(say)
         document["turnover"] = asdict(turned)
-        print("\n".join(load_lines("one node grows to five, and shrinks to three,", turned)))
+        print("\n".join(load_lines("one server grows to five, and shrinks to three,", turned)))
     if json is not None:
         json.write_bytes(orjson.dumps(document, option=orjson.OPT_INDENT_2))
 
@@ -56,13 +56,13 @@ def kill_lines(kills: Sequence[Kill]) -> list[str]:
     in_one = of_led[1] / max(1, of_led.total())
     rows: tuple[tuple[str, Callable[[Kill], float | None]], ...] = (
         ("next write acknowledged", lambda kill: kill.failover.first),
-        ("first to what the dead led", lambda kill: kill.failover.first_orphaned),
-        ("all that the dead led", lambda kill: kill.failover.all_orphaned),
+        ("first affected partition", lambda kill: kill.failover.first_orphaned),
+        ("all affected partitions", lambda kill: kill.failover.all_orphaned),
     )
     return [
-        f"{len(kills)} x kill -9 of a node, ms until:",
+        f"{len(kills)} x kill -9 of a server, ms until:",
         *(f"  {title:28}{_spread([of(kill) for kill in kills])}" for title, of in rows),
-        f"elections of a partition that the dead node led: one in {in_one:.1%}, at most "
+        f"elections of a partition that the dead server led: one in {in_one:.1%}, at most "
         f"{max(of_led, default=0)}; of any other at most {max(of_others, default=0)}",
     ]
 
@@ -80,8 +80,7 @@ def load_lines(what: str, rolling: Rolling) -> list[str]:
     return [
         f"{what} under {rolling.load_per_second:,.0f} writes/s, half of "
         f"{rolling.peak_per_second:,.0f}:",
-        f"  {rolling.acknowledged:,} acknowledged, {rolling.retried} asked twice, "
-        f"{rolling.lost} lost",
+        f"  {rolling.acknowledged:,} acknowledged, {rolling.retried} retried, {rolling.lost} lost",
         f"  longest time without an acknowledged write {rolling.longest_gap * 1000:,.0f} ms "
         f"({rolling.gap_at}); slowest request {rolling.slowest * 1000:,.0f} ms",
         *(f"  {why}: {count}" for why, count in rolling.reasons.items()),

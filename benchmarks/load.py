@@ -125,5 +125,5 @@ def parse_generator(output: str) -> Measured:
             case ["@latency", latency, times]:
                 measured.latencies[int(latency)] += int(times)
     if not found:
-        raise ValueError(f"this is no output of a load generator: {output[:200]!r}")
+        raise ValueError(f"unexpected output of the load generator: {output[:200]!r}")
     return measured

@@ -20,10 +20,12 @@ from benchmarks.systems import Kotoba, System
 
 
 def main(
-    processes: Annotated[int, typer.Option(min=2, help="To compare with one.")] = 2,
-    machines: Annotated[int, typer.Option(min=1, help="Played by this one.")] = 1,
-    seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 4,
-    rounds: Annotated[int, typer.Option(min=1, help="How often all is measured.")] = 3,
+    processes: Annotated[
+        int, typer.Option(min=2, help="Processes per machine, compared with one.")
+    ] = 2,
+    machines: Annotated[int, typer.Option(min=1, help="Machines to simulate on this one.")] = 1,
+    seconds: Annotated[int, typer.Option(min=1, help="Duration of each workload.")] = 4,
+    rounds: Annotated[int, typer.Option(min=1, help="Number of rounds.")] = 3,
 ) -> None:
     """Measure machines with one process each, and with several."""
     plan = Plan(seconds, rounds, connections=(128,), batch_connections=(32,), kills=0)

@@ -85,9 +85,9 @@ def _ratio(ours: Sequence[Sample], theirs: Sequence[Sample]) -> str:
 
 
 _FAILOVER_ROWS: Final[tuple[tuple[str, Callable[[Failover], float | None]], ...]] = (
-    ("first write at all", lambda failover: failover.first),
-    ("first to what the dead led", lambda failover: failover.first_orphaned),
-    ("all that the dead led", lambda failover: failover.all_orphaned),
+    ("first write anywhere", lambda failover: failover.first),
+    ("first affected partition", lambda failover: failover.first_orphaned),
+    ("all affected partitions", lambda failover: failover.all_orphaned),
 )
 
 
@@ -121,21 +121,22 @@ def _notes(results: dict[str, Series], plan: Plan, etcd: str | None) -> list[str
         "",
         f"Medians of {plan.rounds} round(s) of {plan.seconds:g} s, a fresh cluster in each; load "
         f"from {generator_name()}.",
-        f"Nodes and load share {os.cpu_count()} cores and one disk: compare, do not extrapolate.",
+        f"Servers and load generator share {os.cpu_count()} cores and one disk: compare, do not "
+        "extrapolate.",
         "Writes are synced by a majority before they are acknowledged, about 200 bytes each; reads "
         "are linearizable.",
     ]
     if "etcd" in results:
         notes += [
             f"etcd {etcd} is driven through its JSON gateway at its leader, its best case; kotoba "
-            "at all nodes, which forward to the leaders of 64 partitions.",
-            "They are not the same thing: a put of etcd replaces a value under a key; a write of "
+            "at all servers, which forward to the leaders of 64 partitions.",
+            "The work differs: a put in etcd replaces a value under a key; a write of "
             "kotoba makes a content-addressed, indexed, versioned node of a graph.",
-            "Failover: clients at the other two nodes, 0.25 s a try. etcd has one leader for all; "
-            "kotoba has one for each partition.",
+            "Failover: clients at the other two servers, 0.25 s per try. etcd has one leader for "
+            "all; kotoba has one for each partition.",
         ]
     else:
-        notes.append("No etcd beside it: there is no etcd binary here, or it was not wanted.")
+        notes.append("etcd was not measured: it is not installed, or was not requested.")
     return notes
 
 
@@ -147,8 +148,8 @@ def _errors(results: dict[str, Series]) -> list[str]:
             broken = sum(sample.broken for sample in samples)
             if refused or broken:
                 lines.append(
-                    f"{name}, {kind} with {connections} connections: {refused:,} answers were "
-                    f"errors (not counted above), {broken:,} requests had no answer"
+                    f"{name}, {kind} with {connections} connections: {refused:,} responses were "
+                    f"errors (not counted above), {broken:,} requests had no response"
                 )
     return lines
 

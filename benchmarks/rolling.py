@@ -87,7 +87,7 @@ class _Client:
             async with asyncio.timeout(_ATTEMPT_S):
                 status, body = await self._post(key)
         except TimeoutError:
-            return "no answer in time"
+            return "no response in time"
         except (OSError, asyncio.IncompleteReadError) as error:
             return type(error).__name__
         return "" if status in (200, 201) else f"{status} {_reason(body)}"

@@ -85,14 +85,14 @@ class Costs:
 
 def measure_idle(seconds: float, say: Callable[[str], None]) -> Idle:
     with LocalCluster(3) as cluster:
-        say("three nodes start")
+        say("three servers start")
         cluster.wait_ready(_READY_S)
         time.sleep(_BOOTSTRAP_S)
-        say(f"three nodes, idle for {seconds:g} s")
+        say(f"three servers, idle for {seconds:g} s")
         all_there = core_percent(cluster, seconds)
         cluster.kill("node3")
         time.sleep(_SETTLE_S)
-        say(f"two nodes and a dead one, idle for {seconds:g} s")
+        say(f"two servers and a dead one, idle for {seconds:g} s")
         return Idle(all_there, core_percent(cluster, seconds))
 
 
@@ -196,18 +196,18 @@ async def _frames_of(world: World, request: Callable[[SimNode], Awaitable[None]]
 
 def idle_lines(idle: Idle) -> list[str]:
     return [
-        f"an idle node of three takes {mean(idle.all_there):.1f} % of a core, "
+        f"an idle server of three takes {mean(idle.all_there):.1f} % of a core, "
         f"and {mean(idle.one_dead):.1f} % while another one is dead"
     ]
 
 
 def simulated_lines(costs: list[Costs]) -> list[str]:
     rows = [
-        f"{one.nodes:5}  {one.idle_frames:8.0f}  {one.idle_kb:6.1f}  {one.idle_cpu:5.1f}"
+        f"{one.nodes:7}  {one.idle_frames:8.0f}  {one.idle_kb:6.1f}  {one.idle_cpu:5.1f}"
         f"  {one.read:6.0f}  {one.snapshot:8.0f}  {one.write:5.0f}"
         for one in costs
     ]
-    return ["nodes  frames/s    kB/s  CPU %    read  snapshot  write", *rows]
+    return ["servers  frames/s    kB/s  CPU %    read  snapshot  write", *rows]
 
 
 def main(

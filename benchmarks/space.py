@@ -145,7 +145,7 @@ def _tables(engine: RocksEngine, family: int) -> list[Part]:
 def _table_of(family: int, key: bytes, value: bytes) -> str:
     table = key[2:3]
     if family == RAFT:
-        return "log" if table == keys.LOG and key[:2] != keys.NODE_SCOPE else "votes and the like"
+        return "log" if table == keys.LOG and key[:2] != keys.NODE_SCOPE else "other Raft state"
     if table == keys.ENTITY:
         return f"entity, {_KINDS[record_kind(value) == VERTEX]}" if value else "entity, deleted"
     if table == keys.LABEL:
@@ -175,7 +175,7 @@ def _at_rest(cluster: LocalCluster, say: Callable[[str], None]) -> Space:
 
     All servers are killed first, so that no shutdown work changes the files.
     """
-    say("waiting until the disks are at rest")
+    say("waiting for compactions to end")
     folders = [node.data_dir for node in cluster.nodes.values()]
     now = time.monotonic()
     until, sizes, since = now + _REST_S_MAX, [0] * len(folders), now

@@ -33,7 +33,7 @@ async def _measure(cluster: LocalCluster, say: Callable[[str], None]) -> Rolling
                 cluster.start(node.node_id)
                 await asyncio.to_thread(cluster.wait_ready, _READY_S, node.node_id)
             await asyncio.to_thread(until_at_rest, cluster)
-            mark("all have their share")
+            mark("rebalanced")
         for name in list(cluster.nodes)[:2]:
             mark(f"{name} leaves")
             await asyncio.to_thread(let_go, cluster, name)
@@ -72,5 +72,5 @@ def _is_at_rest(db: Client) -> bool:
 def _until(condition: Callable[[], bool]) -> None:
     deadline = time.monotonic() + _REST_S
     while not condition():
-        assert time.monotonic() < deadline, f"not at rest after {_REST_S:.0f} s"
+        assert time.monotonic() < deadline, f"still rebalancing after {_REST_S:.0f} s"
         time.sleep(0.1)

@@ -31,8 +31,8 @@ def table(plan: Plan, results: dict[str, Series]) -> str:
 
 
 def main(
-    seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 2,
-    rounds: Annotated[int, typer.Option(min=1, help="How often all is measured.")] = 3,
+    seconds: Annotated[int, typer.Option(min=1, help="Duration of each workload.")] = 2,
+    rounds: Annotated[int, typer.Option(min=1, help="Number of rounds.")] = 3,
 ) -> None:
     """Compare three servers with skeletons that have only their event loop, storage engine and
     syncs, and with etcd if it is installed.

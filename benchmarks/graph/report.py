@@ -37,11 +37,11 @@ def print_report(console: Console, results: Results, plan: Plan) -> None:
     console.print(asking)
     console.print(
         f"\n{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment, followed "
-        f"in both directions; three nodes on this machine ({os.cpu_count()} cores for all).\n"
+        f"in both directions; three servers on this machine ({os.cpu_count()} cores for all).\n"
         "One client. Starts are chosen by the size of their neighbourhoods, paths at random.\n"
-        "Cold: each question for the first time since the nodes were started. Warm: the same "
-        "again; nobody writes.\nWritten: warm, each right after a write elsewhere.\n"
-        "Hits: records and lists of edges that a node had in memory.\n"
+        "Cold: each query for the first time since the servers started. Warm: the same "
+        "again, without writes.\nWritten: warm, each right after a write elsewhere.\n"
+        "Hits: records and adjacency lists found in the cache.\n"
         "Cypher: the same as a statement, asked in turn with the query, warm.",
         style="dim",
     )
@@ -71,7 +71,7 @@ def _print_loading(console: Console, loading: Loading) -> None:
     peaks = ", ".join(f"{peak:,.0f}" for peak in loading.node_peaks_mib)
     console.print(
         "\nLoaded with kotoba import, exactly once, synced by a majority.\n"
-        f"Peak memory: import {loading.client_peak_mib:,.0f} MiB, nodes {peaks or 'not known'} "
+        f"Peak memory: import {loading.client_peak_mib:,.0f} MiB, servers {peaks or 'not known'} "
         f"MiB; on disk {loading.disk_bytes / (1 << 20):,.0f} MiB in all.\n",
         style="dim",
     )

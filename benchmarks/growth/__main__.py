@@ -27,8 +27,8 @@ def table(runs: list[Growth]) -> str:
 def main(
     entities: Annotated[list[int] | None, typer.Option(min=1, help="[10^5 10^6 10^7]")] = None,
     partitions: Annotated[list[int] | None, typer.Option(min=1, help="[1 64 512]")] = None,
-    seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 3,
-    rounds: Annotated[int, typer.Option(min=1, help="How often each is measured.")] = 5,
+    seconds: Annotated[int, typer.Option(min=1, help="Duration of each workload.")] = 3,
+    rounds: Annotated[int, typer.Option(min=1, help="Number of rounds.")] = 5,
     picture: Annotated[Path | None, typer.Option(help="Draw it into this file.")] = None,
 ) -> None:
     """Measure three servers with 64 partitions at all sizes, and other partition counts at the

@@ -14,7 +14,7 @@ __all__ = ["draw"]
 _TITLES: Final = {
     "write_us": "a write: µs of CPU, three nodes",
     "read_us": "a strong read: µs of CPU, three nodes",
-    "idle_percent": "an idle node: % of a core",
+    "idle_percent": "an idle server: % of a core",
 }
 _COLOUR: Final = "#3b6ea5"
 
@@ -35,7 +35,7 @@ def draw(runs: list[Growth], path: Path) -> None:
     counts, sizes = zip(*longest.memory, strict=True)
     axes.plot([count / 1e6 for count in counts], sizes, color=_COLOUR)
     axes.set_ylim(bottom=0)
-    _name(axes, "memory of the largest node under steady writes: MiB", "millions of vertices")
+    _name(axes, "memory of the largest server under steady writes: MiB", "millions of vertices")
     figure.savefig(path, dpi=100)
 
 

@@ -26,7 +26,7 @@ def measure(connections: Sequence[int], seconds: int) -> dict[int, list[list[flo
         for node, file in zip(cluster.nodes.values(), files, strict=True):
             module = node.command.index("kotoba_server")
             node.command[module : module + 1] = ["benchmarks.timeline.node", str(file)]
-        say("three nodes start, and warm up")
+        say("three servers start, and warm up")
         cluster.start()
         cluster.wait_ready(60)
         run_load("kotoba-write", cluster.urls, connections=64, seconds=seconds)
@@ -45,7 +45,7 @@ def measure(connections: Sequence[int], seconds: int) -> dict[int, list[list[flo
 
 def main(
     connections: Annotated[list[int] | None, typer.Option(min=1, help="[1 16 64]")] = None,
-    seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 4,
+    seconds: Annotated[int, typer.Option(min=1, help="Duration of each workload.")] = 4,
 ) -> None:
     """Trace each write through three servers, from its first byte to its response."""
     print(table(measure(connections or (1, 16, 64), seconds)))

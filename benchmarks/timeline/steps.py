@@ -18,7 +18,7 @@ STEPS: Final = {
     "synced": "follower syncs",
     "acknowledged": "acknowledgement travels",
     "applied": "leader's own sync ends; applied",
-    "answered": "answer made and sent",
+    "answered": "response built and sent",
 }
 """The steps in order, each with the work done since the previous step."""
 

@@ -46,7 +46,7 @@ from cluster_core.storage import keys
 
 __all__ = ["ConsistencyChecker"]
 
-log = logging.getLogger("kotoba.comparison")
+log = logging.getLogger("kotoba.consistency_check")
 
 PAIR_S: Final = 2e-6
 BYTE_S: Final = 3e-9

@@ -50,7 +50,7 @@ __all__ = [
     "pinned",
 ]
 
-log = logging.getLogger("kotoba.history")
+log = logging.getLogger("kotoba.mvcc_gc")
 
 VERSIONED: Final = (keys.ENTITY, keys.IN, keys.LABEL, keys.OUT, keys.PROPERTY, keys.UNIQUE)
 """The tables whose keys end in an inverted timestamp."""

@@ -36,7 +36,7 @@ from cluster_core.raft.messages import Message
 
 __all__ = ["InlineHandler", "PeerRpc", "RequestHandler", "decoded", "read_answer"]
 
-log = logging.getLogger("kotoba.mesh")
+log = logging.getLogger("kotoba.rpc")
 
 RAFT: Final = 1
 REQUEST: Final = 2

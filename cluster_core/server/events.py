@@ -20,7 +20,7 @@ from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["EventReporter", "MemberEvent", "member_events"]
 
-log = logging.getLogger("kotoba.node")
+log = logging.getLogger("kotoba.server")
 
 _DECIDED: Final[dict[State, str]] = {
     "active": "its removal was cancelled",

@@ -22,7 +22,7 @@ from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
 
 __all__ = ["Housekeeping"]
 
-log = logging.getLogger("kotoba.node")
+log = logging.getLogger("kotoba.server")
 
 
 class Housekeeping:

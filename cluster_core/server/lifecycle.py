@@ -80,7 +80,7 @@ log = logging.getLogger("kotoba.cluster")
 T = TypeVar("T")
 
 REMOVED: Final = (
-    "this node was removed from its cluster and no longer serves; to rejoin, start it with an "
+    "this server was removed from its cluster and no longer serves; to rejoin, start it with an "
     "empty data folder and --peers of any member"
 )
 """The command line of every release recognizes this error by its first seven words."""

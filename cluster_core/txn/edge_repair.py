@@ -55,7 +55,7 @@ from cluster_core.storage import keys, mvcc
 
 __all__ = ["REPAIRED", "EdgeRepair"]
 
-log = logging.getLogger("kotoba.mending")
+log = logging.getLogger("kotoba.edge_repair")
 
 REPAIRED: Final = b"mended"
 """Name of the state key that holds the cluster id for which a partition has been repaired."""

@@ -80,7 +80,7 @@ def test_the_report_tells_rates_latencies_and_what_was_wrong() -> None:
     for part in ("51.0", "100.0", "0.25", "75%", "0.75", "x 1.50", "106 right", "1 wrong"):
         assert part in text
     assert "vertices  " in text
-    assert "import 60 MiB, nodes 100, 200" in text
+    assert "import 60 MiB, servers 100, 200" in text
 
 
 def test_every_latency_is_in_the_json() -> None:

@@ -34,7 +34,7 @@ def test_the_total_and_the_histogram_are_read_and_the_rest_is_not() -> None:
 
 
 def test_output_without_a_total_is_an_error() -> None:
-    with pytest.raises(ValueError, match="no output"):
+    with pytest.raises(ValueError, match="unexpected output"):
         parse_generator("wrk: unable to connect")
 
 

@@ -39,7 +39,7 @@ def test_what_never_came_back_is_said() -> None:
 
 def test_errors_are_shown() -> None:
     text = report({"kotoba": series(1000, refused=7)})
-    assert "kotoba, write with 1 connections: 7 answers were errors" in text
+    assert "kotoba, write with 1 connections: 7 responses were errors" in text
 
 
 def test_every_sample_is_in_the_json() -> None:

@@ -20,5 +20,5 @@ def test_a_read_costs_the_same_in_a_larger_cluster() -> None:
 
 def test_what_is_said_of_idle_nodes() -> None:
     assert idle_lines(Idle([1.0, 2.0], [4.0])) == [
-        "an idle node of three takes 1.5 % of a core, and 4.0 % while another one is dead"
+        "an idle server of three takes 1.5 % of a core, and 4.0 % while another one is dead"
     ]

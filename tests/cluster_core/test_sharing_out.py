@@ -48,6 +48,6 @@ async def test_what_is_decided_about_a_member_is_in_the_log(
 ) -> None:
     """The audit log has who asked, and no more of the request than its path."""
     async with single_node(ClusterConfig(partition_count=4)) as cluster:
-        with caplog.at_level("INFO", "kotoba.node"):
+        with caplog.at_level("INFO", "kotoba.server"):
             await cluster.change_member("node1", zone="eu/1")
         assert "node1: it is a voter in zone eu/1" in caplog.messages

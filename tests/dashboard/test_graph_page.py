@@ -109,7 +109,7 @@ def test_a_query_is_written_run_corrected_and_found_again(page: Any) -> None:
     page.get_by_role("button", name="Table", exact=True).click()
     expect(page.get_by_role("row")).to_have_count(2)
     page.get_by_role("button", name="JSON", exact=True).click()
-    expect(page.get_by_label("The answer as JSON")).to_contain_text('"age": 36')
+    expect(page.get_by_label("The result as JSON")).to_contain_text('"age": 36')
 
     box.fill('{"kind": "find_nodes", "labels": ["Nobody"]}')
     box.press("Control+Enter")
@@ -286,7 +286,7 @@ def test_the_small_buttons_do_what_they_say(page: Any) -> None:
 
     page.get_by_text("History", exact=True).click()
     page.get_by_role("button", name="Forget them").click()
-    expect(page.get_by_text("Queries that you run stand here.")).to_be_attached()
+    expect(page.get_by_text("Queries that you run appear here.")).to_be_attached()
 
     unanswered: list[Any] = []
     page.route("**/v1/query", lambda route: unanswered.append(route))  # noqa: PLW0108 (it looks at the signature)

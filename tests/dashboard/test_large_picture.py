@@ -49,7 +49,7 @@ def test_the_page_goes_on_while_two_thousand_nodes_find_their_places(
     ask(page, '{"kind": "find_nodes", "labels": ["Star"], "limit": 2000}')
     expect(page.get_by_text("2,000 nodes, 1,980 edges")).to_be_visible()
     page.get_by_role("button", name="Table", exact=True).click()
-    table = page.get_by_role("region", name="The answer as a table")
+    table = page.get_by_role("region", name="The result as a table")
     expect(table.get_by_role("row")).to_have_count(501)
     table.get_by_role("button", name="More rows").click()
     expect(table.get_by_role("row")).to_have_count(1_001)

@@ -32,14 +32,14 @@ KEY: Final = "k" * 64
 
 
 class _Faults(logging.Handler):
-    """Collects logged errors, except the mesh's reports of unreadable peer messages."""
+    """Collects logged errors, except the RPC layer's reports of unreadable peer messages."""
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)
         self.seen: list[str] = []
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.name != "kotoba.mesh" or record.exc_info:
+        if record.name != "kotoba.rpc" or record.exc_info:
             self.seen.append(logging.Formatter().format(record))
 
 

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 __all__ = ["serve"]
 
-log = logging.getLogger("kotoba.node")
+log = logging.getLogger("kotoba.server")
 
 _STORE_FILE: Final = "CURRENT"
 """Present in every folder that holds a RocksDB store."""

@@ -319,7 +319,7 @@ class HttpTransport:
             return
         if scope["method"] != "POST" or _header(scope, "origin"):
             # Browsers send Origin with every POST. Host is not checked: a peer may use any name.
-            detail = "this is between the nodes of a cluster"
+            detail = "this path is only for the servers of a cluster"
             await refusal_response(403, "Forbidden", detail)(scope, receive, send)
         elif scope["path"] == STREAM:
             await self._serve_stream(scope, receive, send)
@@ -337,7 +337,7 @@ class HttpTransport:
 
     async def _on_call(self, method: str, body: bytes, *, certified: NodeName | None) -> bytes:
         if self._receiver is None or self._closed:
-            raise Unavailable("this node is stopping")
+            raise Unavailable("this server is stopping")
         return await self._receiver.on_call(method, body, certified=certified)
 
     def _on_hello(self, body: bytes, secret: ClusterSecret, *, certified: NodeName | None) -> bytes:
@@ -350,11 +350,11 @@ class HttpTransport:
         except UNREADABLE:
             raise InvalidRequest("this is no hello", errors=[]) from None
         if self._receiver is None or self._closed:
-            raise Unavailable("this node is stopping")
+            raise Unavailable("this server is stopping")
         self._receiver.on_hello(hello, certified=certified)
         link = self._links.get(hello.node_id)
         if link is None or self._hello is None:
-            raise Unavailable("this node is not (yet) a member of a cluster")
+            raise Unavailable("this server is not (yet) a member of a cluster")
         session = secrets.token_bytes(SESSION_BYTES)
         link.expect_stream(secret.stream(session))
         return encode(Welcome(self._hello, session))

@@ -12,7 +12,7 @@ export function SignIn() {
     <main class="sign-in">
       <form onSubmit={submit}>
         <h1>Enter a key</h1>
-        <p>Any role can look. To write takes a writer’s key, to change the cluster an admin’s.</p>
+        <p>Any role can read. Writing needs a writer key, and changing the cluster an admin key.</p>
         {apiKey !== undefined && (
           <p class="wrong" role="alert">
             The key that this tab had is unknown, was revoked, or has expired.

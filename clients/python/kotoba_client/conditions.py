@@ -26,7 +26,7 @@ class Condition:
         return Condition({"not": self.json})
 
     def __bool__(self) -> bool:
-        raise TypeError("combine conditions by & | ~, each in brackets, not by and, or, not")
+        raise TypeError("combine conditions with & | ~ and parentheses, not with and, or, not")
 
     def __repr__(self) -> str:
         return f"Condition({self.json})"

@@ -91,7 +91,7 @@ class Truncated(KotobaError):
     """
 
     def __init__(self, bound: str | None) -> None:
-        super().__init__(f"there is more; the answer was cut by the bound: {bound}")
+        super().__init__(f"the result was truncated by this limit: {bound}")
         self.bound = bound
 
 

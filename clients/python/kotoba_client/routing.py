@@ -75,7 +75,9 @@ class Cluster:
 
     def __init__(self, given: Sequence[str], scheme: str = "http") -> None:
         if not given:
-            raise ValueError("a client needs the address of a node, better of all")
+            raise ValueError(
+                "a client needs the address of at least one server; give all if possible"
+            )
         self.given = [_url(address, scheme) for address in given]
         self.id = ""
         self.partition_count = 0

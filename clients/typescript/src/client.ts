@@ -497,7 +497,7 @@ export class Client {
   > {
     const webSocket = this.#options.WebSocket ?? globalThis.WebSocket;
     if (webSocket === undefined) {
-      throw new TypeError("this platform has no WebSocket: give the Client that of the package ws");
+      throw new TypeError("this platform has no WebSocket: pass the one of the ws package to Client");
     }
     const chosen = {
       types: types && [...types, "Resolved"].join(","),

@@ -110,7 +110,7 @@ export class Connection {
       const response = await this.#fetch(url + STATUS.path, { headers, signal });
       return (await response.json()) as Partial<ClusterStatus>;
     });
-    if (status.cluster_id !== this.cluster.id) throw new Error("it is of another cluster");
+    if (status.cluster_id !== this.cluster.id) throw new Error("the server belongs to another cluster");
     this.cluster.answered(url);
   }
 
@@ -186,7 +186,7 @@ function isJson(response: Response): boolean {
 
 function errorIn(response: Response, text: string): ProblemError {
   if (response.type === "opaqueredirect")
-    return errorOfStatus(307, "a redirect that is hidden from us");
+    return errorOfStatus(307, "the browser hides the target of the redirect");
   if (isJson(response)) return errorOf(fromJson(text) as Problem);
   return errorOfStatus(response.status, `status ${response.status}: ${text.slice(0, 200)}`);
 }
@@ -212,7 +212,7 @@ async function within<T>(
 ): Promise<T> {
   signal?.throwIfAborted();
   const own = new AbortController();
-  const timer = setTimeout(() => own.abort(new Error(`no answer within ${ms} ms`)), ms);
+  const timer = setTimeout(() => own.abort(new Error(`no response within ${ms} ms`)), ms);
   const stop = (): void => own.abort(signal?.reason);
   signal?.addEventListener("abort", stop);
   try {

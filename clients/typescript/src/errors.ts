@@ -44,7 +44,7 @@ export class Unreachable extends KotobaError {}
  */
 export class Truncated extends KotobaError {
   constructor(readonly bound: string | null) {
-    super(`there is more; the answer was cut by the bound: ${bound}`);
+    super(`the result was truncated by this limit: ${bound}`);
   }
 }
 

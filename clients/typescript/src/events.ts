@@ -114,7 +114,7 @@ class Stream {
   /** Returns the buffered messages, or waits for one. Returns none once the stream has ended. */
   async take(): Promise<string[]> {
     if (!this.#texts.length && this.#isOpen) {
-      const timer = setTimeout(() => this.close(1006, "it says nothing"), SILENCE_MS);
+      const timer = setTimeout(() => this.close(1006, "the server is silent"), SILENCE_MS);
       await new Promise<void>((resolve) => (this.#wake = resolve));
       clearTimeout(timer);
     }

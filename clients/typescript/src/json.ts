@@ -85,7 +85,7 @@ function objectText(value: object): string {
 }
 
 function numberText(value: number): string {
-  if (!Number.isFinite(value)) throw new RangeError(`${value} is no value of the database`);
+  if (!Number.isFinite(value)) throw new RangeError(`${value} is not a supported value`);
   if (!Number.isInteger(value) || Number.isSafeInteger(value)) return JSON.stringify(value);
   if (Math.abs(value) >= 2 ** 63) return value.toExponential(); // outside int64, so a float
   throw new RangeError(

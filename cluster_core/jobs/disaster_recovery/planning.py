@@ -197,7 +197,7 @@ def _members(remains: Sequence[StoreInspection]) -> Iterator[Profile]:
 
 def _itself(one: StoreInspection) -> Member:
     member = one.known.members.of_store(one.store_id)
-    assert member is not None, "a node knows itself"
+    assert member is not None, "a server knows itself"
     return member
 
 

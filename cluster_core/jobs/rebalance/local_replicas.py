@@ -44,7 +44,7 @@ __all__ = [
     "read_replica_record",
 ]
 
-log = logging.getLogger("kotoba.residence")
+log = logging.getLogger("kotoba.replicas")
 
 LOOK_EVERY_S: Final = 0.1
 """The interval for polling the table. An unchanged table causes no work."""

@@ -36,7 +36,7 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 
 __all__ = ["StandbyDriver"]
 
-log = logging.getLogger("kotoba.follow")
+log = logging.getLogger("kotoba.standby")
 
 LOOK_EVERY_S: Final = 0.05
 REST_S: Final = 0.5

@@ -34,7 +34,7 @@ from cluster_core.replication.host import ReplicationHost
 
 __all__ = ["PATIENCE_S", "RestartFence"]
 
-log = logging.getLogger("kotoba.follow")
+log = logging.getLogger("kotoba.standby")
 
 PATIENCE_S: Final = 10.0
 """A standby polls more than once a second, and spends 2 s on each unreachable address."""

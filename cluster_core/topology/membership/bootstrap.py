@@ -290,7 +290,7 @@ class Bootstrap:
         self._may_be_alone = True
 
     def proposal_persisted(self, initial_cluster: InitialCluster) -> None:
-        """The proposal is on the disk: from now on this node reports it, and no other."""
+        """Record that the proposal is durable. From now on this server reports only that one."""
         assert self._proposed in (None, initial_cluster)
         self._proposed = initial_cluster
 

@@ -118,7 +118,7 @@ def with_replicas(
     A server keeps its replica, even an outgoing one. Other servers get new ids.
     """
     wanted = [*voters, *(node for node in learners if node not in voters)]
-    assert len(set(wanted)) == len(wanted), "a node has one replica"
+    assert len(set(wanted)) == len(wanted), "a server has one replica"
     # If a server has an old and a new replica, use the new one: the old one cannot return.
     at = {node: replica for replica, node in sorted(table.members.items())}
     members, next_id = dict(table.members), table.next_id

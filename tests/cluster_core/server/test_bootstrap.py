@@ -90,7 +90,7 @@ async def test_a_server_missing_from_a_pruned_list_was_removed_long_ago() -> Non
         async with asyncio.timeout(5):
             while (await cluster.readiness()).is_ready:  # noqa: ASYNC110 (there is no event)
                 await asyncio.sleep(0.01)
-        with pytest.raises(Unavailable, match="this node was removed from its cluster"):
+        with pytest.raises(Unavailable, match="this server was removed from its cluster"):
             _ = cluster.node
 
 

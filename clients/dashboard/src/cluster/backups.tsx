@@ -63,7 +63,7 @@ export function Backups() {
       ))}
       {targets?.length === 0 && (
         <>
-          <p>Members write them only where they were told at their start:</p>
+          <p>Servers write backups only to the targets that they were started with:</p>
           <Command>--backup-targets s3://bucket/graph</Command>
         </>
       )}
@@ -76,7 +76,7 @@ export function Backups() {
       {stopping.value && (
         <Confirm
           title={`Stop the backups to ${stopping.value.target}?`}
-          text="What is there stays. The next backup to it would be a full one."
+          text="Existing backups stay. The next backup to this target will be a full one."
           action="Stop"
           onConfirm={async () => {
             await client.stopBackupJob(stopping.value?.id ?? "");

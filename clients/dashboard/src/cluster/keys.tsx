@@ -54,7 +54,7 @@ export function Keys() {
       {revoking.value && (
         <Confirm
           title={`Revoke the key of ${revoking.value.name}?`}
-          text="Within a second every member refuses it. There is no way back."
+          text="Every server refuses it within a second. This cannot be undone."
           action="Revoke"
           onConfirm={async () => {
             await client.request(

@@ -107,8 +107,8 @@ function MemberActions({ member }: { member: ListedMember }) {
         title={`Remove ${member.node_id}?`}
         text={
           isGone
-            ? "The others make new copies of what it has. Its name is free then."
-            : "What it has moves to the others first; until then this can be taken back."
+            ? "The other servers rebuild its replicas. Its name can then be used again."
+            : "Its replicas move to the other servers first. Until then you can cancel."
         }
         action="Remove"
         onConfirm={async () => {

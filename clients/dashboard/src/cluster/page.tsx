@@ -178,7 +178,7 @@ function StoryCard() {
   return (
     <section>
       <h2>What happened</h2>
-      {said.length === 0 && <p class="quiet">Nothing since this page is open.</p>}
+      {said.length === 0 && <p class="quiet">No events since this page was opened.</p>}
       <ol class="story">
         {said.slice(0, 12).map(({ id, at, text, isTrouble }) => (
           <li key={id} class={isTrouble ? "trouble" : ""}>

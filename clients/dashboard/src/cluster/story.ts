@@ -26,13 +26,13 @@ const SENTENCES: Readonly<Record<ClusterEventType, (event: ClusterEvent) => stri
   StorageFull: ({ node_id }) => `The disk of ${node_id} is full`,
   StorageRecovered: ({ node_id }) => `The disk of ${node_id} has room again`,
   ReplicaDiverged: ({ node_id, partition }) =>
-    `The copy of partition ${partition} at ${node_id} differs`,
+    `The replica of partition ${partition} on ${node_id} has diverged`,
   ReplicaRebuilt: ({ node_id, partition }) =>
-    `The copy of partition ${partition} at ${node_id} is good again`,
-  CertificateRefused: ({ node_id }) => `The new certificate of ${node_id} is no good`,
+    `The replica of partition ${partition} on ${node_id} was rebuilt`,
+  CertificateRefused: ({ node_id }) => `The new certificate of ${node_id} was refused`,
   RestoreChanged: ({ detail }) => `Restore: ${(detail ?? "").replace("_", " ")}`,
-  FollowChanged: ({ detail }) => `Following: ${(detail ?? "").replace("_", " ")}`,
-  BackupFinished: () => "A backup is whole",
+  FollowChanged: ({ detail }) => `Standby: ${(detail ?? "").replace("_", " ")}`,
+  BackupFinished: () => "A backup finished",
   BackupFailed: () => "A backup failed",
 };
 
@@ -79,7 +79,7 @@ function belongTogether(one: ClusterEvent, other: ClusterEvent): boolean {
 
 function say(group: readonly ClusterEvent[], first: ClusterEvent): string {
   if (group.length === 1) return SENTENCES[first.type]?.(first) ?? first.type;
-  if (first.type === "BackupFinished") return `${group.length} backups are whole`;
+  if (first.type === "BackupFinished") return `${group.length} backups finished`;
   const partitions = new Set(group.map(({ partition }) => partition)).size;
   return first.type === "LeaderElected"
     ? `${partitions} partitions had new leaders`

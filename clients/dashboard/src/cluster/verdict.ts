@@ -83,7 +83,7 @@ function partlyStopped(lost: number, silent: readonly ListedMember[]): Verdict {
   return {
     tone: "stopped",
     title: `${count(lost, "partition")} of the graph ${lost === 1 ? "has" : "have"} stopped`,
-    text: `Most of their copies are at ${list(namesOf(silent))}, and the rest may not decide alone.`,
+    text: `Most of their replicas are on ${list(namesOf(silent))}, and the rest are no majority.`,
   };
 }
 
@@ -111,7 +111,7 @@ function silentOnes({ partitions }: Cluster, silent: readonly ListedMember[]): V
     title: `${names} ${isMany ? "are" : "is"} down. Reads and writes go on.`,
     text: weak
       ? `Nothing acknowledged is lost. Until ${isMany ? "they are" : "it is"} back, another failure ${stops}.`
-      : "Nothing acknowledged is lost, and every partition would stand another failure.",
+      : "Nothing acknowledged is lost, and every partition would survive another failure.",
     member,
   };
 }

@@ -200,8 +200,8 @@ class NoJson extends Error {
     const why = cause instanceof Error ? cause.message.replace(/ in JSON| \(line.*/g, "") : "";
     super(
       json.trim()
-        ? `This is no JSON object${why ? `: ${why}` : ""}. Names and texts stand in double quotes.`
-        : "The box is empty. Take one of the questions below, or a label on the left.",
+        ? `This is not a JSON object${why ? `: ${why}` : ""}. Names and strings need double quotes.`
+        : "The box is empty. Choose one of the questions below, or a label on the left.",
     );
   }
 }

@@ -24,7 +24,7 @@ export function CypherTable({ table }: { table: Table }) {
     rows.some((row) => typeof row[column] === "number") ? "number" : "";
   const classes = table.columns.map(classOf);
   return (
-    <div class="table" tabIndex={0} role="region" aria-label="The answer as a table">
+    <div class="table" tabIndex={0} role="region" aria-label="The result as a table">
       <table class="rows">
         <thead>
           <tr>
@@ -50,7 +50,7 @@ export function CypherTable({ table }: { table: Table }) {
       {table.length > rows.length ? (
         <More shown={rows.length} onMore={async () => void (room.value += ROWS)} />
       ) : (
-        table.truncated && <p class="quiet">There is more than a statement may return.</p>
+        table.truncated && <p class="quiet">The result was truncated.</p>
       )}
     </div>
   );

@@ -33,7 +33,7 @@ export function Editor({ entity: newest, onDone }: { entity: Entity; onDone: () 
       if (!(error instanceof KotobaError || error instanceof RangeError)) throw error;
       why.value =
         error instanceof PreconditionFailed
-          ? "Somebody else has changed it meanwhile. Close this, look at it, and edit it again."
+          ? "Somebody else has changed it meanwhile. Close this dialog, review it, and edit it again."
           : error.message;
     }
   };

@@ -92,7 +92,7 @@ export function Find() {
               <NodeSymbol label={node.labels[0]} size={10} /> {nameOf(node)}
             </li>
           ))}
-          {found.value?.length === 0 && <li class="quiet">Nothing is called so</li>}
+          {found.value?.length === 0 && <li class="quiet">No node has this name</li>}
         </ul>
       )}
     </div>

@@ -68,7 +68,7 @@ function AnswerPart() {
           (stated ? <CypherTable table={stated} /> : <Table />)}
         {view.value === "plan" && stated?.plan && <Plan plan={stated.plan} />}
         {view.value === "json" && rows && (
-          <pre class="json" tabIndex={0} aria-label="The answer as JSON">
+          <pre class="json" tabIndex={0} aria-label="The result as JSON">
             {textOf(rows)}
           </pre>
         )}
@@ -94,7 +94,7 @@ function Summary() {
         ? `${number(nodes.size)} ${total > DRAWN_MAX ? `of ${number(total)} ` : ""}nodes, ${number(edges.size)} edges`
         : `${number(total)} ${total === 1 ? "row" : "rows"}`}
       {shown && (
-        <span title={`${number(shown.statistics.scanned)} entries looked at`}>
+        <span title={`${number(shown.statistics.scanned)} entries scanned`}>
           {" "}
           · {shown.statistics.elapsed_ms.toFixed(1)} ms
         </span>
@@ -122,12 +122,12 @@ function Nothing() {
       {label !== undefined && (
         <p>
           {count
-            ? `${number(count)} nodes are a ${label}. None of them is as you say.`
-            : `No node is a ${label}.`}
+            ? `${number(count)} nodes have the label ${label}. None of them matches.`
+            : `No node has the label ${label}.`}
         </p>
       )}
       {query?.kind === "shortest_path" && (
-        <p>There is no way between them, in this direction and with so many steps.</p>
+        <p>There is no path between them in this direction and within this depth.</p>
       )}
       {label !== undefined && count > 0 && (
         <button type="button" onClick={() => void askForNodes(label)}>

@@ -141,7 +141,7 @@ const VIEWS: readonly (readonly [View, string])[] = [
 export function AnswerBar() {
   return (
     <div class="answer-bar">
-      <div class="views" role="group" aria-label="Show the answer as">
+      <div class="views" role="group" aria-label="Show the result as">
         {VIEWS.filter(([name]) => name !== "plan" || table.value?.plan).map(([name, title]) => (
           <button
             key={name}
@@ -188,7 +188,7 @@ export function AnswerBar() {
             Forget them
           </button>
         ) : (
-          <p class="quiet">Queries that you run stand here.</p>
+          <p class="quiet">Queries that you run appear here.</p>
         )}
       </Menu>
     </div>

@@ -227,7 +227,7 @@ export function Hints() {
       <h2>Nothing is selected</h2>
       <dl>
         <dt>Click</dt>
-        <dd>shows what a node or an edge says, and where it lives</dd>
+        <dd>shows the properties and the partition of a node or an edge</dd>
         <dt>Double-click</dt>
         <dd>adds the neighbours</dd>
         <dt>

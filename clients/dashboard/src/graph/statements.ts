@@ -42,6 +42,6 @@ function ofEdges(type: string): Example[] {
       statement: `MATCH p = ()${edge}()${edge}() RETURN p LIMIT 25`,
     },
     { words: `Who has most ${type}?`, statement: most },
-    { words: "How is that found out?", statement: `PROFILE ${most}` },
+    { words: "How is that query planned?", statement: `PROFILE ${most}` },
   ];
 }

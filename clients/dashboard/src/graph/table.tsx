@@ -41,7 +41,7 @@ export function Table() {
     room.value += ROWS;
   };
   return (
-    <div class="table" tabIndex={0} role="region" aria-label="The answer as a table">
+    <div class="table" tabIndex={0} role="region" aria-label="The result as a table">
       {isCount ? (
         <Counts rows={first as Counted[]} known={known} />
       ) : (
@@ -50,7 +50,7 @@ export function Table() {
       {isHiding || shown.cursor !== null ? (
         <More shown={first.length} onMore={showMore} />
       ) : (
-        shown.truncated && <p class="quiet">There is more than this query may return.</p>
+        shown.truncated && <p class="quiet">The result was truncated.</p>
       )}
     </div>
   );

@@ -97,7 +97,7 @@ class AsyncConnection:
         except (httpx.TransportError, msgspec.DecodeError, KeyError, TypeError):
             ours = False
         if not ours:
-            raise httpx.ConnectError(f"there is no node of this cluster at {url}")
+            raise httpx.ConnectError(f"there is no server of this cluster at {url}")
         self.cluster.answered(url)
 
     async def _ask(self, request: Request, timeout_s: float) -> httpx.Response:
