@@ -1,4 +1,4 @@
-# Image of one server. All settings are environment variables; see docs/configuration.md.
+# Image of one server. All settings are environment variables; see docs/reference/configuration.md.
 
 FROM python:3.13-slim AS build
 WORKDIR /build
@@ -22,7 +22,7 @@ ENV PATH=/opt/kotoba/bin:$PATH \
     KOTOBA_DATA_DIR=/data
 USER kotoba
 WORKDIR /data
-# The operator must configure security or pass --insecure; see docs/tls.md.
+# The operator must configure security or pass --insecure; see docs/operate/tls.md.
 EXPOSE 8080 7687
 HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["python", "-c", "\
 import http.client, os, ssl; \

@@ -5,6 +5,8 @@ BIN := .venv/bin
 READY := .venv/.ready
 CLIENTS := .venv/clients
 CLIENTS_READY := $(CLIENTS)/.ready
+DOCS := .venv/docs
+DOCS_READY := $(DOCS)/.ready
 DASHBOARD := app/kotoba_server/gateway/page/index.html
 DASHBOARD_SOURCES := $(shell find clients/dashboard clients/typescript/src -name node_modules -prune -o -type f -print)
 
@@ -17,9 +19,10 @@ SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-.PHONY: help demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
 
 help:
+	@echo "make run              start three servers with a dashboard, until Ctrl-C"
 	@echo "make demo             start three servers, load a graph, kill the leader (under 3 minutes)"
 	@echo "make test-fast        unit tests of the core, without processes or simulation (under 1 minute)"
 	@echo "make test             all tests except the slow ones (under 5 minutes)"
@@ -37,6 +40,8 @@ help:
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
 	@echo "make clients          regenerate the OpenAPI document and the Python and TypeScript clients"
 	@echo "make dashboard        rebuild the dashboard"
+	@echo "make docs             build the manual as a site with search, in site/"
+	@echo "make reference        regenerate the command-line and configuration references"
 	@echo "make screenshots      retake the screenshots in README.md and docs/ (5 minutes)"
 	@echo "make clean            remove .venv and caches"
 
@@ -59,9 +64,18 @@ $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json 
 	  npm ci --prefix clients/$$package --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null || exit; done
 	@touch $(CLIENTS_READY)
 
+$(DOCS_READY): pyproject.toml constraints.txt | $(READY)
+	@$(PYTHON) -m venv --without-pip $(DOCS)
+	@$(BIN)/python -m pip --python $(DOCS) install --quiet --disable-pip-version-check \
+	  -c constraints.txt --group docs
+	@touch $(DOCS_READY)
+
 # An installation builds the dashboard through clients/dashboard/hatch_build.py instead.
 $(DASHBOARD): $(DASHBOARD_SOURCES) | $(CLIENTS_READY)
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent build
+
+run: $(READY)
+	@$(BIN)/kotoba-cluster dev
 
 demo: $(READY)
 	@$(BIN)/kotoba-cluster demo
@@ -122,10 +136,18 @@ clients: $(CLIENTS_READY)
 
 dashboard: $(DASHBOARD)
 
+docs: $(DOCS_READY)
+	@$(DOCS)/bin/zensical build --strict --clean
+	@echo "to read it at http://127.0.0.1:8000, run: $(DOCS)/bin/zensical serve"
+
+reference: $(READY)
+	@$(BIN)/python -m kotoba_server.cli.reference > docs/reference/cli.md
+	@$(BIN)/python -m kotoba_server.settings > docs/reference/configuration.md
+
 screenshots: $(READY) $(DASHBOARD)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt --group browser
 	@$(BIN)/python -m tests.dashboard.screenshots
 
 clean:
-	rm -rf .venv clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf .venv site .cache clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

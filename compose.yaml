@@ -1,4 +1,4 @@
-# Local cluster for evaluation and development. See docs/containers.md.
+# Local cluster for evaluation and development. See docs/operate/docker.md.
 #
 #   docker compose up --detach --wait                          three servers
 #   docker compose --profile five up --detach --wait           five; also expands a running cluster

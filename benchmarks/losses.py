@@ -1,4 +1,4 @@
-"""Disaster recovery benchmark: recovery time and lost writes for each case in docs/disaster.md.
+"""Disaster recovery benchmark: recovery time and lost writes for each kind of loss.
 
     python -m benchmarks.losses --vertices 10000 --edges 40000 disk majority
 
@@ -171,7 +171,7 @@ def main(
     vertices: Annotated[int, typer.Option(min=1)] = 10_000,
     edges: Annotated[int, typer.Option(min=0)] = 40_000,
 ) -> None:
-    """Cause each failure, and recover as docs/disaster.md describes."""
+    """Cause each failure, and recover as docs/operate/disaster-recovery.md describes."""
     if unknown := set(losses or ()) - LOSSES.keys():
         raise typer.BadParameter(f"there is no loss {min(unknown)}")
     for loss in losses or LOSSES:

@@ -1,5 +1,4 @@
-# Rules for Prometheus: what an operator should know of before clients do. What each means, why it
-# has its bounds, and what to type is in docs/alerts.md.
+# Prometheus alert rules. docs/operate/monitoring.md explains each alert and what to do about it.
 #
 # severity: page     clients fail, or the next loss stops them: somebody gets up
 #           ticket   the cluster goes on, and somebody looks into it by day

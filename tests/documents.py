@@ -2,7 +2,8 @@
 
 A session consists of all ``console`` blocks of a document, in order. A line that begins with ``$``
 is a command, indented lines continue it, and the rest is the expected output. Values that vary
-between runs (CIDs, times, counts) are normalized on both sides first.
+between runs (CIDs, times, counts) are normalized on both sides first. A last line of ``...``
+stands for the rest of the output.
 
 ``sh`` blocks show no output: each of their commands must succeed, and the test checks the effect.
 """
@@ -37,6 +38,7 @@ __all__ = [
     "comparable",
     "copy_of_the_project",
     "lines_typed",
+    "matches",
     "programs_of",
     "run_program",
     "typed_in",
@@ -45,7 +47,7 @@ __all__ = [
 ROOT: Final = Path(__file__).parents[1]
 DOCUMENTS: Final = sorted(
     document
-    for place in ("", "clients/", "clients/*/", "docs/", "tests/**/")
+    for place in ("", "clients/", "clients/*/", "docs/**/", "tests/**/")
     for document in ROOT.glob(f"{place}*.md")
 )
 COMMAND_S: Final = 120.0
@@ -133,6 +135,13 @@ def comparable(output: str) -> str:
     return "\n".join(map(_comparable_line, lines))
 
 
+def matches(output: str, shown: str) -> bool:
+    """Return whether ``output`` is what the document shows."""
+    if shown.endswith("\n..."):
+        return comparable(output).startswith(comparable(shown.removesuffix("...")))
+    return comparable(output) == comparable(shown)
+
+
 def _comparable_line(line: str) -> str:
     """Mask the counts in JSON. In a table, mask every number, and equate failed with suspected."""
     if line.startswith("{"):
@@ -149,7 +158,7 @@ class Shell:
 
     def __init__(self, folder: Path, ports: Mapping[int, int], **settings: object) -> None:
         self._folder = folder
-        self._ports = dict(ports)
+        self.ports = dict(ports)
         own, terminal = pty.openpty()
         self._output = own
         self._process = subprocess.Popen(
@@ -185,21 +194,21 @@ class Shell:
 
     def run(self, command: str, within_s: float = COMMAND_S) -> str:
         """Return the output of ``command``. Background commands write to ``background.log``."""
-        command = _with_ports(command, self._ports)
+        command = _with_ports(command, self.ports)
         if command.endswith("&"):
             command = f"{command[:-1]} >>background.log 2>&1 &"
         assert self._process.stdin is not None
         self._process.stdin.write(f"{command}\necho; echo {_DONE}\n".encode())
         self._process.stdin.flush()
         output = self._read_until_done(command, within_s).removesuffix("\n")
-        return _with_ports(output, {theirs: shown for shown, theirs in self._ports.items()})
+        return _with_ports(output, {theirs: shown for shown, theirs in self.ports.items()})
 
     def run_until(self, command: str, expected: str, timeout_s: float = COMMAND_S) -> str:
         """Repeat :meth:`run` until the output is ``expected``, while the cluster converges."""
         deadline = time.monotonic() + timeout_s
         while True:
             output = self.run(command)
-            if comparable(output) == comparable(expected) or time.monotonic() > deadline:
+            if matches(output, expected) or time.monotonic() > deadline:
                 return output
             time.sleep(0.2)
 

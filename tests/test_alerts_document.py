@@ -1,4 +1,4 @@
-"""Tests the commands in docs/alerts.md against a server with API keys.
+"""Tests the commands in docs/operate/monitoring.md against a server with API keys.
 
 ``timedatectl`` is tested in ``tests/installed/test_systemd.py``.
 """
@@ -20,16 +20,16 @@ __all__ = ["collector"]
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
-DOCUMENT: Final = ROOT / "docs/alerts.md"
+DOCUMENT: Final = ROOT / "docs/operate/monitoring.md"
 OPTIONS: Final = "--address=127.0.0.1:8080 --admin-key-file=admin.key --backup-targets=$PWD/backups"
 SCRAPE: Final = 'curl -sf -H "Authorization: Bearer $(cat metrics.key)" 127.0.0.1:8080'
 
 
 def test_every_command_works(collector: type[Collector], tmp_path: Path) -> None:
-    (make_key,) = typed_in(DOCUMENT, under="Set it up")
+    (make_key,) = typed_in(DOCUMENT, under="Set up Prometheus")
     *exports, start = typed_in(DOCUMENT, under="Traces")
-    *looks, events = typed_in(DOCUMENT, under="When you are called")
-    ready, _ = typed_in(DOCUMENT, under="One node")
+    *looks, events = typed_in(DOCUMENT, under="Diagnose a problem")
+    ready, _ = typed_in(DOCUMENT, under="Alerts")
     assert len(typed_in(DOCUMENT)) == len(exports) + len(looks) + 5, "one is not run here"
     endpoint = os.environ.pop("OTEL_EXPORTER_OTLP_ENDPOINT")
     (tmp_path / "admin.key").write_text("0123456789abcdef" * 4)

@@ -1,7 +1,4 @@
-"""Tests the commands in docs/bulk.md and the import in docs/modelling.md.
-
-The section *Refresh* is tested in ``tests/app/cli/test_update_processes.py``.
-"""
+"""Tests the commands in docs/use/import-export.md and the import in docs/start/data-model.md."""
 
 from __future__ import annotations
 
@@ -20,14 +17,14 @@ from tests.documents import (
     Command,
     Shell,
     blocks_of,
-    commands_of,
     comparable,
     typed_in,
 )
+from tests.sessions import play, session_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
-DOCUMENT: Final = ROOT / "docs/bulk.md"
+DOCUMENT: Final = ROOT / "docs/use/import-export.md"
 PEOPLE: Final = "MATCH (p:Person) RETURN p.name, p.age ORDER BY p.name"
 WHO_KNOWS: Final = "MATCH (a:Person:Admin)-[k:KNOWS]->(b) RETURN a.name, a.tags, k.since, b.name"
 ALICE_KNOWS_BOB: Final = [["Alice", ["kind", "tall"], 2020, "Bob"]]
@@ -51,9 +48,7 @@ def shell(port: int, tmp_path: Path) -> Iterator[Shell]:
 
 
 def section(name: str) -> list[Command]:
-    return [
-        one for block in blocks_of(DOCUMENT, "console", under=name) for one in commands_of(block)
-    ]
+    return session_of(DOCUMENT, under=name)
 
 
 def ask(port: int, statement: str) -> list[list[Any]]:
@@ -61,8 +56,14 @@ def ask(port: int, statement: str) -> list[list[Any]]:
         return [list(row) for row in db.cypher(statement).rows]
 
 
-def test_a_first_load_is_exported_and_deleted(shell: Shell, port: int, tmp_path: Path) -> None:
-    (load,) = section("The first load")
+def test_every_command_works(shell: Shell, port: int, tmp_path: Path) -> None:
+    bulk_load_export_and_delete(shell, port, tmp_path)
+    shell.do("rm *.kotoba-state*")
+    import_and_upsert(shell, port, tmp_path)
+
+
+def bulk_load_export_and_delete(shell: Shell, port: int, tmp_path: Path) -> None:
+    (load,) = section("Bulk load")
     shell.do(load.text)
     assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
 
@@ -86,18 +87,18 @@ def test_a_first_load_is_exported_and_deleted(shell: Shell, port: int, tmp_path:
     assert ask(port, PEOPLE) == []
 
 
-def test_files_are_imported_with_either_header_and_by_a_key(
-    shell: Shell, port: int, tmp_path: Path
-) -> None:
+def import_and_upsert(shell: Shell, port: int, tmp_path: Path) -> None:
     plain, mapped = section("Import")
     shell.do(plain.text)
     assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
 
+    play(section("Upsert"), shell)
+
     (tmp_path / "people.csv").write_text("no,name,Age (years)\n7,Carol,41\n")
     shell.do(mapped.text)
-    assert ask(port, PEOPLE) == [["Alice", 30], ["Bob", 27], ["Carol", 41]]
+    assert ask(port, PEOPLE) == [["Alice", 31], ["Bob", 27], ["Carol", 41]]
 
-    (by_key,) = typed_in(ROOT / "docs/modelling.md")
+    (by_key,) = typed_in(ROOT / "docs/start/data-model.md")
     for age in (19, 20):
         (tmp_path / "people.csv").write_text(f"email,name,age:int\nd@example.org,Dan,{age}\n")
         shell.do(by_key)

@@ -1,4 +1,4 @@
-"""Tests docs/from-the-rust-crate.md: the output of its program, and the names that it mentions."""
+"""Tests docs/internals/rust-crate.md: the output of its program, and the names that it mentions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.gateway.access import ROUTES
 from tests.documents import ROOT, programs_of, run_program
 
-DOCUMENT: Final = ROOT / "docs" / "from-the-rust-crate.md"
+DOCUMENT: Final = ROOT / "docs/internals/rust-crate.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 
 
@@ -31,32 +31,21 @@ def test_the_session_prints_what_is_shown(tmp_path: Path) -> None:
 def rows_of(section: str) -> list[list[str]]:
     """The cells of the table in that section, without its head."""
     text = DOCUMENT.read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
-    rows = [line.strip("|").split("|") for line in text.splitlines() if line.startswith("|")]
+    rows = [line[1:-1].split("|") for line in text.splitlines() if line.startswith("|")]
     return [[cell.strip() for cell in row] for row in rows[2:]]
 
 
 def test_every_setting_that_is_named_is_there() -> None:
-    of = "ClusterConfig"
-    named = 0
-    for theirs, _, ours, *_ in rows_of("Settings"):
-        if theirs.startswith("**"):
-            of = theirs.strip("*")
-            continue
-        if ours == "none":
-            continue
-        name = theirs if ours == "the same" else ours
-        owner, _, field = name.strip("`").rpartition(".")
-        config = getattr(cluster_core, owner or of)
-        assert field in {one.name for one in fields(config)}, name
-        named += 1
-    assert named >= 9
+    rows = rows_of("Settings")
+    assert len(rows) >= 8
+    for _, _, ours, _ in rows:
+        owner, _, field = ours.strip("`").partition(".")
+        assert field in {one.name for one in fields(getattr(cluster_core, owner))}, ours
 
 
 @pytest.mark.slow
 def test_everything_that_can_be_asked_is_there() -> None:
-    for theirs, ours, over_http, command, _ in rows_of("What can be asked"):
-        if ours == "none":
-            continue
+    for theirs, ours, over_http, command in rows_of("Methods"):
         names = re.findall(r"`(?:partitioning\.|replication\.)?(\w+)", theirs)
         if "the same" not in ours:
             names = re.findall(r"`(\w+)\(", ours)

@@ -1,4 +1,4 @@
-"""Tests that ``docs/cypher-values.md`` lists every function and that its examples are correct."""
+"""Tests that docs/use/cypher-functions.md lists every function, and that its examples hold."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT
 from tests.tck.notation import canonical, read
 
-TEXT: Final = (ROOT / "docs" / "cypher-values.md").read_text()
+TEXT: Final = (ROOT / "docs/use/cypher-functions.md").read_text()
 
 
 def test_every_function_is_named() -> None:

@@ -57,49 +57,46 @@ class Typed:
 _PIP: Final = "installed/test_pip.py"
 _SYSTEMD: Final = "installed/test_systemd.py"
 _CONTAINERS: Final = "installed/test_containers.py"
+_USAGE: Final = "test_usage_documents.py"
+_CLUSTER: Final = "test_cluster_documents.py"
 
 CLAIMS: Final = (
-    Claim("README.md", _PIP, under="", count=3),
-    Claim("README.md", _PIP, under="Install"),
-    Claim("README.md", "test_readme.py", under="Your own data", count=2),
-    Claim("README.md", "test_readme.py", under="Cypher", count=1),
-    Claim("README.md", "test_readme.py", under="A session", language="console"),
-    Claim("README.md", _CONTAINERS, under="In containers", count=2),
-    Claim("README.md", "test_secure_readme.py", under="Secure in two minutes", count=4),
+    Claim("README.md", _PIP, begin=("make run", ". .venv/"), count=2),
+    Claim("README.md", _USAGE, under="Import and query", count=3),
     Claim("clients/other-languages.md", _PIP, begin=("pip ",), count=1),
     Claim("clients/other-languages.md", "clients/test_other_languages.py", count=2),
     Claim("clients/python/README.md", _PIP, count=1),
     Claim("clients/typescript/README.md", _PIP, count=4),
-    Claim("docs/alerts.md", _SYSTEMD, begin=("timedatectl ",), count=1),
-    Claim("docs/alerts.md", "test_alerts_document.py", count=10),
-    Claim("docs/backup.md", "process/test_backups.py", language="console"),
-    Claim("docs/backup.md", "process/test_backups.py", count=3),
-    Claim("docs/bulk.md", "app/cli/test_update_processes.py", under="Refresh", count=3),
-    Claim("docs/bulk.md", "test_bulk_document.py", count=9),
-    Claim("docs/containers.md", _CONTAINERS, count=17),
-    Claim("docs/cypher.md", "test_cypher_document.py", "In a terminal", "console"),
-    Claim("docs/cypher.md", "test_cypher_document.py", "Writing", "console"),
-    Claim("docs/damage.md", "process/test_damaged_files.py", count=1),
-    Claim("docs/disaster.md", "test_disaster.py", language="console"),
-    Claim("docs/disaster.md", "test_disaster.py", count=3),
-    Claim("docs/following.md", "test_standby_document.py", language="console"),
-    Claim("docs/following.md", "test_standby_document.py", count=1),
-    Claim("docs/http-api.md", "test_http_api_document.py", language="console"),
-    Claim("docs/modelling.md", "test_bulk_document.py", count=1),
-    Claim("docs/operations.md", "process/test_recover.py", under="Recover", count=10),
-    Claim("docs/operations.md", "test_operations.py", language="console"),
-    Claim("docs/production.md", "test_production.py", under="Many cores", count=2),
-    Claim("docs/production.md", _SYSTEMD, count=17),
-    Claim("docs/tls.md", "test_tls_document.py", count=6),
+    Claim("docs/start/quickstart.md", _PIP, under="Install"),
+    Claim("docs/start/quickstart.md", _PIP, under="Run the demo", count=1),
+    Claim("docs/start/quickstart.md", _CLUSTER, "Survive a server failure", "console"),
+    Claim("docs/start/data-model.md", "test_bulk_document.py", count=1),
+    Claim("docs/use/import-export.md", "test_bulk_document.py", count=12),
+    Claim("docs/use/cypher.md", _USAGE, language="console"),
+    Claim("docs/operate/backup.md", "test_restore_document.py", language="console"),
+    Claim("docs/operate/backup.md", "test_restore_document.py", count=3),
+    Claim("docs/operate/cluster.md", _CLUSTER, language="console"),
+    Claim("docs/operate/damage.md", "process/test_damaged_files.py", count=1),
+    Claim("docs/operate/deployment.md", "test_production.py", under="Use more cores", count=2),
+    Claim("docs/operate/deployment.md", _SYSTEMD, count=13),
+    Claim("docs/operate/disaster-recovery.md", "process/test_recover.py", count=10),
+    Claim("docs/operate/docker.md", _CONTAINERS, count=17),
+    Claim("docs/operate/monitoring.md", _SYSTEMD, begin=("timedatectl ",), count=1),
+    Claim("docs/operate/monitoring.md", "test_alerts_document.py", count=10),
+    Claim("docs/operate/restore.md", "test_restore_document.py", language="console"),
+    Claim("docs/operate/restore.md", "test_restore_document.py", count=3),
+    Claim("docs/operate/standby.md", "test_standby_document.py", language="console"),
+    Claim("docs/operate/standby.md", "test_standby_document.py", count=1),
+    Claim("docs/operate/tls.md", "test_tls_document.py", count=7),
+    Claim("docs/operate/upgrades.md", _SYSTEMD, count=4),
+    Claim("docs/reference/http-api.md", "test_http_api_document.py", language="console"),
 )
 """A command belongs to the first claim that matches."""
 
 TOO_LONG: Final = {
     "test-fast": "make test includes its tests",
     "sim": "make sim-ci plays fresh seeds for a minute, by the same program",
-    "sim-mutants": "make test-slow hunts the quick ones, and a test here types two",
-    "bench": "a measurement; tests/benchmarks has its load and its report",
-    "bench-graph": "a measurement; tests/benchmarks has its graph and its report",
+    "sim-mutants": "make test-slow hunts the quick ones, and tests/simulation/README.md runs one",
 }
 """Make targets that neither a test nor ``.ci/run`` runs, and what covers them instead."""
 

@@ -16,6 +16,7 @@ import pytest
 import typer
 
 from kotoba_server.cli.client import client_app
+from kotoba_server.cli.reference import cli_markdown
 from kotoba_server.cli.server import server_app
 from tests.composed import FILES, Composed
 from tests.documents import DOCUMENTS, ROOT, blocks_of
@@ -91,9 +92,13 @@ def test_sentences_name_targets_and_programs_that_exist() -> None:
         assert words[0] != "-m" or find_spec(words[1]), words
 
 
+def test_the_command_line_reference_is_current() -> None:
+    assert (ROOT / "docs/reference/cli.md").read_text() == cli_markdown(), "run: make reference"
+
+
 def test_compose_knows_what_is_asked_of_it() -> None:
     composed = Composed(FILES["secure"])
-    text = "\n".join(lines_of(ROOT / "docs" / "containers.md"))
+    text = "\n".join(lines_of(ROOT / "docs/operate/docker.md"))
     profiles = {
         one for service in composed.services.values() for one in service.get("profiles", ())
     }
@@ -106,4 +111,4 @@ def test_every_picture_of_the_dashboard_is_one_that_a_program_takes() -> None:
     program = (ROOT / "tests/dashboard/screenshots.py").read_text()
     taken = set(re.findall(r'take\(page, folder, "([\w-]+)"\)', program))
     text = "".join(document.read_text() for document in DOCUMENTS)
-    assert set(re.findall(r'<img alt="[^"]*" src="[\w/]*/([\w-]+)-light.png"', text)) == taken
+    assert set(re.findall(r'<img alt="[^"]*" src="[\w/.]*/([\w-]+)-light.png"', text)) == taken

@@ -1,8 +1,10 @@
-"""Tests that every repository file named in the documentation exists."""
+"""Tests that the files, pages and anchors named in documents and in code exist."""
 
 from __future__ import annotations
 
+import os
 import re
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -10,25 +12,50 @@ import pytest
 
 from tests.documents import DOCUMENTS, ROOT
 
-NAMED: Final = re.compile(r"`((?:[\w-]+/)*[\w-]+\.(?:py|txt|json|yaml))`")
-FOLDERS: Final = (
-    "app",
-    "cluster_core",
-    "tests",
-    "benchmarks",
-    "openapi",
-    "clients",
-    "docs",
-)
+NAMED: Final = re.compile(r"`((?:[\w-]+/)*[\w-]+\.(?:py|txt|json|ya?ml|md))`")
+LINK: Final = re.compile(r'(?:\]\(|\bsrc(?:set)?=")(?!https?:)([^\s)"]+)')
+PAGE: Final = re.compile(r"\bdocs/[\w/-]+\.(?:md|png)(?:#[\w-]+)?")
+SKIPPED: Final = {"node_modules", "__pycache__", "site", "data", "dist"}
 
 
-@pytest.mark.slow
+@cache
+def files() -> list[Path]:
+    found: list[Path] = []
+    for folder, below, names in os.walk(ROOT):
+        below[:] = [one for one in below if one not in SKIPPED and (one[0] != "." or one == ".ci")]
+        found += (Path(folder, name) for name in names)
+    return found
+
+
+def prose_of(document: Path) -> str:
+    return re.sub(r"(?ms)^```.*?^```", "", document.read_text())
+
+
+def exists(reference: str, beside: Path) -> bool:
+    """Return whether a path with an optional anchor resolves, relative to the file ``beside``."""
+    path, _, anchor = reference.partition("#")
+    target = beside.parent / path if path else beside
+    if not (anchor and target.exists()):
+        return target.exists()
+    headings = re.findall(r"(?m)^#+ (.+)", prose_of(target))
+    return anchor in {re.sub(r"[^\w -]", "", one).replace(" ", "-").lower() for one in headings}
+
+
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
-def test_every_file_that_is_named_exists(document: Path) -> None:
-    text = document.read_text(encoding="utf-8")
-    present = [f"/{path.relative_to(ROOT)}" for top in FOLDERS for path in ROOT.glob(f"{top}/**/*")]
-    present += [f"/{path.name}" for path in ROOT.iterdir()]
-    missing = {
-        name for name in NAMED.findall(text) if not any(p.endswith(f"/{name}") for p in present)
-    }
-    assert not missing, f"{document.name} names files that are not there: {sorted(missing)}"
+def test_named_files_and_links_exist(document: Path) -> None:
+    text, paths = prose_of(document), "".join(f"{path}\n" for path in files())
+    assert [name for name in NAMED.findall(text) if f"/{name}\n" not in paths] == []
+    assert [link for link in LINK.findall(text) if not exists(link, document)] == []
+
+
+def test_pages_named_by_code_and_configuration_exist() -> None:
+    named = {page for path in files() for page in PAGE.findall(path.read_text(errors="ignore"))}
+    assert "docs/operate/monitoring.md" in named
+    assert [page for page in named if not exists(page, ROOT / "README.md")] == []
+
+
+@pytest.mark.parametrize("contents", ["README.md", "docs/index.md", "mkdocs.yml"])
+def test_every_page_is_listed(contents: str) -> None:
+    text = (ROOT / contents).read_text()
+    pages = [str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/*/*.md")]
+    assert [page for page in pages if page not in text] == []

@@ -1,9 +1,8 @@
-"""Tests the examples in docs/http-api.md, and that it covers every endpoint."""
+"""Tests the examples in docs/reference/http-api.md, and that it covers every endpoint."""
 
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -13,15 +12,12 @@ import pytest
 from cluster_core.graph.events import EventType
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.gateway.problems import ERRORS_BY_CODE
-from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable
+from tests.documents import ROOT, Shell
+from tests.sessions import play, session_of
 
-DOCUMENT: Final = ROOT / "docs" / "http-api.md"
+DOCUMENT: Final = ROOT / "docs/reference/http-api.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 START_S: Final = 30.0
-
-_OF_THE_CLUSTER: Final = re.compile(
-    r"/v1/(status|health|members|rebalance|partitions|distribution)"
-)
 
 
 @pytest.fixture
@@ -36,18 +32,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 def test_the_session_gives_what_is_shown(cluster: LocalCluster, tmp_path: Path) -> None:
     ports = [int(node.address.rpartition(":")[2]) for node in cluster.nodes.values()]
     with Shell(tmp_path, dict(zip(SHOWN_PORTS, ports, strict=True))) as shell:
-        for block in blocks_of(DOCUMENT, "console"):
-            for command in commands_of(block):
-                check(command, shell)
-
-
-def check(command: Command, shell: Shell) -> None:
-    """Compare a command's output with the document. Cluster state is polled until it matches."""
-    if _OF_THE_CLUSTER.search(command.text):
-        output = shell.run_until(command.text, command.shown)
-    else:
-        output = shell.run(command.text)
-    assert comparable(output) == comparable(command.shown), f"{command.text}\n{output}"
+        play(session_of(DOCUMENT), shell)
 
 
 def test_every_endpoint_and_every_parameter_is_there() -> None:

@@ -1,4 +1,4 @@
-"""Tests the unit in ``systemd/``, the documented version numbers, and docs/production.md.
+"""Tests the unit in ``systemd/``, the version table, and docs/operate/deployment.md.
 
 Of that page, only the multi-core commands run here. ``tests/installed`` covers the installation.
 """
@@ -32,7 +32,7 @@ SETTINGS: Final = dict(
 
 
 def test_the_document_has_the_format_and_the_protocol_of_this_version() -> None:
-    text = (ROOT / "docs/upgrading.md").read_text()
+    text = (ROOT / "docs/operate/upgrades.md").read_text()
     assert SPOKEN.oldest == SPOKEN.newest, "name the range of cluster versions"
     assert f"| this one | {SPOKEN.newest} | {FORMAT_VERSION}; reads {OLDEST_READ} and later" in text
 
@@ -86,7 +86,7 @@ def test_a_node_tells_systemd_when_it_serves_and_when_it_stops(tmp_path: Path) -
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_three_machines_of_many_cores_are_one_cluster(tmp_path: Path) -> None:
-    certs, start = typed_in(ROOT / "docs/production.md", under="Many cores")
+    certs, start = typed_in(ROOT / "docs/operate/deployment.md", under="Use more cores")
     (tmp_path / "admin.key").write_text("0123456789abcdef" * 4)
     with machine(tmp_path, partition_count=4) as shell:
         shell.do(certs)
@@ -94,7 +94,7 @@ def test_three_machines_of_many_cores_are_one_cluster(tmp_path: Path) -> None:
         for number, host in enumerate(HOSTS[1:], start=2):
             own = start.replace("db1", f"db{number}").replace("/kotoba ", f"/kotoba{number} ")
             shell.run(own.replace(f"address={HOSTS[0]}", f"address={host}") + " &")
-        wait_until_ready(shell, *(f"{host}:{port}" for host in HOSTS for port in range(8080, 8084)))
-        client = "kotoba --url=https://10.0.0.3:8083 --tls-ca=certs/ca.crt --key-file=admin.key"
-        shell.do_until(f"{client} members", "12 servers, all well")
-        shell.do("test -d /var/lib/kotoba/db1-4")
+        wait_until_ready(shell, *(f"{host}:{port}" for host in HOSTS for port in (8080, 8081)))
+        client = "kotoba --url=https://10.0.0.3:8081 --tls-ca=certs/ca.crt --key-file=admin.key"
+        shell.do_until(f"{client} members", "6 servers, all well")
+        shell.do("test -d /var/lib/kotoba/db1-2")

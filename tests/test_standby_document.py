@@ -1,4 +1,4 @@
-"""Tests the commands in docs/following.md on two real clusters, and a standby with TLS and keys."""
+"""Tests the commands in docs/operate/standby.md, and a standby with TLS and keys."""
 
 from __future__ import annotations
 
@@ -14,27 +14,20 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports, free_run
-from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typed_in
-from tests.test_operations import port_of
-from tests.test_readme import NODE, wait_until_ready
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
+from tests.documents import ROOT, Shell, typed_in
+from tests.sessions import play, ports_for, session_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
-SHOWN_PORTS: Final = (8080, 8081)
+DOCUMENT: Final = ROOT / "docs/operate/standby.md"
 
 
 def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
-    ports = dict(zip(SHOWN_PORTS, free_ports(len(SHOWN_PORTS)), strict=True))
-    with Shell(tmp_path, ports, partition_count=4, backup_targets=tmp_path) as shell:
-        for block in blocks_of(ROOT / "docs/following.md", "console"):
-            for command in commands_of(block):
-                output = comparable(shell.run(command.text))
-                shown, _, rest = command.shown.partition("...")
-                wanted = comparable(shown)
-                assert (output[: len(wanted)] if _ else output) == wanted, command.text + rest
-                if command.text.startswith(NODE):
-                    wait_until_ready([ports[port_of(command)]])
+    with Shell(
+        tmp_path, ports_for(8080, 8081), partition_count=4, backup_targets=tmp_path
+    ) as shell:
+        play(session_of(DOCUMENT), shell)
         cities = shell.run("east cypher 'MATCH (c:City) RETURN c.name'")
         assert "Kyoto" in cities
         assert "Osaka" in cities
@@ -43,7 +36,7 @@ def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
 
 def lose_a_data_centre(shell: Shell) -> None:
     """Cut off the primary, and save its unreplicated writes once it is back."""
-    (save,) = typed_in(ROOT / "docs/following.md")
+    (save,) = typed_in(DOCUMENT)
     shell.do("OLD=http://127.0.0.1:8080; mkdir lost")
     shell.do("kill -STOP %2")
     shell.do("""east cypher 'CREATE (:City {name: "Nara"})'""")

@@ -1,4 +1,4 @@
-"""Tests the commands in docs/tls.md at the documented addresses."""
+"""Tests the commands in docs/operate/tls.md at the documented addresses."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from tests.machine import HOSTS, machine, wait_until_ready
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
-DOCUMENT: Final = ROOT / "docs/tls.md"
+DOCUMENT: Final = ROOT / "docs/operate/tls.md"
 PRINTED_COMMAND: Final = re.compile(r"^kotoba(?:.*\\\n)*.*", re.MULTILINE)
 SHOWN_CERTIFICATE: Final = "openssl s_client -connect 10.0.0.1:8080 </dev/null"
 
 
 def test_nodes_start_as_printed_are_asked_and_take_up_a_new_certificate(tmp_path: Path) -> None:
-    make_key, certs, start, status, curl, renew = typed_in(DOCUMENT)
+    make_key, certs, start, status, create_key, curl, renew = typed_in(DOCUMENT)
     with machine(tmp_path, partition_count=4) as shell:
         shell.do(make_key)
         printed = shell.do(certs)
@@ -31,6 +31,8 @@ def test_nodes_start_as_printed_are_asked_and_take_up_a_new_certificate(tmp_path
             shell.run(f"{command} &")
         wait_until_ready(shell, *(f"{host}:8080" for host in HOSTS))
         assert shell.do_until(status).startswith("healthy")
+        assert shell.do(create_key).count("kotoba_") == 1
+        assert "key" in shell.do(f"! {status.replace('--key-file=admin.key ', '')}")
         assert json.loads(shell.do(curl))["node_id"] == "node1"
 
         certificate = tmp_path / "certs/node1.crt"

@@ -6,7 +6,7 @@ refused untouched. A folder of an earlier, readable format gets the current numb
 is opened, so that older programs, which would misread new data, refuse it. Format 1 has no such
 file; ``server/migration.py`` recognizes and converts it.
 
-``docs/architecture.md``, *Formats*, lists the changes that need no new format.
+``docs/internals/formats.md`` lists the changes that need no new format.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ An entity's id is the first 8 bytes of its digest; the full digest can be derive
 The functions accept either and truncate it.
 
 A table's letter is never reused. The rules for adding tables and fields are in
-``docs/architecture.md``, *Formats*.
+``docs/internals/formats.md``.
 
 Keys are built on the hot path, so these functions work on bytes only.
 """

@@ -32,7 +32,7 @@ def _ready() -> None:
 
 @pytest.fixture
 def address(tmp_path: Path) -> Iterator[str]:
-    with LocalCluster(1, folder=tmp_path / "cluster") as one:
+    with LocalCluster(1, folder=tmp_path / "cluster", options={"partition_count": 4}) as one:
         one.wait_ready(START_S)
         (node,) = one.nodes.values()
         yield node.address
@@ -40,7 +40,7 @@ def address(tmp_path: Path) -> Iterator[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "document", ["clients/python/README.md", "docs/clients.md", "docs/modelling.md"]
+    "document", ["clients/python/README.md", "docs/use/clients.md", "docs/start/data-model.md"]
 )
 def test_python_prints_what_is_shown(document: str, address: str, tmp_path: Path) -> None:
     example = tmp_path / "example.py"

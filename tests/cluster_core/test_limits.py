@@ -27,7 +27,7 @@ from cluster_core.scan.results import QueryResult
 from tests.app.asgi import while_others_run
 from tests.cluster_core.single_node import single_node
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "http-api.md"
+DOCUMENT = Path(__file__).parents[2] / "docs/reference/limits.md"
 
 LIMITS = LimitConfig(
     entity_bytes_max=2_000,

@@ -26,7 +26,7 @@ async def test_all_of_it_is_read(tmp_path: Path, name: str) -> None:
         found = as_text(await read_all(node))
     assert found == (KEPT / f"{name}.txt").read_text(), (
         "this version reads something else than the one that wrote it: undo that, or count up "
-        "FORMAT_VERSION (docs/architecture.md, Formats)"
+        "FORMAT_VERSION (docs/internals/formats.md)"
     )
 
 

@@ -1,7 +1,7 @@
 """Golden files for the storage and wire encodings: example bytes, and the order of all fields.
 
 ``python -m tests.formats.wire`` writes ``bytes.txt`` and ``fields.txt``. Any change in them affects
-compatibility with other versions (``docs/architecture.md``, *Formats*).
+compatibility with other versions (``docs/internals/formats.md``).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tests the Docker commands in docs/containers.md and the README: ``make test-containers``.
+"""Tests the Docker commands in docs/operate/docker.md: ``make test-containers``.
 
 The commands run in a copy of the repository under another project name, so the user's containers
 and volumes are not touched. The image ``kotoba-db-cluster`` is rebuilt, and the documented ports
@@ -23,26 +23,21 @@ from tests.documents import (
     COMMAND_S,
     ROOT,
     Shell,
-    blocks_of,
-    commands_of,
-    comparable,
     copy_of_the_project,
     typed_in,
 )
-from tests.test_readme import NODE, README, check, wait_until_ready
+from tests.sessions import START, check, session_of, wait_until_ready
 from tests.waiting import eventually
 
 BUILD_S: Final = 1800.0
 pytestmark = [pytest.mark.process, pytest.mark.timeout(2 * BUILD_S)]
 
-DOCUMENT: Final = ROOT / "docs/containers.md"
+DOCUMENT: Final = ROOT / "docs/operate/docker.md"
 PROJECT: Final = f"kotoba-test-{os.getpid()}"
 LABEL: Final = f"com.docker.compose.project={PROJECT}"
 SECURE: Final = "docker compose -f compose.yaml -f compose.secure.yaml"
 PROMETHEUS: Final = "http://127.0.0.1:9090/api/v1"
 GRAFANA: Final = "http://127.0.0.1:3000/api"
-OUTSIDE: Final = "kotoba --url http://127.0.0.1:8081"
-INSIDE: Final = "docker compose exec node2 kotoba"
 WEIGHTS: Final = "MATCH (a:Stone)-[:ON]->(b) RETURN a.weight, b.weight"
 
 
@@ -96,25 +91,21 @@ def cypher(url: str, statement: str, **options: Any) -> list[list[Any]]:
         return [record.values() for record in driver.execute_query(statement).records]
 
 
-def test_the_readme_has_its_session_with_containers(shell: Shell) -> None:
-    (block,) = blocks_of(README, "console", under="In containers")
-    up, status = commands_of(block)
-    shell.do(up.text, BUILD_S)
-    eventually(lambda: comparable(shell.do(status.text)) == comparable(status.shown), COMMAND_S)
+def test_the_quickstart_works_with_containers(shell: Shell) -> None:
+    up, status, *_ = typed_in(DOCUMENT)
+    shell.do(up, BUILD_S)
+    shell.do_until(status, "insecure")
 
-    blocks = blocks_of(README, "console", under="A session")
-    for command in [one for block in blocks for one in commands_of(block)][3:-1]:
+    session = session_of(ROOT / "docs/start/quickstart.md", under="Survive a server failure")
+    for command in session[3:-1]:
         if command.text == "kill -9 %1":
             shell.do("docker compose kill node1")
-        elif command.text.startswith(NODE):
+        elif command.text.startswith(START):
             shell.do("docker compose start node1")
             wait_until_ready([8080])
         elif command.text.endswith(" status"):  # with other addresses than the session shows
             health = command.shown.partition("  ")[0]
             shell.do_until(f"{command.text} | grep '^{health}'")
-        elif command.text.startswith(OUTSIDE):
-            output = shell.do(command.text.replace(OUTSIDE, INSIDE))
-            assert comparable(output) == comparable(command.shown)
         else:
             check(command, shell)
 
@@ -131,14 +122,14 @@ def test_three_grow_to_five_are_watched_upgraded_and_stopped(shell: Shell, proje
     for port in range(7687, 7692):
         assert cypher(f"bolt://127.0.0.1:{port}", WEIGHTS) == [[3, 5]]
 
-    do(shell, "Watch it")
+    do(shell, "Monitoring")
     wait_until_watched(5)
     assert get(f"{PROMETHEUS}/rules")["data"]["groups"]
 
     before = images_of_the_three(shell)
     with (project / "Dockerfile").open("a") as changed:
         changed.write("LABEL version=next\n")
-    do(shell, "Stop, upgrade, begin anew")
+    do(shell, "Stop and upgrade")
     assert not before & images_of_the_three(shell)
     assert cypher("neo4j://127.0.0.1:7687", WEIGHTS) == [[3, 5]]
 
@@ -159,7 +150,7 @@ def images_of_the_three(shell: Shell) -> set[str]:
 
 
 def test_grafana_shows_the_dashboard_to_any_visitor(shell: Shell) -> None:
-    do(shell, "Watch it")
+    do(shell, "Monitoring")
     drawn = json.loads((ROOT / "monitoring/grafana/dashboards/kotoba.json").read_text())
     found = eventually(lambda: get(f"{GRAFANA}/search"), COMMAND_S, "Grafana has a dashboard")
     assert drawn["title"] in [one["title"] for one in found]
@@ -187,7 +178,7 @@ def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
     """Three loopback addresses stand in for the three machines."""
     if os.geteuid() != 0:
         pytest.skip("only root gives files to the user of the image")
-    make_key, certs, *_ = typed_in(README, under="Secure in two minutes")
+    make_key, certs, *_ = typed_in(ROOT / "docs/operate/tls.md")
     build, chown, run = typed_in(DOCUMENT, under="On several machines")
     for command in (make_key, certs, f"cp admin.key certs/* {tmp_path}", build, chown):
         shell.do(here(command, tmp_path), BUILD_S)

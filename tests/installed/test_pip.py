@@ -1,4 +1,4 @@
-"""Tests the installation commands in the READMEs: ``make test-install``.
+"""Tests the installation commands in the READMEs and the quickstart: ``make test-install``.
 
 They run with the system's Python and fetch all libraries from their registries.
 """
@@ -14,8 +14,10 @@ import pytest
 
 from tests.documents import ROOT, Shell, blocks_of, commands_of, copy_of_the_project, typed_in
 from tests.machine import machine, online
-from tests.test_readme import README
+from tests.sessions import session_of
 
+README: Final = ROOT / "README.md"
+QUICKSTART: Final = ROOT / "docs/start/quickstart.md"
 INSTALL_S: Final = 1800.0
 pytestmark = [pytest.mark.process, pytest.mark.timeout(3 * INSTALL_S)]
 
@@ -45,8 +47,8 @@ def first_commands(document: Path) -> list[str]:
     return [command.text for command in commands_of(blocks_of(document, "console")[0])]
 
 
-def test_the_readme_installs_a_cluster_with_its_dashboard_and_clients(shell: Shell) -> None:
-    *install, dev = typed_in(README, under="Install", language="bash")
+def test_the_quickstart_installs_a_cluster_with_its_dashboard_and_clients(shell: Shell) -> None:
+    *install, dev = typed_in(QUICKSTART, under="Install", language="bash")
     for command in install:
         do(shell, command)
     shell.run(f"{dev} &")
@@ -57,14 +59,17 @@ def test_the_readme_installs_a_cluster_with_its_dashboard_and_clients(shell: She
     shell.do("kill %1 && wait %1")
 
 
-def test_the_readme_begins_with_a_demo_and_goes_on_with_a_cluster(shell: Shell) -> None:
-    (demo,), (activate, dev) = map(commands_of, blocks_of(README, "console")[:2])
+def test_make_runs_the_demo_and_a_cluster(shell: Shell) -> None:
+    (demo,) = session_of(QUICKSTART, under="Run the demo")
+    run, _test = first_commands(README)
+    activate, *_ = session_of(README, under="Import and query")
     assert "nothing acknowledged is missing" in do(shell, demo.text)
+    shell.run(f"{run.partition('#')[0]} &")
     shell.do(activate.text)
-    shell.run(f"{dev.text} &")
     shell.do_until("kotoba members", "3 servers, all well")
     assert "<script" in shell.do("curl -sf -H 'Accept: text/html' http://127.0.0.1:8080/")
-    shell.do("kill %1 && wait %1")
+    shell.run("kill %1; wait %1")
+    shell.do_until("! curl -s http://127.0.0.1:8080/livez")
 
 
 def test_the_client_for_python_and_the_generator_come_without_the_database(shell: Shell) -> None:

@@ -1,4 +1,4 @@
-"""Tests the systemd service of docs/production.md in a booted container: ``make test-install``.
+"""Tests the service of docs/operate/deployment.md in a booted container: ``make test-install``.
 
 The other two servers are plain processes in that container. Each test starts with the service
 running in a healthy cluster, and all but the last leave it that way.
@@ -15,12 +15,11 @@ from tests.documents import ROOT, Shell, copy_of_the_project, typed_in
 from tests.installed.booted import booted
 from tests.installed.test_pip import INSTALL_S, do, use_the_python_of_the_system
 from tests.machine import HOSTS, wait_until_ready
-from tests.test_readme import README
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(3 * INSTALL_S)]
 
-DOCUMENT: Final = ROOT / "docs/production.md"
-SERVICE: Final = typed_in(DOCUMENT, under="As a systemd service")
+DOCUMENT: Final = ROOT / "docs/operate/deployment.md"
+SERVICE: Final = typed_in(DOCUMENT, under="Run under systemd")
 SETTINGS: Final = "/etc/kotoba/node.env"
 BACKUPS: Final = "/var/backups/graph"
 ENABLE: Final = "systemctl enable --now kotoba"
@@ -31,7 +30,7 @@ WEIGHT: Final = """kotoba cypher 'MATCH (s:Stone) WHERE s.name =~ "gr.*" RETURN 
 
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
-    make_key, certs, *_ = typed_in(README, under="Secure in two minutes")
+    make_key, certs, *_ = typed_in(ROOT / "docs/operate/tls.md")
     *install, protect = SERVICE[: SERVICE.index(ENABLE)]
     enable, status, _, *exports, ask = SERVICE[SERVICE.index(ENABLE) :]
     with booted(copy_of_the_project(tmp_path_factory.mktemp("systemd") / "copy")) as opened:
@@ -111,12 +110,12 @@ def test_a_node_that_cannot_start_says_why_and_comes_when_it_can(shell: Shell) -
 
 
 def test_the_clock_is_asked_as_its_alert_says(shell: Shell) -> None:
-    _, clock = typed_in(ROOT / "docs/alerts.md", under="One node")
+    _, clock = typed_in(ROOT / "docs/operate/monitoring.md", under="Alerts")
     assert "System clock synchronized:" in shell.do(clock)
 
 
 def test_it_is_upgraded(shell: Shell) -> None:
-    issues, *commands, status = typed_in(DOCUMENT, under="Upgrade")
+    issues, *commands, status = typed_in(ROOT / "docs/operate/upgrades.md")
     shell.do_until(issues)
     for command in commands:
         do(shell, command)

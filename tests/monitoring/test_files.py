@@ -1,4 +1,4 @@
-"""Tests that the files in ``monitoring/``, docs/alerts.md and the exported metrics agree."""
+"""Tests that ``monitoring/``, docs/operate/monitoring.md and the exported metrics agree."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.app.fake_database import FakeDatabase
 from tests.documents import ROOT, blocks_of
 from tests.monitoring.prometheus import MONITORING, needs_prometheus, promtool
 
-PAGE: Final = ROOT / "docs/alerts.md"
+PAGE: Final = ROOT / "docs/operate/monitoring.md"
 RULES: Final = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]
 DASHBOARD: Final = MONITORING / "grafana/dashboards/kotoba.json"
 METRIC: Final = re.compile(r"\b(?:kotoba|process)_[a-z_]+")
@@ -70,6 +70,12 @@ def test_each_alert_has_a_paragraph_that_says_what_to_do() -> None:
     assert sorted(re.findall(r"^### (\w+)$", PAGE.read_text(), re.MULTILINE)) == sorted(alerts)
     for rule in RULES:
         assert rule["labels"]["severity"] in ("page", "ticket")
+
+
+def test_each_issue_code_is_explained() -> None:
+    schemas = orjson.loads((ROOT / "openapi/openapi.json").read_bytes())["components"]["schemas"]
+    text = PAGE.read_text()
+    assert [code for code in schemas["IssueCode"]["enum"] if f"`{code}`" not in text] == []
 
 
 def test_the_commands_of_the_page_exist() -> None:

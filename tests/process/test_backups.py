@@ -1,9 +1,8 @@
-"""Tests backups of real servers to a folder and to S3, and the commands in docs/backup.md."""
+"""Tests backups of real servers to S3."""
 
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
@@ -16,45 +15,15 @@ from kotoba_client import Client
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typed_in
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-DOCUMENT: Final = ROOT / "docs" / "backup.md"
 START_S: Final = 60.0
-MOMENT: Final = re.compile(r"[0-9-]{10}T[0-9:.]+Z")
 
 
 def kotoba(*arguments: str) -> int:
     return run(client_app, "kotoba", [*arguments])
-
-
-def test_the_session_of_the_document(tmp_path: Path) -> None:
-    target = tmp_path / "backups"
-    target.mkdir()
-    options = {"backup_targets": target, "partition_count": 4}
-    with LocalCluster(1, folder=tmp_path / "cluster", options=options) as cluster:
-        cluster.wait_ready(START_S)
-        with Shell(tmp_path, {8080: int(cluster.urls[0].rpartition(":")[2])}) as shell:
-            for block in blocks_of(DOCUMENT, "console"):
-                for command in commands_of(block):
-                    output = shell.run(command.text.replace("/var/backups", str(target)))
-                    shown = comparable(output.replace(str(target), "/var/backups"))
-                    assert shown == comparable(command.shown), f"{command.text}\n{output}"
-            assert "every 1 min, a full one every 24 h" in " ".join(
-                shell.run("kotoba backups").split()
-            )
-            look_at_the_target(shell, target)
-
-
-def look_at_the_target(shell: Shell, target: Path) -> None:
-    listing, verify, expire = (
-        command.replace("/var/backups", str(target)) for command in typed_in(DOCUMENT)
-    )
-    *_, newest = MOMENT.findall(shell.do(listing))
-    shell.do(expire)
-    assert "2 nodes" in shell.do(MOMENT.sub(newest, verify))
 
 
 @pytest.fixture

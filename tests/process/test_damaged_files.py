@@ -107,7 +107,7 @@ def test_the_only_copy_refuses_to_start_until_it_is_recovered(tmp_path):
         cluster.stop("node1")
         assert name in node.log_tail(1)
         assert f"run: kotoba-cluster recover --data-dir={tmp_path}/data/node1" in node.log_tail(1)
-        (command,) = typed_in(ROOT / "docs/damage.md")
+        (command,) = typed_in(ROOT / "docs/operate/damage.md")
         with Shell(tmp_path, {}) as shell:
             assert "what was written after" in shell.do(f"{command} --yes")
         cluster.start("node1")

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -> None:
-    """The state midway through the second round in docs/security.md. A write needs both servers."""
+    """Midway through round two in docs/operate/security.md. A write needs both servers."""
     cluster = LocalCluster(2, folder=tmp_path, options={"partition_count": 2})
     old, new = cluster.secret_file, "the new secret, the new secret"
     cluster.nodes["node1"].command += [f"--accepted-secret={new}"]

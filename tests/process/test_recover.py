@@ -1,4 +1,4 @@
-"""Tests recovery from permanent quorum loss on real servers, as written in docs/operations.md."""
+"""Tests recovery from quorum loss on real servers, by docs/operate/disaster-recovery.md."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, compar
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
-DOCUMENT: Final = ROOT / "docs/operations.md"
+DOCUMENT: Final = ROOT / "docs/operate/disaster-recovery.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 THINGS: Final = 30
 WAIT_S: Final = 120.0
@@ -37,7 +37,9 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
         for node in nodes[1:]:
             cluster.kill(node.node_id)
         ports = [int(node.address.partition(":")[2]) for node in nodes]
-        with Shell(tmp_path, dict(zip(SHOWN_PORTS, ports, strict=True))) as shell:
+        with Shell(
+            tmp_path, dict(zip(SHOWN_PORTS, ports, strict=True)), backup_targets=tmp_path
+        ) as shell:
             for command in session():
                 output = shell.run(command.text)
                 assert comparable(output) == comparable(command.shown), output
@@ -47,6 +49,7 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
                 create(node)
             until(lambda: status(nodes[0])["partitions"]["under_replicated"] == 0)
             assert [count(node) for node in nodes] == [THINGS + 3] * 3
+            assert f"{THINGS + 3} rows" in shell.do("kotoba backup $PWD")
 
 
 def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:
@@ -61,7 +64,10 @@ def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:
         cluster.kill("node3")
         cluster.stop()
         with Shell(tmp_path, {}) as shell:
-            said = [shell.do(command) for command in typed_in(DOCUMENT, under="Recover")]
+            said = [
+                shell.do(command)
+                for command in typed_in(DOCUMENT, under="Recover from quorum loss")
+            ]
         assert "node1, node4 will be a new cluster" in said[2]
         for node in left:
             cluster.start(node.node_id)
@@ -74,7 +80,7 @@ def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:
 
 def session() -> list[Command]:
     """Return the documented commands for the case of one surviving server."""
-    blocks = blocks_of(DOCUMENT, "console", under="Recover")
+    blocks = blocks_of(DOCUMENT, "console", under="Recover from quorum loss")
     commands = [one for block in blocks for one in commands_of(block)]
     assert len(commands) == 5
     return commands

@@ -23,7 +23,7 @@ DELIBERATE = {
         "python > cluster_core.cluster > KotobaCluster > on_",
     ),
 }
-"""Accepted differences, by the start of their descriptions. docs/upgrading.md explains them."""
+"""Accepted differences, by the start of their descriptions. See docs/operate/upgrades.md."""
 
 
 def current_name(key):

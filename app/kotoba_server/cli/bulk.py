@@ -146,7 +146,7 @@ def import_(
 
     To resume an interrupted import, run the same command again; nothing is written twice.
     Exit code 3: done, but some rows failed; they are listed in the errors file.
-    See docs/bulk.md.
+    See docs/use/import-export.md.
     """
     from kotoba_server.cli.commands.bulk_import import ImportOptions, import_files
 
@@ -207,7 +207,7 @@ def export(
       kotoba export --nodes - | jq .properties.name
 
     kotoba import reads the NDJSON again. The archive is CAR version 1, for IPLD tools; every
-    block's hash is checked on the way. The summary goes to stderr. See docs/bulk.md.
+    block's hash is checked on the way. The summary goes to stderr. See docs/use/import-export.md.
     """
     from kotoba_server.cli.commands.bulk_export import export_files
 

@@ -56,7 +56,7 @@ def restore(
 
     The cluster does the work, and continues if this command or any server stops. It may have other
     servers than the source, and the same number of partitions or a multiple. Without TARGET, this
-    shows the status of the last restore. See docs/disaster.md.
+    shows the status of the last restore. See docs/operate/restore.md.
     """
     from kotoba_server.cli.commands.restore import begin, go_on, show
 

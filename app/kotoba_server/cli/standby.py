@@ -37,7 +37,7 @@ def standby(
       kotoba standby stop                           stop replicating and stay read-only
 
     Send this command to the standby. It does the work, and continues if this command or any server
-    stops. See docs/following.md.
+    stops. See docs/operate/standby.md.
     """
     from kotoba_server.cli.commands import standby as commands
 

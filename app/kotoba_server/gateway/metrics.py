@@ -1,8 +1,8 @@
 """Prometheus metrics of this server.
 
 A request is counted with two dictionary lookups (0.5 µs). The histogram of prometheus-client takes
-locks that a single thread does not need, so that library only renders the text. ``docs/alerts.md``
-says which values to alert on.
+locks that a single thread does not need, so that library only renders the text.
+``docs/operate/monitoring.md`` says which values to alert on.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ command line wins. :mod:`kotoba_server.client_settings` has the settings of the 
 - ``model.py``: settings of the process itself, and ``NodeSettings``, which has both kinds.
 - ``values.py``: parsers and validators of single values.
 - ``loading.py``: loading from the command line and environment, and passing settings to a child.
-- ``reference.py``: ``docs/configuration.md``, which ``python -m kotoba_server.settings`` prints.
+- ``reference.py``: the generator of ``docs/reference/configuration.md``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Entry point of ``python -m kotoba_server.settings``: prints ``docs/configuration.md``."""
+"""Entry point of ``python -m kotoba_server.settings``: prints the configuration reference."""
 
 from kotoba_server.settings.reference import configuration_markdown
 

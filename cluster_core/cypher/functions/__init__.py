@@ -1,7 +1,7 @@
 """Registry of built-in functions and aggregates, by lower-case name (``duration.between``).
 
 To add a function, add a row to the ``TABLE`` of its module and list it in
-``docs/cypher-values.md``.
+``docs/use/cypher-functions.md``.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ SESSION_BYTES: Final = 16
 
 SPOKEN: Final = Protocols(7, 7)
 """The supported peer protocol versions. The version rises when an older release would fail to
-understand, or misunderstand, a frame or call (``docs/architecture.md``, *Formats*).
+understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
 
 - 4: unique keys, which version 3 would not enforce.
 - 5: read sets in intents, which version 4 would ignore, and temporal values, which it cannot read.

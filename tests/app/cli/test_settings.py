@@ -26,7 +26,7 @@ from kotoba_server.settings import (
 from kotoba_server.settings.core import CORE_SETTINGS
 
 ROOT = Path(__file__).parents[3]
-DOCUMENT = ROOT / "docs" / "configuration.md"
+DOCUMENT = ROOT / "docs/reference/configuration.md"
 
 
 @pytest.fixture(autouse=True)
@@ -46,9 +46,7 @@ def test_every_setting_is_described_and_documented() -> None:
 
 
 def test_the_document_is_what_the_settings_generate() -> None:
-    assert DOCUMENT.read_text(encoding="utf-8") == configuration_markdown(), (
-        "say: python -m kotoba_server.settings > docs/configuration.md"
-    )
+    assert DOCUMENT.read_text(encoding="utf-8") == configuration_markdown(), "run: make reference"
 
 
 def test_the_command_line_wins_over_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,13 +14,11 @@ import pytest
 
 from kotoba_client import ByKey, Change, Client, Resolved
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 READY_S = 60.0
 COMMAND_S = 100.0
-DOCUMENT = ROOT / "docs" / "bulk.md"
 ROWS = 600
 KOTOBA = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 
@@ -148,17 +146,3 @@ def test_edges_name_nodes_of_the_database_by_their_keys(
             "editor",
             "translator",
         }
-
-
-def test_the_document_shows_what_happens(cluster: LocalCluster, tmp_path: Path) -> None:
-    for name, text in zip(("people.csv", "knows.csv"), blocks_of(DOCUMENT, "csv"), strict=True):
-        (tmp_path / name).write_text(text)
-    port = int(cluster.nodes["node1"].address.rpartition(":")[2])
-    session = blocks_of(DOCUMENT, "console")
-    refresh = next(block for block in session if "--update" in block)
-    with Shell(tmp_path, {8080: port}) as shell:
-        for command in commands_of(session[0]):
-            shell.run(command.text)
-        for command in commands_of(refresh):
-            output = shell.run(command.text)
-            assert comparable(output) == comparable(command.shown), f"{command.text}\n{output}"

@@ -1,4 +1,4 @@
-"""Tests that the examples in docs/cypher.md return the results shown there."""
+"""Tests that the examples in docs/use/cypher.md return the results shown there."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.documents import ROOT, blocks_of
 
 
 async def test_the_examples_answer_what_is_shown() -> None:
-    text = "".join(blocks_of(ROOT / "docs" / "cypher.md", "cypher"))
+    text = "".join(blocks_of(ROOT / "docs/use/cypher.md", "cypher"))
     examples = re.findall(r"(.+?);\n((?://[^\n]*\n)*)", text, re.DOTALL)
     assert len(examples) == text.count(";\n") > 0
     async with single_node(ClusterConfig(partition_count=4)) as node:

@@ -1,6 +1,6 @@
 """Mutation test runner: ``python -m tests.simulation.mutants [NAME ...]``.
 
-Tests the named mutants, or all of them, in parallel. Prints the table for ``docs/correctness.md``.
+Tests the named mutants, or all of them, in parallel. ``--list`` prints their rules instead.
 """
 
 from __future__ import annotations
@@ -32,6 +32,13 @@ def table(rows: dict[str, Outcome]) -> str:
     return "\n".join(lines)
 
 
+def listing(mutants: list[Mutant]) -> str:
+    areas: dict[str, list[str]] = {}
+    for mutant in mutants:
+        areas.setdefault(mutant.area, []).append(f"  {mutant.name}: {mutant.rule}")
+    return "\n\n".join("\n".join([area, *lines]) for area, lines in areas.items())
+
+
 def wanted(names: list[str], *, quick: bool) -> list[Mutant]:
     unknown = sorted(set(names) - {mutant.name for mutant in CATALOGUE})
     if unknown:
@@ -45,10 +52,14 @@ def main() -> int:
     parser.add_argument("names", nargs="*")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     parser.add_argument("--quick", action="store_true", help="only those of make test-slow")
+    parser.add_argument("--list", action="store_true", help="print the rules and run nothing")
     options = parser.parse_args()
+    chosen = wanted(options.names, quick=options.quick)
+    if options.list:
+        print(listing(chosen))
+        return 0
     rows: dict[str, Outcome] = {}
     with ProcessPoolExecutor(options.jobs, mp_context=get_context("spawn")) as pool:
-        chosen = wanted(options.names, quick=options.quick)
         hunts = {pool.submit(hunt_by_name, mutant.name): mutant for mutant in chosen}
         for done in as_completed(hunts):
             name = hunts[done].name

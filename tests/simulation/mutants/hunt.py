@@ -74,9 +74,9 @@ class Everywhere:
 class Mutant:
     """A patch that breaks one safety rule, and the scenario that must detect it.
 
-    ``broken`` applies the patch. ``rule`` states the rule, and ``area`` names its table in
-    docs/correctness.md. One of the ``within`` seeds starting at ``first`` must detect the mutant. A
-    ``quick`` mutant is detected in seconds, so ``make test-slow`` includes it.
+    ``broken`` applies the patch. ``rule`` states the rule, and ``area`` is its heading in
+    the output of ``--list``. One of the ``within`` seeds starting at ``first`` must detect the
+    mutant. A ``quick`` mutant is detected in seconds, so ``make test-slow`` includes it.
     """
 
     broken: Break

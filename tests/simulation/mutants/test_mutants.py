@@ -8,8 +8,9 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.harness.broken import BROKEN_RUNS
+from tests.simulation.mutants.__main__ import listing
 from tests.simulation.mutants.catalogue import CATALOGUE
-from tests.simulation.mutants.hunt import ROOT, Mutant, hunt
+from tests.simulation.mutants.hunt import Mutant, hunt
 
 pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(300)]
 
@@ -29,7 +30,7 @@ def test_each_mutant_has_a_name_and_a_rule_of_its_own() -> None:
     assert all(mutant.broken.__doc__ for mutant in CATALOGUE)
 
 
-def test_the_table_of_the_document_has_each_mutant() -> None:
-    table = (ROOT / "docs/correctness.md").read_text()
+def test_the_listing_has_each_mutant_with_its_rule() -> None:
+    lines = listing(list(CATALOGUE)).splitlines()
     for mutant in CATALOGUE:
-        assert f"| `{mutant.name}` | {mutant.rule} |" in table
+        assert f"  {mutant.name}: {mutant.rule}" in lines

@@ -1,0 +1,61 @@
+# Zensical builds the manual as a site with search: make docs. A dead link or anchor fails the build.
+site_name: Kotoba
+use_directory_urls: false # so that image paths in HTML work both here and in the repository
+
+theme:
+  font: false # no requests to other hosts
+  features: [navigation.sections, search.highlight, content.code.copy]
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+
+nav:
+  - index.md
+  - Start:
+      - start/quickstart.md
+      - start/data-model.md
+      - start/neo4j.md
+  - Use:
+      - use/import-export.md
+      - use/cypher.md
+      - use/cypher-functions.md
+      - use/drivers.md
+      - use/clients.md
+      - use/dashboard.md
+      - use/embedding.md
+  - Operate:
+      - operate/deployment.md
+      - operate/docker.md
+      - operate/cluster.md
+      - operate/upgrades.md
+      - operate/backup.md
+      - operate/restore.md
+      - operate/disaster-recovery.md
+      - operate/damage.md
+      - operate/standby.md
+      - operate/security.md
+      - operate/tls.md
+      - operate/monitoring.md
+  - Reference:
+      - reference/http-api.md
+      - reference/cli.md
+      - reference/configuration.md
+      - reference/limits.md
+      - reference/consistency.md
+      - reference/benchmarks.md
+      - reference/glossary.md
+  - Internals:
+      - internals/architecture.md
+      - internals/storage.md
+      - internals/replication.md
+      - internals/transactions.md
+      - internals/reads.md
+      - internals/query-engine.md
+      - internals/membership.md
+      - internals/jobs.md
+      - internals/formats.md
+      - internals/testing.md
+      - internals/rust-crate.md

@@ -1,0 +1,24 @@
+"""Tests the sessions that start, kill and replace servers."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.documents import ROOT, Shell
+from tests.sessions import play, ports_for, session_of
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+
+
+def test_the_quickstart_survives_a_server_failure(tmp_path: Path) -> None:
+    session = session_of(ROOT / "docs/start/quickstart.md", under="Survive a server failure")
+    with Shell(tmp_path, ports_for(8080, 8081, 8082), partition_count=8) as shell:
+        play(session, shell)
+        assert shell.background().count("ready in ") == 4, shell.background()
+
+
+def test_servers_are_added_removed_replaced_and_restarted(tmp_path: Path) -> None:
+    with Shell(tmp_path, ports_for(8080, 8081, 8082, 8083), partition_count=16) as shell:
+        play(session_of(ROOT / "docs/operate/cluster.md"), shell)

@@ -1,0 +1,86 @@
+"""Tests the examples of the README and of the pages on Cypher, drivers and embedding."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from kotoba_client import Client
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster
+from tests.documents import COMMAND_S, ROOT, Shell, blocks_of, programs_of, run_program, typed_in
+from tests.sessions import check, play, ports_for, session_of
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+
+README: Final = ROOT / "README.md"
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[dict[int, int]]:
+    """Start one server for all tests, and map the documented ports to its real ones."""
+    ports = ports_for(8080, 7687)
+    options = {"partition_count": 4}
+    with LocalCluster(1, port=ports[8080], bolt_port=ports[7687], options=options) as cluster:
+        cluster.wait_ready(COMMAND_S)
+        yield ports
+
+
+@pytest.fixture
+def db(server: dict[int, int]) -> Iterator[Client]:
+    """A client of the server, whose graph is emptied first."""
+    url = f"http://{HOST}:{server[8080]}"
+    assert run(client_app, "kotoba", ["--url", url, "delete", "--all", "--yes"]) == 0
+    with Client(url) as client:
+        yield client
+
+
+@pytest.fixture
+def shell(db: Client, server: dict[int, int], tmp_path: Path) -> Iterator[Shell]:
+    """A shell whose server has an empty graph."""
+    with Shell(tmp_path, server) as opened:
+        yield opened
+
+
+def test_the_readme_imports_two_files_and_queries_them(shell: Shell, tmp_path: Path) -> None:
+    for name, rows in zip(("people.csv", "knows.csv"), blocks_of(README, "csv"), strict=True):
+        (tmp_path / name).write_text(rows)
+    _activate, load, query = session_of(README, under="Import and query")
+    shell.do(load.text)
+    check(query, shell)
+
+
+def test_files_with_their_own_headers_are_refused_whole_until_they_are_mapped(
+    shell: Shell, db: Client, tmp_path: Path
+) -> None:
+    (tmp_path / "people.csv").write_text("name,born\nAda,1815\nMary,1780\n")
+    (tmp_path / "knows.csv").write_text("from,to,since\nAda,Mary,1834\n")
+    _, plain, _ = session_of(README, under="Import and query")
+    (mapped,) = typed_in(README, language="bash")
+    assert "--map" in shell.run(plain.text)
+    shell.do(mapped)
+    (row,) = db.cypher("MATCH (p) OPTIONAL MATCH (p)-->(q) RETURN count(p), sum(q.born)").rows
+    assert list(row) == [2, 1780]
+
+
+def test_cypher_in_a_terminal_prints_what_is_shown(shell: Shell) -> None:
+    play(session_of(ROOT / "docs/use/cypher.md"), shell)
+
+
+@pytest.mark.usefixtures("db")
+def test_the_driver_program_prints_what_is_shown(server: dict[int, int], tmp_path: Path) -> None:
+    [(program, printed)] = programs_of(ROOT / "docs/use/drivers.md")
+    assert run_program(program, tmp_path, server) == printed
+
+
+@pytest.mark.parametrize(
+    ("program", "printed"), programs_of(ROOT / "docs/use/embedding.md"), ids=["alone", "cluster"]
+)
+def test_an_embedding_program_prints_what_is_shown(
+    program: str, printed: str, tmp_path: Path
+) -> None:
+    assert run_program(program, tmp_path, ports_for(8080, 8081, 8082)) == printed
