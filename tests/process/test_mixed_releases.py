@@ -34,7 +34,8 @@ def previous_release(tmp_path):
         pytest.skip(f"the git history with release {PREVIOUS} is not available")
     folder = tmp_path / "previous"
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extractall(folder, filter="data")
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        files.extractall(folder)
     return folder
 
 
