@@ -152,47 +152,49 @@ def _mutant(
 MUTANTS: Final = [
     _mutant(
         collects_what_is_pinned,
-        "no horizon passes the lowest pin in its partition's log",
+        "no GC threshold passes the lowest pin in its log",
         backups.history_would_be_collected,
     ),
     _mutant(
         pins_only_while_it_copies,
-        "a pin moves only behind what is finished",
+        "a pin advances only past finished backups",
         backups.history_would_be_collected,
     ),
     _mutant(
-        trusts_its_pin, "after each page the horizon is looked at", backups.a_pin_is_taken_away
+        trusts_its_pin,
+        "the GC threshold is checked after each segment",
+        backups.a_pin_is_taken_away,
     ),
-    _mutant(keeps_pins_for_ever, "a pin without progress ends", backups.a_pin_is_forgotten),
+    _mutant(keeps_pins_for_ever, "a pin without progress expires", backups.a_pin_is_forgotten),
     _mutant(
         copies_what_is_not_closed,
-        "a page is read where the backup's time is closed and applied",
+        "a segment is read once the backup's time is closed and applied",
         backups.a_transaction_is_undecided,
     ),
     _mutant(archives_rot, "every block is hashed before it is archived", backups.a_copy_has_rotted),
     _mutant(
         believes_one_replica,
-        "another replica makes the sum of each page",
+        "a second replica computes each segment's checksum",
         backups.a_copy_has_lost_rows,
     ),
     _mutant(
         goes_on_without_its_pages,
-        "how far a partition is, and by which pages, is one entry",
+        "a partition's position and segments are recorded in one entry",
         backups.a_leader_dies_half_way,
     ),
     _mutant(
         takes_any_folder_of_that_name,
-        "each node finds job.json before it writes a page",
+        "each server finds job.json before it writes a segment",
         backups.each_has_a_folder_of_its_own,
     ),
     _mutant(
         finishes_without_a_look,
-        "backup.json is written when all pages are seen to be there",
+        "backup.json is written only after all segments are found",
         backups.a_target_loses_its_pages,
     ),
     _mutant(
         builds_on_what_is_gone,
-        "an increment is made only where its base is still there",
+        "an incremental backup needs its base to exist",
         backups.a_base_is_deleted,
     ),
     _mutant(
@@ -207,18 +209,18 @@ MUTANTS: Final = [
     ),
     _mutant(
         archives_no_answers,
-        "a backup has the answers to the requests of its time",
+        "a backup includes the idempotency records of its time",
         backups.requests_are_remembered,
     ),
     _mutant(
         trusts_that_requests_are_timed,
-        "requests are looked up by their time only where all of them were noted by it",
+        "the time index of requests is used only where it is complete",
         backups.a_pin_is_away_for_a_while,
         backups.KEEPS_HISTORY,
     ),
     _mutant(
         detaches_only_with_room,
-        "a deletion that is committed goes on into the reserve",
+        "a committed deletion continues into the disk reserve",
         backups.the_disks_fill_under_a_detach,
         backups.KEEPS_HISTORY,
     ),

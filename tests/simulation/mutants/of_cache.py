@@ -14,7 +14,7 @@ from tests.simulation.schedules.cache import IN_CHUNKS, change_what_was_read, re
 
 __all__ = ["MUTANTS"]
 
-AREA = "Warm vertices"
+AREA = "Cache"
 CHANGES = Everywhere(change_what_was_read, IN_CHUNKS)
 
 
@@ -66,28 +66,28 @@ MUTANTS = [
     Mutant(
         broken=forgets_to_forget,
         area=AREA,
-        rule="a write makes a node forget what it keeps of that vertex",
+        rule="a write invalidates the cached vertex",
         scenario=CHANGES,
         within=3,
     ),
     Mutant(
         broken=keeps_what_a_commit_changes,
         area=AREA,
-        rule="a commit that is carried out from its intent makes it forget too",
+        rule="a resolved intent invalidates the cache too",
         scenario=CHANGES,
         within=3,
     ),
     Mutant(
         broken=keeps_incoming_edges,
         area=AREA,
-        rule="both halves of an edge are forgotten",
+        rule="an edge write invalidates both adjacency lists",
         scenario=CHANGES,
         within=3,
     ),
     Mutant(
         broken=tells_the_present_for_the_past,
         area=AREA,
-        rule="what is kept serves no read below its newest version",
+        rule="a cached entry serves no read below its newest version",
         scenario=CHANGES,
         within=3,
     ),
@@ -101,7 +101,7 @@ MUTANTS = [
     Mutant(
         broken=keeps_what_a_snapshot_replaced,
         area=AREA,
-        rule="a new replica has nothing of what was kept of the one before it",
+        rule="a new replica inherits no cached entries",
         scenario=Everywhere(replace_what_was_read),
         within=3,
     ),

@@ -97,7 +97,7 @@ MUTANTS = [
     Mutant(
         broken=forgets_its_cluster,
         area="Damaged stores",
-        rule="the store that replaces a damaged one never founds a cluster",
+        rule="the store that replaces a damaged one never creates a cluster",
         scenario=Everywhere(damage_the_server_that_began_alone),
         within=2,
     ),

@@ -59,7 +59,7 @@ MUTANTS = [
     Mutant(
         broken=keeps_the_cluster_id,
         area="Recovery",
-        rule="a recovery founds another cluster, which nobody of the old one can join",
+        rule="a recovery creates a new cluster that old servers cannot join",
         scenario=Everywhere(lose_a_majority),
         within=3,
         quick=False,
@@ -67,7 +67,7 @@ MUTANTS = [
     Mutant(
         broken=gives_ids_again,
         area="Recovery",
-        rule="replica ids go on above all that any survivor has seen",
+        rule="new replica ids exceed all that any survivor has seen",
         scenario=Everywhere(lose_a_partition, config=TWO_PARTITIONS, nodes=5),
         within=3,
         quick=False,
@@ -75,7 +75,7 @@ MUTANTS = [
     Mutant(
         broken=believes_an_old_table,
         area="Recovery",
-        rule="where replicas are wanted is made of what survivors have",
+        rule="placement is rebuilt from the survivors' replicas",
         scenario=Everywhere(lose_a_majority),
         within=3,
         quick=False,
@@ -83,7 +83,7 @@ MUTANTS = [
     Mutant(
         broken=leaves_edges_torn,
         area="Recovery",
-        rule="an edge of which one half is lost is made whole, or goes",
+        rule="an edge with one lost half is restored or deleted",
         scenario=Everywhere(lose_a_majority, nodes=5),
         first=1,
         within=12,

@@ -41,12 +41,12 @@ def bundles_past_locks(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(participant, "_locked", lambda evaluation, parts, transaction: [])
 
 
-def bundles_namesakes(patch: pytest.MonkeyPatch) -> None:
+def bundles_colliding_ids(patch: pytest.MonkeyPatch) -> None:
     """Two edges of a bundle with the same id both find it free."""
     patch.setattr(edge_batches, "id_of", lambda digest: digest)
 
 
-def bundles_twin_merges(patch: pytest.MonkeyPatch) -> None:
+def bundles_duplicate_merges(patch: pytest.MonkeyPatch) -> None:
     """Two merges of the same edge in a bundle both create it."""
     admits = _EdgeDependencies.admits
     patch.setattr(
@@ -89,7 +89,7 @@ MUTANTS = [
     Mutant(
         broken=bundles_half_edges,
         area=AREA,
-        rule="a bundle is prepared wholly or not at all",
+        rule="a bundle is prepared entirely or not at all",
         scenario=Everywhere(bundle_what_fails),
         within=3,
     ),
@@ -101,16 +101,16 @@ MUTANTS = [
         within=10,
     ),
     Mutant(
-        broken=bundles_namesakes,
+        broken=bundles_colliding_ids,
         area=AREA,
         rule="no two edges of a bundle have one id",
         scenario=Everywhere(bundle_namesakes),
         within=3,
     ),
     Mutant(
-        broken=bundles_twin_merges,
+        broken=bundles_duplicate_merges,
         area=AREA,
-        rule="a merge is in no bundle with an edge like it",
+        rule="a bundle has no two merges of the same edge",
         scenario=WEAVING,
         within=10,
     ),
@@ -131,14 +131,14 @@ MUTANTS = [
     Mutant(
         broken=waits_for_a_bundle_to_the_end,
         area=AREA,
-        rule="a bundle leaves its edges time to go alone",
+        rule="a bundle leaves time to retry its edges individually",
         scenario=Everywhere(lose_a_participant),
         within=3,
     ),
     Mutant(
         broken=forgets_staged_bundles,
         area=AREA,
-        rule="edges of an undecided bundle have not certainly failed",
+        rule="edges of an undecided bundle have an unknown outcome",
         scenario=Everywhere(stage_and_hear_nothing),
         within=3,
     ),

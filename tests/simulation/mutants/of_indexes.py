@@ -73,7 +73,7 @@ MUTANTS = [
     Mutant(
         broken=keeps_old_entries,
         area=AREA,
-        rule="an index has what the entities ask for, no more",
+        rule="an index has no entries for old values",
         scenario=MIXED,
         first=5000,
         within=10,
@@ -82,7 +82,7 @@ MUTANTS = [
     Mutant(
         broken=maintains_only_ready_indexes,
         area=AREA,
-        rule="all behind BUILDING maintains the index",
+        rule="writes maintain an index from BUILDING on",
         scenario=MIXED,
         first=5005,
         within=10,
@@ -91,7 +91,7 @@ MUTANTS = [
     Mutant(
         broken=learns_of_an_index_in_its_next_term,
         area=AREA,
-        rule="so does what is in flight in that term",
+        rule="writes maintain an index in the term of BUILDING too",
         scenario=MIXED,
         first=5000,
         within=10,

@@ -72,14 +72,14 @@ MUTANTS = [
     Mutant(
         broken=moves_by_an_old_table,
         area=AREA,
-        rule="a leader moves replicas by a table that it asked for in its term",
+        rule="a leader moves replicas by a table fetched in its term",
         scenario=Everywhere(move_by_an_old_table, nodes=5),
         within=3,
     ),
     Mutant(
         broken=believes_a_report_of_an_old_table,
         area=AREA,
-        rule="what a leader reports counts only for the version of the table that it had",
+        rule="a leader's report counts only for its table version",
         scenario=Everywhere(report_by_an_old_table, nodes=5),
         within=3,
     ),

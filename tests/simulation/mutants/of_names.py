@@ -28,7 +28,7 @@ from tests.simulation.schedules.requests import create_again_with_its_nonce
 
 __all__ = ["MUTANTS"]
 
-AREA = "Writing"
+AREA = "Writes"
 CROWDED = Whole(Plan(seconds=4, ids=600))
 """A run with a small id space, so that CID prefixes collide."""
 
@@ -59,7 +59,7 @@ def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "locks_of", whole)
 
 
-def takes_locks_for_namesakes(patch: pytest.MonkeyPatch) -> None:
+def takes_locks_for_collisions(patch: pytest.MonkeyPatch) -> None:
     """A new edge whose id is locked takes the next id instead of waiting."""
     make = participant.make_intent
 
@@ -142,35 +142,35 @@ MUTANTS = [
     Mutant(
         broken=locks_whole_digests,
         area=AREA,
-        rule="locks name ids, as keys do",
+        rule="locks are taken on ids, as storage keys are",
         scenario=Everywhere(create_under_taken_names),
         within=10,
     ),
     Mutant(
-        broken=takes_locks_for_namesakes,
+        broken=takes_locks_for_collisions,
         area=AREA,
-        rule="who finds an id locked waits for what becomes of it",
+        rule="a creation whose id is locked waits for the outcome",
         scenario=Everywhere(create_under_taken_names),
         within=3,
     ),
     Mutant(
         broken=draws_nonces_again,
         area=AREA,
-        rule="the name after a taken one follows from it",
+        rule="the CID after a collision derives from the colliding one",
         scenario=Everywhere(create_under_taken_names),
         within=3,
     ),
     Mutant(
         broken=believes_ids,
         area=AREA,
-        rule="a CID that a client names is compared whole",
+        rule="a client's CID is compared in full",
         scenario=Everywhere(name_what_never_was),
         within=3,
     ),
     Mutant(
         broken=forgets_who_died,
         area=AREA,
-        rule="a tombstone belongs to the entity that it ended",
+        rule="a tombstone belongs to the entity that it deleted",
         scenario=Everywhere(create_again_with_its_nonce),
         within=3,
     ),
@@ -184,7 +184,7 @@ MUTANTS = [
     Mutant(
         broken=replaces_before_it_carries_out,
         area=AREA,
-        rule="intents are carried out before a command replaces them",
+        rule="intents are resolved before a command replaces them",
         scenario=Whole(Plan(seconds=4, clients=0, bank_clients=0, detach_clients=4)),
     ),
 ]

@@ -160,7 +160,7 @@ MUTANTS = [
     Mutant(
         broken=answers_before_the_sync,
         area="Raft",
-        rule="one vote a term, and an acknowledgement, on the disk before it is told",
+        rule="votes and acknowledgements are sent only when durable",
         scenario=Whole(Plan(seconds=8, only=("crash_all",), pace=1.0)),
         first=1,
     ),
@@ -173,7 +173,7 @@ MUTANTS = [
     Mutant(
         broken=reads_unconfirmed,
         area="Raft",
-        rule="a read waits for a majority that was asked after it",
+        rule="a read waits for a quorum to confirm the leader (ReadIndex)",
         scenario=Whole(Plan(seconds=10, only=("pause",), pace=1.0)),
     ),
     Mutant(
@@ -185,7 +185,7 @@ MUTANTS = [
     Mutant(
         broken=loses_an_entry_of_the_log,
         area="Raft",
-        rule="never entry n+1 without n",
+        rule="the log has no gaps",
         scenario=Whole(Plan(seconds=4)),
     ),
     Mutant(
@@ -199,21 +199,21 @@ MUTANTS = [
     Mutant(
         broken=rests_with_entries_in_flight,
         area="Raft",
-        rule="a group rests when all of its log is committed",
+        rule="a group quiesces only when its whole log is committed",
         scenario=Everywhere(rest_on_what_one_disk_has, IDLE),
         within=3,
     ),
     Mutant(
         broken=takes_beats_for_answers,
         area="Raft",
-        rule="a leader that has something to say needs answers to it",
+        rule="an active leader needs Raft responses to stay in office",
         scenario=Everywhere(write_what_nobody_hears, IDLE),
         within=3,
     ),
     Mutant(
         broken=sleeps_on,
         area="Raft",
-        rule="who sleeps wakes when anything changes that let it",
+        rule="a quiescent replica wakes when its group changes",
         scenario=Everywhere(give_up_a_leadership_at_rest, IDLE),
         within=3,
     ),

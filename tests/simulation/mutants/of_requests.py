@@ -56,7 +56,7 @@ from tests.simulation.schedules.requests import (
 
 __all__ = ["MUTANTS"]
 
-AREA = "Writing"
+AREA = "Writes"
 
 
 def forgets_the_nonce_of_a_redirect(patch: pytest.MonkeyPatch) -> None:
@@ -98,7 +98,7 @@ def answers_for_one_half(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(evaluate, "_put_edge", answer)
 
 
-def names_each_try_anew(patch: pytest.MonkeyPatch) -> None:
+def gives_each_attempt_a_new_cid(patch: pytest.MonkeyPatch) -> None:
     """The idempotency key determines a creation's partition but not its CID."""
     tries = count()
 
@@ -248,21 +248,21 @@ MUTANTS = [
     Mutant(
         broken=creates_again_what_was_deleted,
         area=AREA,
-        rule="a creation whose name was ever used writes nothing",
+        rule="a creation whose CID was ever used writes nothing",
         scenario=Everywhere(create_again_with_its_nonce),
         within=3,
     ),
     Mutant(
         broken=lets_each_end_decide,
         area=AREA,
-        rule="whether an edge is new is decided where its source is",
+        rule="the source's partition decides whether an edge is new",
         scenario=Everywhere(create_again_where_one_end_forgot, SHORT_OF_MEMORY),
         within=3,
     ),
     Mutant(
         broken=answers_for_one_half,
         area=AREA,
-        rule="an edge that was there before has no half that is written",
+        rule="recreating an edge writes neither half",
         scenario=Everywhere(create_again_where_one_end_forgot, SHORT_OF_MEMORY),
         within=3,
     ),
@@ -274,9 +274,9 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=names_each_try_anew,
+        broken=gives_each_attempt_a_new_cid,
         area=AREA,
-        rule="the name of a creation follows from its key",
+        rule="the CID of a creation follows from its idempotency key",
         scenario=Everywhere(create_again_at_other_leaders),
         within=3,
     ),
@@ -290,42 +290,42 @@ MUTANTS = [
     Mutant(
         broken=answers_whatever_is_asked,
         area=AREA,
-        rule="a key stands for one request",
+        rule="an idempotency key stands for one request",
         scenario=Everywhere(create_again_with_another_body),
         within=3,
     ),
     Mutant(
         broken=remembers_changes_only,
         area=AREA,
-        rule="a refusal under a key is final",
+        rule="a rejection under an idempotency key is final",
         scenario=Everywhere(refuse_though_a_try_is_held_up),
         within=3,
     ),
     Mutant(
         broken=resolves_before_it_remembers,
         area=AREA,
-        rule="a request under a key is known by what was typed",
+        rule="a request's fingerprint uses the request as sent",
         scenario=Everywhere(write_again_by_a_key_that_has_passed_on),
         within=3,
     ),
     Mutant(
         broken=forgets_keys_by_itself,
         area=AREA,
-        rule="a dedupe entry goes through the log",
+        rule="idempotency records are deleted through the log",
         scenario=Everywhere(forget_old_keys, SHORT_OF_MEMORY),
         within=3,
     ),
     Mutant(
         broken=answers_a_batch_as_a_whole,
         area=AREA,
-        rule="each change of a batch has an answer of its own",
+        rule="each change of a batch has its own stored response",
         scenario=Everywhere(write_a_batch_again),
         within=3,
     ),
     Mutant(
         broken=forgets_entries_before_answers,
         area=AREA,
-        rule="the entry of a batch goes with its last answer",
+        rule="a batch's record expires with its last response",
         scenario=Everywhere(forget_old_batches, SHORT_OF_MEMORY),
         within=3,
     ),
@@ -345,7 +345,7 @@ MUTANTS = [
     Mutant(
         broken=finds_no_deleted_edge,
         area=AREA,
-        rule="a look-up for a write knows what was deleted",
+        rule="a write's lookup sees tombstones",
         scenario=Everywhere(write_edges_without_their_source),
         within=3,
     ),

@@ -139,7 +139,7 @@ def opens_to_lost_retries(patch: pytest.MonkeyPatch) -> None:
 
 
 MUTANTS = [
-    Mutant(broken=broken, area="Restoring", rule=rule, scenario=scenario, within=3, quick=False)
+    Mutant(broken=broken, area="Restore", rule=rule, scenario=scenario, within=3, quick=False)
     for broken, rule, scenario in (
         (
             writes_in_any_mode,
@@ -153,37 +153,37 @@ MUTANTS = [
         ),
         (
             trusts_that_it_is_empty,
-            "a partition begins to be restored in the entry for which it was found empty",
+            "the entry that starts a restore checks that the partition is empty",
             Everywhere(restoring.write_before_it_begins),
         ),
         (
             takes_pages_of_any_turn,
-            "a partition takes keys only of the restore that its log is in",
+            "a partition accepts keys only from its current restore",
             Everywhere(restoring.bring_a_page_late),
         ),
         (
             answers_what_is_gathered,
-            "a page is answered when the logs have its keys",
+            "a segment is acknowledged when its keys are in the logs",
             Everywhere(restoring.crash_with_gathered_keys),
         ),
         (
             trusts_what_is_gathered,
-            "keys that have waited are asked for their turn when they are proposed",
+            "buffered keys are checked again when they are proposed",
             Everywhere(restoring.give_up_with_gathered_keys),
         ),
         (
             keeps_what_was_gathered,
-            "what a partition has gathered goes with its mode",
+            "buffered keys are dropped when the mode changes",
             Everywhere(restoring.give_up_with_pages_answered),
         ),
         (
             sends_only_what_is_sorted,
-            "a snapshot has what its partition has gathered",
+            "a Raft snapshot includes the keys gathered for a load",
             Everywhere(restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS),
         ),
         (
             merges_across_terms,
-            "a table is proposed in the leadership in which its keys were read",
+            "an SST file is proposed in the term in which it was built",
             Everywhere(restoring.lead_again_with_a_table),
         ),
         (
@@ -198,7 +198,7 @@ MUTANTS = [
         ),
         (
             opens_on_any_sum,
-            "a restored cluster opens only when its stores have the backup's sum",
+            "a restored cluster opens only with the backup's checksum",
             Everywhere(restoring.bring_another_sum),
         ),
         (
@@ -208,12 +208,12 @@ MUTANTS = [
         ),
         (
             knows_no_gap,
-            "who has seen a time that a restore passed over is told",
+            "a client that has seen time beyond the restore point gets an error",
             Everywhere(restoring.look_into_the_gap),
         ),
         (
             expires_by_age_alone,
-            "expiry keeps what increments need",
+            "expiry keeps what incremental backups need",
             Everywhere(restoring.bring_what_has_not_expired),
         ),
         (
@@ -223,12 +223,12 @@ MUTANTS = [
         ),
         (
             leaves_keys_behind,
-            "Idempotency-Keys come back with a restore",
+            "a restore loads the idempotency records",
             Everywhere(successors.retry_at_a_successor, config=successors.REMEMBERS_A_MINUTE),
         ),
         (
             opens_to_lost_retries,
-            "a restored cluster stays shut while retries would not find their keys",
+            "a restored cluster stays closed while retries could miss their keys",
             Everywhere(successors.retry_at_more_partitions, config=successors.REMEMBERS_A_MINUTE),
         ),
     )

@@ -143,7 +143,7 @@ def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:
 MUTANTS = [
     Mutant(
         broken=broken,
-        area="Following",
+        area="Standby",
         rule=rule,
         scenario=Everywhere(in_pair(schedule)),
         within=3,
@@ -152,32 +152,32 @@ MUTANTS = [
     for broken, rule, schedule in (
         (
             keeps_half_a_window,
-            "a partition that stops following undoes the window that was not confirmed",
+            "a promoted partition undoes its unconfirmed window",
             standby.promote_in_half_a_window,
         ),
         (
             closes_while_following,
-            "a follower closes only the ends of whole windows",
+            "a standby closes only the ends of whole windows",
             standby.promote_in_half_a_window,
         ),
         (
             follows_without_requests,
-            "what is remembered of requests follows with their writes",
+            "idempotency records are replicated with their writes",
             standby.switch_while_behind,
         ),
         (
             promotes_without_a_gap,
-            "who has seen a time that a promotion passed over is told",
+            "a client that has seen time beyond a promotion gets an error",
             standby.promote_in_half_a_window,
         ),
         (
             builds_at_its_own_time,
-            "a follower builds an index at the end of its last window",
+            "a standby builds an index at the end of its last window",
             standby.build_indexes_behind,
         ),
         (
             lets_the_giver_win,
-            "of a unique key that one transaction hands on, the taker counts",
+            "a unique key that a transaction moves ends with its new owner",
             standby.build_indexes_behind,
         ),
         (
@@ -187,54 +187,54 @@ MUTANTS = [
         ),
         (
             switches_before_it_has_all,
-            "a source is asked to hand over when the follower has all up to its fence",
+            "a switchover waits until the standby has reached the fence",
             standby.switch_while_behind,
         ),
         (
             opens_below_its_source,
-            "after a switch the follower opens above all that its source has closed",
+            "a new primary opens above all that the old one has closed",
             standby.switch_while_behind,
         ),
         (
             hands_over_what_was_taken_back,
-            "a switch is taken back or handed over, never both",
+            "a switchover is cancelled or completed, never both",
             standby.take_a_switch_back,
         ),
         (
             follows_who_was_promoted,
-            "a source follows back only one that has heard of the handing over",
+            "an old primary follows only a standby that saw the handover",
             standby.promote_during_a_switch,
         ),
         (
             restarts_without_hearing,
-            "a source that restarts hears its followers before it takes a write",
+            "a restarted primary hears from its standbys before it writes",
             sources.restart_after_a_promotion,
         ),
         (
             hears_what_is_old,
-            "only what a follower has asked since the restart counts",
+            "only a request made after the restart lifts the restart fence",
             sources.restart_after_a_promotion,
         ),
         (
             survives_without_hearing,
-            "a node that has outlived the majority hears the followers too",
+            "a server that outlived the majority applies the fence too",
             sources.restart_after_a_promotion,
         ),
         (
             waits_for_a_dead_follower,
-            "a follower that is not heard holds up its source for some seconds only",
+            "a silent standby delays its primary for seconds only",
             sources.restart_with_a_dead_follower,
         ),
         (
             promotes_half_a_copy,
-            "no follower is promoted before it has all of its first copy, indexes too",
+            "promotion needs the whole initial copy, indexes included",
             sources.lose_a_source_before_its_first_window,
         ),
     )
 ] + [
     Mutant(
         broken=collects_while_fenced,
-        area="Following",
+        area="Standby",
         rule="a fenced cluster collects nothing",
         scenario=Everywhere(in_pair(sources.fence_for_long), FORGETFUL, nodes=1),
         within=3,

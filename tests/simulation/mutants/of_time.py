@@ -265,14 +265,14 @@ MUTANTS = [
     Mutant(
         broken=believes_its_wall_clock,
         area=AREA,
-        rule="a clock far ahead of the peers' is not believed",
+        rule="a wall clock far ahead of the peers is not trusted",
         scenario=Whole(Plan(seconds=4, only=("wrong_clock",), pace=0.5)),
         quick=False,
     ),
     Mutant(
         broken=reads_what_is_to_come,
         area=AREA,
-        rule="a time that is ahead is waited for, or refused",
+        rule="a read in the future waits or is refused",
         scenario=Everywhere(ask_for_what_is_to_come),
         within=3,
     ),
@@ -286,7 +286,7 @@ MUTANTS = [
     Mutant(
         broken=merges_whatever_it_hears,
         area=AREA,
-        rule="a peer's clock is merged only near the walls",
+        rule="a peer's clock is merged only within the skew bound",
         scenario=Everywhere(hear_of_the_end_of_time),
         within=3,
     ),
@@ -300,7 +300,7 @@ MUTANTS = [
     Mutant(
         broken=reads_snapshots_too_early,
         area=AREA,
-        rule="T is read where all that was proposed before is applied",
+        rule="T is read only after all earlier proposals are applied",
         scenario=Whole(
             Plan(seconds=5, clients=0, bank_clients=6, only=("slow_disk", "slow_network"), pace=0.3)
         ),
@@ -318,7 +318,7 @@ MUTANTS = [
     Mutant(
         broken=reads_what_is_not_applied_yet,
         area=AREA,
-        rule="a replica serves a read when it has applied what the leader named",
+        rule="a replica serves a read after applying the read index",
         scenario=Whole(
             Plan(seconds=5, bank_clients=0, only=("slow_disk", "slow_network"), pace=0.3)
         ),
@@ -327,14 +327,14 @@ MUTANTS = [
     Mutant(
         broken=takes_no_note_of_clocks,
         area=AREA,
-        rule="a receiver takes note of the clock before it reads on",
+        rule="a receiver merges the sender's clock before it acknowledges",
         scenario=Whole(Plan(seconds=6, only=("crash", "depose_leaders"), pace=0.5)),
         first=2,
     ),
     Mutant(
         broken=closes_above_undecided_intents,
         area=AREA,
-        rule="closed is below every undecided intent",
+        rule="the closed timestamp is below every undecided intent",
         scenario=Whole(Plan(seconds=15)),
         first=700,
         quick=False,
@@ -342,34 +342,34 @@ MUTANTS = [
     Mutant(
         broken=closes_unconfirmed,
         area=AREA,
-        rule="closed is what a majority has acknowledged",
+        rule="a closed timestamp is acknowledged by a majority",
         scenario=Whole(Plan(seconds=10, only=("pause",), pace=1.0)),
     ),
     Mutant(
         broken=closes_before_it_is_committed,
         area=AREA,
-        rule="closed is with an index that is committed",
+        rule="a closed timestamp refers to a committed index",
         scenario=Everywhere(lose_what_was_closed, FIVE_PARTITIONS),
         within=3,
     ),
     Mutant(
         broken=takes_closed_for_applied,
         area=AREA,
-        rule="closed is served where its index is applied",
+        rule="a closed timestamp is served only once its index is applied",
         scenario=Everywhere(read_own_writes_elsewhere),
         within=3,
     ),
     Mutant(
         broken=judges_ages_by_its_own_clock,
         area=AREA,
-        rule="an age counts from when the others were asked how far they are",
+        rule="staleness counts from when the peers' clocks were requested",
         scenario=Everywhere(restart_while_cut_off),
         within=3,
     ),
     Mutant(
         broken=reads_below_the_horizon,
         area=AREA,
-        rule="a read below the horizon is refused",
+        rule="a read below the GC threshold is refused",
         scenario=Whole(Plan(seconds=12)),
         first=2,
         quick=False,
@@ -377,14 +377,14 @@ MUTANTS = [
     Mutant(
         broken=looks_at_the_horizon_once,
         area=AREA,
-        rule="a read looks at the horizon again when it has read all",
+        rule="the GC threshold is checked again after a read",
         scenario=Everywhere(read_while_it_is_given_up, FORGETFUL),
         within=3,
     ),
     Mutant(
         broken=collects_above_the_horizon,
         area=AREA,
-        rule="collection stays below an applied horizon",
+        rule="collection stays below the applied GC threshold",
         scenario=Whole(Plan(seconds=12)),
         first=2,
         quick=False,
@@ -392,7 +392,7 @@ MUTANTS = [
     Mutant(
         broken=keeps_a_horizon_of_its_own,
         area=AREA,
-        rule="a horizon is an entry of the log",
+        rule="the GC threshold advances through the log",
         scenario=Whole(Plan(seconds=8)),
         first=2,
         quick=False,
@@ -400,7 +400,7 @@ MUTANTS = [
     Mutant(
         broken=keeps_every_version_but_the_newest,
         area=AREA,
-        rule="the newest version at or below the horizon is kept",
+        rule="the newest version at or below the GC threshold is kept",
         scenario=Whole(Plan(seconds=8)),
         first=2,
         quick=False,

@@ -267,11 +267,16 @@ def believes_an_undecided_attempt(patch: pytest.MonkeyPatch) -> None:
 
 
 MUTANTS = [
-    Mutant(broken=locks_nothing, area=AREA, rule="conflicting transactions exclude", scenario=BANK),
+    Mutant(
+        broken=locks_nothing,
+        area=AREA,
+        rule="conflicting transactions exclude each other",
+        scenario=BANK,
+    ),
     Mutant(
         broken=locks_no_reads,
         area=AREA,
-        rule="what is read stays locked until the decision",
+        rule="read locks are held until the decision",
         scenario=BANK,
         first=2,
         quick=False,
@@ -279,7 +284,7 @@ MUTANTS = [
     Mutant(
         broken=drops_shared_locks,
         area=AREA,
-        rule="who creates an edge holds both its ends",
+        rule="creating an edge locks both endpoints",
         scenario=Whole(Plan(seconds=6, clients=12, bank_clients=0, chaos=False)),
         first=1,
         quick=False,
@@ -292,12 +297,12 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=ignores_preconditions, area=AREA, rule="preconditions are looked at", scenario=BANK
+        broken=ignores_preconditions, area=AREA, rule="preconditions are checked", scenario=BANK
     ),
     Mutant(
         broken=passes_over_intents,
         area=AREA,
-        rule="a read waits for intents at or below it",
+        rule="a read waits for intents at or below its timestamp",
         scenario=BANK,
     ),
     Mutant(
@@ -310,7 +315,7 @@ MUTANTS = [
     Mutant(
         broken=commits_before_all_are_prepared,
         area=AREA,
-        rule="committed is what every participant has prepared, durably",
+        rule="a commit needs every participant's durable prepare",
         scenario=MUTED,
         first=13,
         quick=False,
@@ -318,7 +323,7 @@ MUTANTS = [
     Mutant(
         broken=aborts_what_is_prepared,
         area=AREA,
-        rule="abort only what a participant refused",
+        rule="recovery aborts only if a participant has not prepared",
         scenario=DYING,
         first=2,
         quick=False,
@@ -333,7 +338,7 @@ MUTANTS = [
     Mutant(
         broken=goes_on_after_its_abort_is_forgotten,
         area=AREA,
-        rule="what began before the horizon of a group is refused there",
+        rule="a group refuses transactions that began before its horizon",
         scenario=Everywhere(stage_what_was_forgotten, OBLIVIOUS),
         within=3,
         quick=False,
@@ -341,20 +346,20 @@ MUTANTS = [
     Mutant(
         broken=deletes_records_too_early,
         area=AREA,
-        rule="a record goes when all intents are resolved",
+        rule="a transaction record outlives its intents",
         scenario=DYING,
     ),
     Mutant(
         broken=reads_on_at_an_old_moment,
         area=AREA,
-        rule="a strong read begins again at C > T, and looks at what is newer than T",
+        rule="a strong read restarts above a commit that it waited for",
         scenario=Everywhere(read_what_is_being_resolved, FIVE_PARTITIONS),
         within=3,
     ),
     Mutant(
         broken=keeps_the_answer_of_an_abort,
         area=AREA,
-        rule="an abort takes its dedupe entry away",
+        rule="an abort deletes its idempotency record",
         scenario=Whole(Plan(seconds=6, clients=10, bank_clients=0, only=("mute",), pace=0.5)),
         quick=False,
     ),
@@ -368,7 +373,7 @@ MUTANTS = [
     Mutant(
         broken=waits_in_a_circle,
         area=AREA,
-        rule="the older waits, the younger is refused",
+        rule="wait-die: the older waits, the younger is refused",
         scenario=Everywhere(write_in_every_order),
         within=3,
     ),

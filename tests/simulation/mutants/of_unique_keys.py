@@ -54,7 +54,7 @@ from tests.simulation.schedules.unique_keys import (
     delete_while_an_index_is_built,
     drop_what_some_have_collected,
     hear_late_of_an_index,
-    tell_twins_apart,
+    resolve_duplicates,
 )
 
 __all__ = ["MUTANTS"]
@@ -92,7 +92,7 @@ def enters_what_is_gone(patch: pytest.MonkeyPatch) -> None:
     _only_lock(patch, KeepVertex)
 
 
-def forgives_twins(patch: pytest.MonkeyPatch) -> None:
+def ignores_duplicates(patch: pytest.MonkeyPatch) -> None:
     """A backfill pass that found duplicates is not repeated before the index becomes ready."""
     look = IndexBackfill._pass
     seen: set[GroupId] = set()
@@ -223,65 +223,71 @@ def _seen_by(
 
 
 MUTANTS = [
-    _seen_by(creates_past_keys, "every write of a vertex moves its keys", create_two_of_a_kind),
-    _seen_by(cuts_long_keys, "a key is made of whole values", merge_long_values),
-    _seen_by(frees_what_others_own, "only its owner gives a key away", tell_twins_apart),
+    _seen_by(
+        creates_past_keys, "every write of a vertex maintains its unique keys", create_two_of_a_kind
+    ),
+    _seen_by(cuts_long_keys, "a unique key consists of whole values", merge_long_values),
+    _seen_by(frees_what_others_own, "only its owner releases a unique key", resolve_duplicates),
     _seen_by(
         enters_what_is_gone,
-        "a vertex gets its key while it is held as it was read",
+        "the backfill keys a vertex only if it is unchanged",
         delete_while_an_index_is_built,
     ),
-    _seen_by(forgives_twins, "only a pass without twins makes an index ready", tell_twins_apart),
+    _seen_by(
+        ignores_duplicates,
+        "only a pass without duplicates makes an index ready",
+        resolve_duplicates,
+    ),
     _seen_by(
         knows_only_its_own_indexes,
-        "after a conflict each partition is asked for the indexes that it knows",
+        "after a conflict, each partition is asked for its indexes",
         hear_late_of_an_index,
     ),
     _seen_by(
         asks_by_any_index,
-        "nobody is looked for by an index that is dropped",
+        "a dropped index serves no lookup",
         ask_by_a_dropped_index,
         nodes=5,
     ),
     _seen_by(
         believes_the_entry,
-        "who was led by a key holds it until all is decided",
+        "a write by key locks the key until the decision",
         change_who_had_the_key,
     ),
     _seen_by(
         looks_past_intents,
-        "a key that an undecided transaction moves is waited for",
+        "a key lookup waits for undecided transactions",
         find_what_was_just_created,
     ),
     _seen_by(
         keys_what_was_made_before,
-        "a creation that happened before takes no key",
+        "a repeated creation takes no key",
         create_again_when_it_is_gone,
     ),
     _seen_by(merges_again, "a merge of unknown outcome is not repeated", merge_and_hear_nothing),
     _seen_by(
         refuses_what_still_waits,
-        "a key is no reason to refuse while an earlier try may still take it",
+        "a taken key is no definite failure while an attempt is pending",
         refuse_while_a_try_is_late,
     ),
     _seen_by(
         links_again,
-        "whoever may have written looks up no key once more",
+        "a key is not looked up again after an attempt may have written",
         link_and_hear_nothing,
     ),
     _seen_by(
         checks_keys_in_between,
-        "a transaction's keys are compared by what it leaves",
+        "uniqueness is checked at the end of a transaction",
         swap_keys,
     ),
     _seen_by(
         merges_edges_unseen,
-        "who merges an edge holds all that are like it",
+        "an edge merge locks all parallel edges",
         merge_an_edge_at_two_nodes,
     ),
     _seen_by(
         compares_edges_unheld,
-        "those with which it is compared are held as they were read",
+        "an edge merge locks the edges that it compares",
         merge_what_was_just_changed,
     ),
     _seen_by(
@@ -292,7 +298,7 @@ MUTANTS = [
     ),
     _seen_by(
         clears_what_the_leader_has,
-        "a dropped index goes with all versions that any replica has",
+        "dropping an index deletes its versions on every replica",
         drop_what_some_have_collected,
         FORGETFUL,
     ),

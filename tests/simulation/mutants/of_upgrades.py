@@ -34,14 +34,14 @@ def upgrades_before_the_folders(patch: pytest.MonkeyPatch) -> None:
 MUTANTS = [
     Mutant(
         broken=upgrades_without_the_absent,
-        area="Members",
+        area="Membership",
         rule="the cluster version waits for members that are down",
         scenario=Everywhere(roll_back_while_down),
         within=1,
     ),
     Mutant(
         broken=upgrades_before_the_folders,
-        area="Members",
+        area="Membership",
         rule="every data folder is raised before the cluster version",
         scenario=Everywhere(roll_back_while_down),
         within=1,

@@ -30,7 +30,7 @@ from tests.simulation.schedules.requests import (
 
 __all__ = ["MUTANTS"]
 
-AREA = "Writing"
+AREA = "Writes"
 
 
 def keeps_its_overlay(patch: pytest.MonkeyPatch) -> None:
@@ -135,34 +135,34 @@ MUTANTS = [
     Mutant(
         broken=keeps_its_overlay,
         area=AREA,
-        rule="the overlay goes with the term",
+        rule="the write overlay is dropped with the term",
         scenario=Whole(Plan(seconds=6, only=("mute", "strand"), pace=0.4)),
         quick=False,
     ),
     Mutant(
         broken=succeeds_whatever_the_term,
         area=AREA,
-        rule="executed is what is applied with the term it was proposed in",
+        rule="a proposal succeeds only if it is applied in its own term",
         scenario=Everywhere(write_at_a_stranded_leader),
     ),
     Mutant(
         broken=answers_what_writes_nothing_at_once,
         area=AREA,
-        rule="an answer that writes nothing is given like a strong read",
+        rule="a response without a write is confirmed like a strong read",
         scenario=Everywhere(refuse_at_a_stranded_leader),
         within=3,
     ),
     Mutant(
         broken=takes_unknown_for_not_executed,
         area=AREA,
-        rule="once proposed, an undecided outcome is unknown",
+        rule="an undecided proposal has an unknown outcome",
         scenario=Whole(Plan(seconds=6, only=("break_streams", "cut_one_way"), pace=0.3)),
         quick=False,
     ),
     Mutant(
         broken=remembers_requests_later,
         area=AREA,
-        rule="a dedupe entry is in the entry of its write",
+        rule="an idempotency record is in the log entry of its write",
         quick=False,
         scenario=Whole(Plan(seconds=8, only=("crash", "break_streams"), pace=0.5)),
     ),
@@ -176,7 +176,7 @@ MUTANTS = [
     Mutant(
         broken=forgets_what_is_in_flight,
         area=AREA,
-        rule="an evaluation sees all that was proposed before it",
+        rule="evaluation sees all earlier proposals",
         scenario=Whole(Plan(seconds=4)),
     ),
 ]

@@ -17,7 +17,7 @@ from tests.simulation.schedules.unique_keys import (
     delete_while_an_index_is_built,
     drop_what_some_have_collected,
     hear_late_of_an_index,
-    tell_twins_apart,
+    resolve_duplicates,
 )
 
 pytestmark = pytest.mark.simulation
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.simulation
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_duplicates_must_be_resolved_before_an_index_is_ready(seed: int) -> None:
-    play(seed, tell_twins_apart)
+    play(seed, resolve_duplicates)
 
 
 def test_what_is_deleted_while_an_index_is_built_has_no_key() -> None:

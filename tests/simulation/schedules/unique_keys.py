@@ -61,7 +61,7 @@ __all__ = [
     "merge",
     "person",
     "refused_by",
-    "tell_twins_apart",
+    "resolve_duplicates",
     "until_index_is",
 ]
 
@@ -71,7 +71,7 @@ EDGES = 12
 """More edges than one deletion step removes."""
 
 
-async def tell_twins_apart(world: World) -> None:
+async def resolve_duplicates(world: World) -> None:
     """A unique index is declared while three vertices have the same value.
 
     A non-owner is deleted, then the owner. The key is never free while a vertex has the value, and
