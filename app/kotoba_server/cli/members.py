@@ -16,7 +16,7 @@ partitions_app = typer.Typer()
 
 _MEMBER = Annotated[
     str,
-    typer.Argument(help="As kotoba members shows it.", metavar="NODE", autocompletion=members),
+    typer.Argument(help="As kotoba members shows it.", metavar="SERVER", autocompletion=members),
 ]
 
 

@@ -148,7 +148,7 @@ def test_a_count_without_groups_has_no_column_for_them() -> None:
 def test_a_narrow_terminal_cuts_no_address() -> None:
     lines = printed(print_status, STATUS, HEALTH, width=50).splitlines()
     assert sum("127.0.0.1:808" in line for line in lines) == 3
-    assert "lag ms" in next(line for line in lines if line.startswith("node "))
+    assert "lag ms" in next(line for line in lines if line.startswith("server "))
 
 
 def test_a_narrow_terminal_shows_what_tells_nodes_apart() -> None:

@@ -31,9 +31,9 @@ def test_it_shows_the_replicas_and_leaders_of_each_server(
     assert [line.rstrip() for line in capsys.readouterr().out.splitlines()] == [
         "variance: 0.2 of replicas, 1.6 of leaders; 0 is even",
         "",
-        "node   virtual nodes  replicas  leads",
-        "node1            100        38     13",
-        "node2            200        64     26",
+        "server  virtual nodes  replicas  leads",
+        "node1             100        38     13",
+        "node2             200        64     26",
     ]
     assert run(client_app, "kotoba", ["distribution", "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == DISTRIBUTION

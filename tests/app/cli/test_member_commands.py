@@ -117,9 +117,9 @@ def test_when_all_is_well_the_list_says_so(capsys: pytest.CaptureFixture[str]) -
     assert lines_of(capsys) == [
         "2 servers, all well",
         "",
-        "node   address     state   heard  leads  replicas",
-        "node1  node1:8080  active  now       21        64",
-        "node2  node2:8080  active  now       21        64",
+        "server  address     state   heard  leads  replicas",
+        "node1   node1:8080  active  now       21        64",
+        "node2   node2:8080  active  now       21        64",
     ]
     assert kotoba("members", "--json") == 0
     assert json.loads(capsys.readouterr().out) == answer

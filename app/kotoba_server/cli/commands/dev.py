@@ -100,7 +100,7 @@ def _wait_ready(cluster: LocalCluster, stopped: threading.Event) -> float:
 
 def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
-    for column in ("node", "in a browser", "log"):
+    for column in ("server", "in a browser", "log"):
         table.add_column(column, no_wrap=True)
     for node in cluster.nodes.values():
         table.add_row(node.node_id, node.url, str(node.log))

@@ -26,7 +26,7 @@ def distribution(url: str, *, as_json: bool, watch: bool) -> None:
 
 
 def _page(answer: dict[str, Any]) -> RenderableType:
-    made = table("node", *_COUNTS, right=_COUNTS)
+    made = table("server", *_COUNTS, right=_COUNTS)
     for node in answer["nodes"]:
         counts = (node["virtual_nodes"], node["replicas"], node["leads"])
         made.add_row(node["node_id"], *map(str, counts))

@@ -128,7 +128,7 @@ def _table(members: list[Member]) -> RenderableType:
     }
     shown = [name for name, is_needed in optional.items() if is_needed]
     made = table(
-        "node",
+        "server",
         "address",
         "state",
         "heard",

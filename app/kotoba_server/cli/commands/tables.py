@@ -91,7 +91,7 @@ def _members_table(
     optional = [
         name for name in ("role", "zone") if whole or len({node[name] for node in nodes}) > 1
     ]
-    for name in ("node", "address", "state", *optional):
+    for name in ("server", "address", "state", *optional):
         table.add_column(name)
     for name in ("leads", "replicas", "lag ms"):
         table.add_column(name, justify="right")
