@@ -99,7 +99,7 @@ def test_a_query_is_written_run_corrected_and_found_again(page: Any) -> None:
     expect(page.get_by_role("alert")).to_contain_text("colour is not known here")
     box.fill('{"kind": find_nodes}')
     page.get_by_role("button", name="Run", exact=True).click()
-    expect(page.get_by_role("alert")).to_contain_text("Names and texts stand in double quotes")
+    expect(page.get_by_role("alert")).to_contain_text("Names and strings need double quotes")
     assert "Ada" in drawn(page)["nodes"], "the last picture stays"
 
     ada = '{"kind": "find_nodes", "where": {"property": "name", "op": "eq", "value": "Ada"}}'
