@@ -30,14 +30,15 @@ class Token(NamedTuple):
     end: int
 
 
+# Before Python 3.11.5, a possessive group keeps the input of its last, failed repetition.
 _TOKEN: Final = re.compile(
-    r"""(?:\s++|//[^\n]*+|/\*.*?\*/)*+
+    r"""(?>(?:\s++|//[^\n]*+|/\*.*?\*/)*)
     (?: (?P<word>[^\W\d]\w*+)
       | (?P<number>(?:\d\w*+(?:\.\d\w*+)?|\.\d\w*+)(?:(?<=[eE])[-+]\d\w*+)?)
       | (?P<sign>\$(?=\()|<>|<=|>=|=~|\+=|!=|\.\.|\|\||/(?!\*)|[-+*%^=<>()\[\]{},.:;|&!])
       | (?P<string>'(?:[^'\\]++|\\.)*+'|"(?:[^"\\]++|\\.)*+")
-      | (?P<quoted>(?:`[^`]*+`)++)
-      | (?P<parameter>\$(?:\w++|(?:`[^`]*+`)++))
+      | (?P<quoted>(?>(?:`[^`]*+`)+))
+      | (?P<parameter>\$(?:\w++|(?>(?:`[^`]*+`)+)))
       | (?P<end>\Z)
       | (?P<other>.))""",
     re.VERBOSE | re.DOTALL,

@@ -11,8 +11,8 @@ from cluster_core.cypher.parser.lexer import Token
 
 __all__ = ["number_of"]
 
-_DIGITS: Final = r"[0-9](?:_?[0-9])*+"
-_INTEGER: Final = re.compile(rf"0x(?:_?[0-9a-fA-F])++|0o(?:_?[0-7])++|0++|(?!0){_DIGITS}")
+_DIGITS: Final = r"[0-9](?>(?:_?[0-9])*)"
+_INTEGER: Final = re.compile(rf"0x(?:_?[0-9a-fA-F])+|0o(?:_?[0-7])+|0++|(?!0){_DIGITS}")
 _FLOAT: Final = re.compile(rf"(?=.*[.eE])(?:{_DIGITS})?(?:\.{_DIGITS})?(?:[eE][-+]?{_DIGITS})?")
 _INTEGER_CHARACTERS_MAX: Final = 100
 
