@@ -34,6 +34,7 @@ from cluster_core.graph.blocks import (
     decode_block,
     decode_properties,
     digest_of,
+    encode_properties,
     first_edge_block,
     first_node_block,
     linked_digest,
@@ -65,6 +66,7 @@ __all__ = [
     "record_labels",
     "record_properties",
     "record_version",
+    "split_edge",
     "vertex_form",
 ]
 
@@ -98,6 +100,8 @@ _REST: Final = (0, sum(VERTEX_RECORD_HEAD[:-1]), sum(EDGE_RECORD_HEAD[:-1]))
 _VERTEX_LABELS: Final = sum(VERTEX_RECORD_HEAD)
 _SOURCE: Final = slice(1 + NONCE_BYTES, 33 + NONCE_BYTES)
 _TARGET: Final = slice(33 + NONCE_BYTES, 65 + NONCE_BYTES)
+_SOURCE_ID: Final = slice(_SOURCE.start, _SOURCE.start + ID_BYTES)
+_TARGET_ID: Final = slice(_TARGET.start, _TARGET.start + ID_BYTES)
 _EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
 _EDGE_LABEL: Final = _EDGE_PARTS.size
 
@@ -368,6 +372,19 @@ def edge_ends(record: bytes) -> tuple[Digest, ...]:
         return record[_SOURCE], record[_TARGET]
     content = decode_block(record[_BLOCK:])
     return linked_digest(content["source"]), linked_digest(content["target"])
+
+
+def split_edge(record: bytes) -> tuple[str, bytes, bytes]:
+    """Return an edge's label, the ids of its source and target joined, and its encoded properties.
+
+    A first version is only sliced, in half a microsecond.
+    """
+    if record[0] & _WHOLE:
+        ends = b"".join(map(id_of, edge_ends(record)))
+        return record_labels(record)[0], ends, encode_properties(record_properties(record))
+    end = _EDGE_LABEL + record[_EDGE_LABEL - 2] * 256 + record[_EDGE_LABEL - 1]
+    ends = record[_SOURCE_ID] + record[_TARGET_ID]
+    return _decoded_labels(record[_EDGE_LABEL:end])[0], ends, record[end:]
 
 
 def decode_record(entity: EntityId, timestamp: Timestamp, record: bytes) -> Entity:

@@ -1,0 +1,174 @@
+"""Builder of a generation's base, from the records of one snapshot."""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Sequence
+from itertools import accumulate
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.adjacency import pair_keys
+from cluster_core.columns.arrays import VECTOR_ROWS, Array, Postings, compute, spread
+from cluster_core.columns.generation import Generation
+from cluster_core.columns.statistics import EdgeEnds
+from cluster_core.columns.table import Kinds, Table
+from cluster_core.common.types import ID_BYTES, Timestamp
+from cluster_core.graph.records import (
+    EDGE,
+    EDGE_RECORD_HEAD,
+    KIND_MASK,
+    VERTEX,
+    record_labels,
+    split_edge,
+)
+
+__all__ = ["Builder"]
+
+TAIL_SHARE: Final = 4
+"""The tail may grow to the size of the base divided by this."""
+TAIL_ROWS_MIN: Final = 256
+
+_BATCH_BYTES: Final = 16 << 20
+"""The stored size of the rows of one batch, which makes batches of large vertices shorter."""
+_BATCH_ROWS_MIN: Final = 1_000
+_ROW_BYTES: Final = 44
+
+_SOURCE, _TARGET, _LABEL_LENGTH = list(accumulate(EDGE_RECORD_HEAD))[1:4]
+"""Offsets in the record of an edge's first version."""
+_TYPES_PER_PAGE: Final = 16
+"""The edges of so many types of a page are split as arrays, and any others one by one."""
+
+
+class _Rows:
+    """The vertices or the edges collected so far, in the order of their arrival."""
+
+    def __init__(self) -> None:
+        self.kinds = Kinds()
+        self.kind = array("i")
+        self.length = array("i")
+        self.ids = bytearray()
+        self.payloads = bytearray()
+
+    def add(self, ids: Array, kinds: Sequence[int], payloads: Sequence[bytes]) -> None:
+        lengths = np.fromiter(map(len, payloads), np.int32)
+        self.add_joined(ids, np.array(kinds), lengths, b"".join(payloads))
+
+    def add_joined(self, ids: Array, kinds: Array, lengths: Array, payloads: bytes) -> None:
+        self.ids += ids.tobytes()
+        self.kind.frombytes(kinds.astype(np.int32).tobytes())
+        self.length.frombytes(lengths.astype(np.int32).tobytes())
+        self.payloads += payloads
+
+    def table(self, order: Array, tail_rows: int) -> Table:
+        """Return a table of the rows that ``order`` lists, which must be sorted by kind."""
+        table = Table(self.kinds, 1 + len(order), tail_rows, self.payloads)
+        base, lengths = slice(1, table.base_end), np.frombuffer(self.length, np.int32)
+        table.id[base] = np.frombuffer(self.ids, np.uint64).take(order)
+        table.kind[base] = np.frombuffer(self.kind, np.int32).take(order)
+        table.length[base] = lengths.take(order)
+        table.start[base] = (lengths.cumsum(dtype=np.int64) - lengths).take(order)
+        codes = np.arange(len(self.kinds.names) + 1, dtype=np.int32)
+        table.bounds = table.kind[: table.base_end].searchsorted(codes).tolist()
+        return table
+
+
+class Builder:
+    """Collects the versions that are visible at ``timestamp``, in any order."""
+
+    def __init__(self, timestamp: Timestamp) -> None:
+        self._timestamp = timestamp
+        self._vertices = _Rows()
+        self._edges = _Rows()
+        self._written = bytearray()
+        """The timestamp of each vertex's version."""
+        self._ends = bytearray()
+
+    @property
+    def rows(self) -> int:
+        return len(self._vertices.kind) + len(self._edges.kind)
+
+    @property
+    def size_bytes(self) -> int:
+        """About the size that the generation's tables will have."""
+        return _ROW_BYTES * self.rows + len(self._vertices.payloads) + len(self._edges.payloads)
+
+    def add(self, ids: Array, timestamps: Array, records: list[bytes]) -> None:
+        joined = np.frombuffer(b"".join(records), np.uint8)
+        lengths = np.fromiter(map(len, records), np.int64, len(records))
+        starts = lengths.cumsum() - lengths
+        forms = joined.take(starts)
+        chosen = (forms & KIND_MASK == VERTEX).nonzero()[0]
+        vertices = list(map(records.__getitem__, chosen.tolist()))
+        kinds = list(map(self._vertices.kinds.code_of, map(record_labels, vertices)))
+        self._vertices.add(ids[chosen], kinds, vertices)
+        self._written += timestamps[chosen].tobytes()
+        is_left, is_first = forms & KIND_MASK == EDGE, forms == EDGE
+        for _ in range(_TYPES_PER_PAGE):
+            if len(chosen := (is_left & is_first).nonzero()[0]):
+                sample = records[chosen[0]]
+                same = self._add_like(sample, joined, ids[chosen], starts[chosen], lengths[chosen])
+                is_left[chosen[same]] = False
+        if len(chosen := is_left.nonzero()[0]):
+            edges = map(split_edge, map(records.__getitem__, chosen.tolist()))
+            labels, ends, properties = zip(*edges, strict=True)
+            kinds = [self._edges.kinds.code_of((label,)) for label in labels]
+            self._edges.add(ids[chosen], kinds, properties)
+            self._ends += b"".join(ends)
+
+    def _add_like(
+        self, sample: bytes, joined: Array, ids: Array, starts: Array, lengths: Array
+    ) -> Array:
+        """Add the first versions of edges that have the type of ``sample``; return their indexes.
+
+        This is :func:`split_edge` on arrays, and five times as fast.
+        """
+        label, _, properties = split_edge(sample)
+        head = len(sample) - len(properties)
+        same = (lengths >= head).nonzero()[0]
+        for offset in range(_LABEL_LENGTH, head):
+            same = same[joined.take(starts.take(same) + offset) == sample[offset]]
+        starts, sizes = starts.take(same), lengths.take(same) - head
+        kinds = np.full(len(same), self._edges.kinds.code_of((label,)))
+        payloads = joined.take(spread(starts + head, sizes)[1]).tobytes()
+        self._edges.add_joined(ids.take(same), kinds, sizes, payloads)
+        words = np.ndarray(len(joined) - ID_BYTES + 1, np.uint64, joined, strides=(1,))
+        self._ends += words[np.add.outer(starts, (_SOURCE, _TARGET))].tobytes()
+        return same
+
+    async def finish(self) -> Generation:
+        return await compute(self.rows, self._generation)
+
+    def _generation(self) -> Generation:
+        tail_rows = max(TAIL_ROWS_MIN, self.rows // TAIL_SHARE)
+        order = np.frombuffer(self._vertices.kind, np.int32).argsort(kind="stable")
+        vertices = self._vertices.table(order, tail_rows)
+        vertices.begin[1 : vertices.base_end] = np.frombuffer(self._written, np.int64).take(order)
+        ids = vertices.id[1 : vertices.base_end]
+        directory = Postings().extended(ids, np.arange(1, vertices.base_end, dtype=np.int32))
+
+        ends = directory.lookup(np.frombuffer(self._ends, ">u8").astype(np.uint64))
+        sources, targets = ends[0::2], ends[1::2]
+        order = ((sources != 0) & (targets != 0)).nonzero()[0]  # see Generation.change_edge
+        order = order.take(pair_keys(sources, targets).take(order).argsort(kind="stable"))
+        kinds = np.frombuffer(self._edges.kind, np.int32)
+        order = order.take(kinds.take(order).argsort(kind="stable"))
+
+        generation = Generation(self._timestamp, vertices, self._edges.table(order, tail_rows))
+        generation.directory = directory
+        base = slice(1, generation.edges.base_end)
+        generation.source[base], generation.target[base] = sources.take(order), targets.take(order)
+        generation.looped = set(np.unique(kinds[sources == targets]).tolist())
+        generation.ends = EdgeEnds(vertices, generation.edges, generation.source, generation.target)
+        generation.batch_rows = min(map(_batch_rows, (vertices, generation.edges)))
+        return generation
+
+
+def _batch_rows(table: Table) -> int:
+    """Return the rows per batch that keep the kind with the largest records within the bound."""
+    sizes = np.bincount(table.kind[: table.base_end], table.length[: table.base_end])
+    counts = np.diff(table.bounds)[: len(sizes)]
+    heavy = sizes > _BATCH_BYTES
+    rows = (_BATCH_BYTES * counts[heavy] / sizes[heavy]).min(initial=VECTOR_ROWS)
+    return max(int(rows), _BATCH_ROWS_MIN)

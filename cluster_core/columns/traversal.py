@@ -1,0 +1,270 @@
+"""Traversal of the column cache: expansion, degrees, and the edges between given vertices.
+
+Adjacency is derived from the edge records alone. At a complete snapshot that equals the stored
+adjacency entries, because a transaction writes both halves of an edge at one timestamp.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from cluster_core.columns.adjacency import Adjacency, PairIndex, pair_keys
+from cluster_core.columns.arrays import EMPTY, Array, Postings, compute, cuts, gather, spread
+from cluster_core.columns.generation import Generation
+from cluster_core.columns.read_log import Lists
+from cluster_core.columns.view import GraphView
+from cluster_core.scan.plan import Direction
+
+__all__ = ["SIDES", "Hops", "Traversal"]
+
+SIDES: Final = {"out": (True,), "in": (False,), "both": (False, True)}
+"""For each direction, the lists that it reads: True for the outgoing ones."""
+
+
+class Hops(NamedTuple):
+    """Edges that were found for a batch of vertices."""
+
+    owners: Array
+    """The index in the batch of each edge's near end."""
+    fars: Array
+    edges: Array
+    """Empty unless requested."""
+
+    def take(self, chosen: Array) -> Hops:
+        return Hops(*(it.take(chosen) if len(it) else it for it in self))
+
+
+class _Recent:
+    """The edges of the tail, with the methods of an :class:`Adjacency`."""
+
+    def __init__(self, generation: Generation, postings: Postings, outward: bool) -> None:
+        self._postings = postings
+        self._has_any = generation.has_new_edges
+        self._fars = generation.target if outward else generation.source
+
+    def ranges(self, vertices: Array) -> tuple[Array, Array]:
+        starts, counts = np.zeros(len(vertices), np.int64), np.zeros(len(vertices), np.int64)
+        if len(chosen := self._has_any.take(vertices).nonzero()[0]):
+            some = vertices.take(chosen)
+            starts[chosen], counts[chosen] = self._postings.ranges(some, some)
+        return starts, counts
+
+    def edges(self, places: Array) -> Array:
+        return self._postings.items.take(places)
+
+    def fars(self, places: Array) -> Array:
+        return gather(self._fars, self.edges(places))
+
+
+class _Lists(NamedTuple):
+    """The adjacency lists of one kind of edge in one direction, in the base or in the tail."""
+
+    adjacency: Adjacency | _Recent
+    kind: int | None
+    outward: bool
+    has_invisible: bool
+    """Some edges may not exist at the view's timestamp."""
+    skips_loops: bool
+    """Self-loops are left to the lists of the other direction."""
+
+
+class Traversal:
+    """Follows the edges of some types in one direction, or in both. Create it with :meth:`of`."""
+
+    def __init__(self, view: GraphView, asked: Lists, lists: list[_Lists]) -> None:
+        self._view = view
+        self._asked = asked
+        self._lists = lists
+
+    @classmethod
+    async def of(
+        cls, view: GraphView, direction: Direction, types: tuple[str, ...] | None
+    ) -> Traversal:
+        generation, edges, lists = view.generation, view.edges, []
+        kinds: list[int | None] = [None]
+        if types is not None:
+            kinds = [code for it in dict.fromkeys(types) if (code := edges.kinds.codes.get((it,)))]
+        for outward in SIDES[direction]:
+            for kind in kinds:
+                has_loops = bool(generation.looped) if kind is None else kind in generation.looped
+                skips_loops = has_loops and direction == "both" and not outward
+                make = partial(_adjacency, generation, kind, outward)
+                if (base := await generation.derived(("lists", kind, outward), make)).count:
+                    has_deleted = bool(edges.left) if kind is None else kind in edges.left
+                    lists.append(_Lists(base, kind, outward, has_deleted, skips_loops))
+                if len((postings := generation.new_edges(kind, outward)).keys):
+                    recent = _Recent(generation, postings, outward)
+                    lists.append(_Lists(recent, kind, outward, True, skips_loops))
+        return cls(view, (direction, types), lists)
+
+    def side(self, outward: bool) -> Traversal:
+        """Return the part of this traversal that follows outgoing, or incoming, edges."""
+        return Traversal(
+            self._view, self._asked, [it for it in self._lists if it.outward == outward]
+        )
+
+    def expand(
+        self,
+        vertices: Array,
+        sizes: Iterator[int],
+        *,
+        with_edges: bool = False,
+        in_order: bool = False,
+    ) -> Iterator[Hops]:
+        """Yield the edges of ``vertices`` in batches, which may be empty.
+
+        With ``in_order`` they come in the order of the vertices.
+        """
+        self._view.reads.lists(self._asked, vertices)
+        ranges = [(lists, *lists.adjacency.ranges(vertices)) for lists in self._lists]
+        if len(ranges) > 1:
+            ranges = [it for it in ranges if it[2].any()]
+        if not ranges:
+            return
+        degrees = sum((counts for _, _, counts in ranges[1:]), ranges[0][2])
+        for cut in cuts(degrees, sizes):
+            if cut.stop - cut.start == 1:
+                yield from self._of_one(vertices, cut.start, ranges, sizes, with_edges)
+                continue
+            found = []
+            for lists, starts, counts in ranges:
+                owners, places = spread(starts[cut], counts[cut])
+                if cut.start:
+                    owners += cut.start
+                found.append(self._hops(lists, vertices, owners, places, with_edges))
+            yield _joined(found, in_order)
+
+    def _of_one(
+        self,
+        vertices: Array,
+        owner: int,
+        ranges: list[tuple[_Lists, Array, Array]],
+        sizes: Iterator[int],
+        with_edges: bool,
+    ) -> Iterator[Hops]:
+        """Expand a single vertex, which may have more edges than a batch holds."""
+        found: list[Hops] = []
+        room = next(sizes)
+        for lists, starts, counts in ranges:
+            begin = int(starts[owner])
+            end = begin + int(counts[owner])
+            while begin < end:
+                places = np.arange(begin, begin := min(begin + room, end))
+                owners = np.full(len(places), owner)
+                found.append(self._hops(lists, vertices, owners, places, with_edges))
+                if not (room := room - len(places)):
+                    yield _joined(found, False)
+                    found, room = [], next(sizes)
+        if found:
+            yield _joined(found, False)
+
+    def _hops(
+        self, lists: _Lists, vertices: Array, owners: Array, places: Array, with_edges: bool
+    ) -> Hops:
+        view, adjacency = self._view, lists.adjacency
+        view.scanned += len(places)
+        edges = adjacency.edges(places) if with_edges or lists.has_invisible else EMPTY
+        hops = Hops(owners, adjacency.fars(places), edges if with_edges else EMPTY)
+        kept = view.exist(view.edges, edges) if lists.has_invisible else None
+        if lists.skips_loops:
+            no_loop = hops.fars != vertices.take(owners)
+            kept = no_loop if kept is None else kept & no_loop
+        return hops if kept is None or kept.all() else hops.take(kept.nonzero()[0])
+
+    async def degrees(self, vertices: Array) -> Array:
+        """Count the edges of each vertex, without reading the lists that need no check."""
+        view, degrees = self._view, np.zeros(len(vertices), np.int64)
+        view.scanned += len(vertices)
+        view.reads.lists(self._asked, vertices)
+        for lists in self._lists:
+            if not (lists.has_invisible or lists.skips_loops):
+                degrees += lists.adjacency.ranges(vertices)[1]
+                continue
+            for hops in Traversal(view, self._asked, [lists]).expand(vertices, view.sizes()):
+                degrees += np.bincount(hops.owners, minlength=len(vertices))
+                await view.spend(len(hops.owners) // 50)
+        return degrees
+
+    async def between(self, nears: Array, fars: Array, sizes: Iterator[int]) -> Iterator[Hops]:
+        """Return the edges that join each pair of vertices, in batches and in the pairs' order."""
+        generation, ranges = self._view.generation, []
+        self._view.scanned += len(nears)
+        self._view.reads.lists(self._asked, nears)
+        for lists in self._lists:
+            if isinstance(lists.adjacency, _Recent):
+                pairs = generation.has_new_edges.take(nears) & generation.has_new_edges.take(fars)
+                chosen = pairs.nonzero()[0]
+                ranges.append((lists, chosen, *lists.adjacency.ranges(nears.take(chosen))))
+                continue
+            make = partial(_pair_index, generation, lists.kind)
+            index = await generation.derived(("pairs", lists.kind), make)
+            make_lists = partial(_adjacency, generation, lists.kind, True)
+            outgoing = await generation.derived(("lists", lists.kind, True), make_lists)
+            found = index.ranges(nears, fars) if lists.outward else index.ranges(fars, nears)
+            ranges.append((lists._replace(adjacency=outgoing), *found))
+        return self._between(nears, fars, ranges, sizes)
+
+    def _between(
+        self,
+        nears: Array,
+        fars: Array,
+        ranges: list[tuple[_Lists, Array, Array, Array]],
+        sizes: Iterator[int],
+    ) -> Iterator[Hops]:
+        view, candidates = self._view, np.zeros(len(nears), np.int64)
+        is_few = sum(it[3].sum() for it in ranges) <= view.batch_rows
+        for _, chosen, _, counts in () if is_few else ranges:
+            candidates[chosen] += counts
+        for cut in [slice(0, len(nears))] * bool(ranges) if is_few else cuts(candidates, sizes):
+            found = []
+            for lists, chosen, starts, counts in ranges:
+                part = slice(*chosen.searchsorted([cut.start, cut.stop]).tolist())
+                owners, places = spread(starts[part], counts[part])
+                owners, edges = chosen[part].take(owners), lists.adjacency.edges(places)
+                hops = Hops(owners, fars.take(owners), edges)
+                kept = np.ones(len(edges), np.bool_)
+                if isinstance(lists.adjacency, _Recent):
+                    kept &= lists.adjacency.fars(places) == hops.fars
+                if lists.has_invisible:
+                    kept &= view.exist(view.edges, edges)
+                if lists.skips_loops:
+                    kept &= hops.fars != nears.take(owners)
+                found.append(hops.take(kept.nonzero()[0]))
+            yield _joined(found, True)
+
+
+def _joined(found: list[Hops], in_order: bool) -> Hops:
+    if len(found) == 1:
+        return found[0]
+    hops = Hops(*map(np.concatenate, zip(*found, strict=True)))
+    return hops.take(hops.owners.argsort(kind="stable")) if in_order else hops
+
+
+def _base_range(generation: Generation, kind: int | None) -> slice:
+    bounds = generation.edges.bounds
+    if kind is None:
+        return slice(1, bounds[-1])
+    return slice(*bounds[kind : kind + 2]) if kind + 1 < len(bounds) else slice(0, 0)
+
+
+async def _adjacency(generation: Generation, kind: int | None, outward: bool) -> Adjacency:
+    base, ends = _base_range(generation, kind), (generation.source, generation.target)
+    nears, fars = ends if outward else ends[::-1]
+
+    def make() -> Adjacency:
+        if outward and kind is not None:
+            return Adjacency(nears[base], base.start, fars)
+        order = pair_keys(nears[base], fars[base]).argsort(kind="stable")
+        return Adjacency(nears[base].take(order), (order + base.start).astype(np.int32), fars)
+
+    return await compute(base.stop - base.start, make)
+
+
+async def _pair_index(generation: Generation, kind: int | None) -> PairIndex:
+    base = _base_range(generation, kind)
+    make = partial(PairIndex, generation.source[base], generation.target[base])
+    return await compute(base.stop - base.start, make)

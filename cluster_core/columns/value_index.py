@@ -1,0 +1,58 @@
+"""Value index: the rows of some vertex kinds, sorted by one property.
+
+It serves equality, ``IN`` and joins on numbers and strings, and ranges and ordering on numbers. It
+lists versions, visible or not, so a reader keeps only the rows that its snapshot sees.
+
+Numbers are keyed as floats. Rounding preserves their order, so a lookup of an integer beyond 2^53
+finds a superset, which the filter after it narrows. Strings are keyed by their dictionary codes.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array, Postings
+from cluster_core.columns.properties import FLOAT, INTEGER, STRING, PropertyColumn
+
+__all__ = ["IndexPart", "ValueIndex"]
+
+
+class IndexPart(NamedTuple):
+    """The index entries of the base, or of the tail."""
+
+    numbers: Postings = Postings()
+    strings: Postings = Postings()
+    others: Array = EMPTY
+    """The rows that lack the property, or have any other value than a number."""
+
+    def extended(self, rows: Array, tags: Array, data: Array) -> IndexPart:
+        """Return a copy with more rows, given their entries in the property column."""
+        is_float, is_string = tags == FLOAT, tags == STRING
+        is_number = is_float | (tags == INTEGER)
+        keys = np.where(is_float, data.view(np.float64), data)
+        return IndexPart(
+            self.numbers.extended(keys[is_number], rows[is_number]),
+            self.strings.extended(data[is_string], rows[is_string]),
+            np.concatenate([self.others, rows[~is_number]]),
+        )
+
+    @property
+    def size_bytes(self) -> int:
+        return self.numbers.size_bytes + self.strings.size_bytes + self.others.nbytes
+
+
+class ValueIndex:
+    """An index over ``column``, which it keeps alive because it holds its dictionary codes."""
+
+    def __init__(self, column: PropertyColumn, base: IndexPart, end: int) -> None:
+        self.column = column
+        self.base = base
+        self.tail = IndexPart()
+        self.end = end
+        """The rows below this one are indexed."""
+
+    @property
+    def size_bytes(self) -> int:
+        return self.base.size_bytes + self.tail.size_bytes
