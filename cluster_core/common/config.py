@@ -119,6 +119,8 @@ class StorageConfig:
     """Size of the record cache (``storage/cache.py``): about 80,000 adjacency lists of ten edges. 0
     disables it.
     """
+    column_cache_bytes_max: int = 1 << 30
+    """Size of the column cache (``columns/``), which serves Cypher reads. 0 disables it."""
     reopen_after_ms: int = 500
     """Delay between attempts to reopen the store after a full disk; backs off to ten times."""
     scrub_bytes_per_s: int = 8 << 20

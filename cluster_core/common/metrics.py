@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from cluster_core.common.status import BackupJobStatus, TaskStatus
 
-__all__ = ["BUCKETS_S", "Durations", "ServerMetrics"]
+__all__ = ["BUCKETS_S", "ColumnCacheMetrics", "Durations", "ServerMetrics"]
 
 BUCKETS_S: Final = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
 """Bucket bounds, from an in-memory response or a fast fsync to the default write timeout."""
@@ -27,6 +28,20 @@ class Durations:
     def add(self, seconds: float) -> None:
         self.counts[bisect_left(BUCKETS_S, seconds)] += 1
         self.sum_s += seconds
+
+
+@dataclass(slots=True)
+class ColumnCacheMetrics:
+    """The state and the counters of the column cache."""
+
+    size_bytes: int = 0
+    hits: int = 0
+    """Statements that read the cache."""
+    misses: int = 0
+    """Statements that wanted to, and read the store instead."""
+    builds: int = 0
+    is_too_large: bool = False
+    """The graph did not fit the budget when the cache was last built."""
 
 
 class ServerMetrics(NamedTuple):
@@ -54,3 +69,4 @@ class ServerMetrics(NamedTuple):
     cache_bytes: int
     backups: Sequence[BackupJobStatus] = ()
     tasks: Sequence[TaskStatus] = ()
+    columns: ColumnCacheMetrics = ColumnCacheMetrics()

@@ -1,7 +1,8 @@
 """Entry point of the Cypher engine: statement preparation and the plan cache.
 
 A statement is parsed and bound once, cached by its text, and planned again when the statistics
-change.
+change. A read-only statement has two plans: one reads the store, and its estimated cost decides how
+long the statement waits for the column cache; the other reads the cache.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, closing
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, TypeVar, cast
 
 from msgspec.structs import replace
 
@@ -26,6 +27,7 @@ from cluster_core.cypher.parser.clauses import Query
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.queries import Plan, plan_statement
 from cluster_core.cypher.procedures import PROCEDURES
+from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.pipeline import flow
 from cluster_core.cypher.runtime.result import ResultBuffer
@@ -44,6 +46,9 @@ LONG_CHARACTERS: Final = 2_000
 """Preparation takes about 5 µs per character. Longer statements are prepared in a thread."""
 _CHARACTERS_PER_PAIR: Final = 8
 """The optimizer's time for one pair of pattern nodes, expressed in characters."""
+_BYTES_PER_BATCH_ROW: Final = 1_024
+"""A batch has at most one row for so much of a statement's memory, as many are in flight."""
+
 _THREAD: Final = ThreadPoolExecutor(1, "cypher")
 """A single thread, so the event loop keeps half of the interpreter under any load."""
 _CACHED_CHARACTERS_MAX: Final = 1 << 18
@@ -87,7 +92,7 @@ class _QueryProgram:
         self._mode = mode
         self._query, self._info = bind_statement(query)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
-        self._planned: tuple[GraphStatistics | None, Plan] | None = None
+        self._planned: dict[bool, tuple[GraphStatistics | None, Plan]] = {}
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
         self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
 
@@ -106,7 +111,10 @@ class _QueryProgram:
     ) -> Table:
         columns = list(self._query.columns)
         if self._mode == "explain":
-            plan = await self._plan(store)
+            stats = await self._statistics(store)
+            plan = await self._plan(stats)
+            if self._wants_columns(store, plan):
+                plan = await self._cached_plan(store, stats)
             return Table(
                 columns=columns,
                 rows=[],
@@ -114,8 +122,15 @@ class _QueryProgram:
                 explained_access="write" if self._query.writes else "read",
             )
         self._require(parameters)
-        plan = await self._plan(store)
+        stats = await self._statistics(store)
+        plan = await self._plan(stats)
         run = ExecutionContext(store, parameters, function_context, governor, self.limits)
+        if self._wants_columns(store, plan):
+            run.view = await store.columns(plan.cost, plan.properties, run.spend)
+        if run.view is not None:
+            run.view.limit_batches(self.limits.cypher_memory_bytes_max // _BYTES_PER_BATCH_ROW)
+            run.store = cast("Store", CachedStore(store, run.view))
+            plan = await self._cached_plan(store, stats)
         stream = stream and self.access == "read" and bool(columns)
         parts = self._execute(plan, run, columns, stream=stream)
         table = await anext(parts)
@@ -129,9 +144,8 @@ class _QueryProgram:
     ) -> AsyncGenerator[Table, None]:
         """Yield the parts of the result. Without ``stream`` there is only one."""
         run.profile = {} if self._mode == "profile" else None
-        result = ResultBuffer(
-            run, list(self._query.columns.values()), may_be_cut=self.access == "read"
-        )
+        slots = list(self._query.columns.values())
+        result = ResultBuffer(run, slots, may_be_cut=self.access == "read")
 
         def part(*, has_more: bool) -> Table:
             rows, size = result.take()
@@ -148,7 +162,7 @@ class _QueryProgram:
             )
 
         with closing(run):
-            async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:
+            async with aclosing(flow(plan.pipeline, run, [[None] * plan.width], slots)) as batches:
                 async for batch in batches:
                     if stream:
                         left = batch
@@ -169,16 +183,26 @@ class _QueryProgram:
                     offset=offset,
                 )
 
-    async def _plan(self, store: Store) -> Plan:
-        """Return the plan. It depends only on the text and the statistics, not on earlier runs."""
-        graph_stats = None
-        if self._info.has_choices or self._mode != "run":
-            graph_stats = await store.graph_stats(self._labels, self._types)
-        planned = self._planned
-        if planned is None or planned[0] != graph_stats:
-            work = partial(plan_statement, self._query, self._info, self.text, graph_stats)
+    async def _statistics(self, store: Store) -> GraphStatistics | None:
+        may_be_cached = self._info.graphs > 0 and not self._query.writes
+        if self._info.has_choices or may_be_cached or self._mode != "run":
+            return await store.graph_stats(self._labels, self._types)
+        return None
+
+    def _wants_columns(self, store: Store, plan: Plan) -> bool:
+        return not self._query.writes and store.wants_columns(plan.cost)
+
+    async def _cached_plan(self, store: Store, stats: GraphStatistics | None) -> Plan:
+        counted = stats and stats._replace(cached=store.cache_statistics())
+        return await self._plan(counted, cached=True)
+
+    async def _plan(self, stats: GraphStatistics | None, *, cached: bool = False) -> Plan:
+        """Return a plan. It depends only on the text and the statistics, not on earlier runs."""
+        planned = self._planned.get(cached)
+        if planned is None or planned[0] != stats:
+            work = partial(plan_statement, self._query, self._info, self.text, stats, cached=cached)
             characters = len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs
-            planned = self._planned = graph_stats, await _in_thread_if_long(characters, work)
+            planned = self._planned[cached] = stats, await _in_thread_if_long(characters, work)
         return planned[1]
 
 

@@ -53,6 +53,7 @@ def _tree(
             rows=None if spent is None else spent.rows,
             scanned=None if spent is None else spent.scanned,
             children=below + inner,
+            time_ms=None if spent is None else round(1000 * spent.seconds, 3),
         )
         below = [step]
     return below

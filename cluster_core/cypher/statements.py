@@ -37,9 +37,11 @@ class PlanStep(msgspec.Struct, frozen=True, kw_only=True):
     variables: Sequence[str] = ()
     estimated_rows: float | None = None
     rows: int | None = None
-    """The rows produced. Like ``scanned``, it is set only by ``PROFILE``."""
+    """The rows produced. Like ``scanned`` and ``time_ms``, it is set only by ``PROFILE``."""
     scanned: int | None = None
     children: Sequence[PlanStep] = ()
+    time_ms: float | None = None
+    """The elapsed time in the operator itself, without its input and its subplans."""
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,6 +14,9 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Literal, NamedTuple, Protocol, TypeVar
 
+from cluster_core.columns.arrays import Spend
+from cluster_core.columns.statistics import CacheStatistics
+from cluster_core.columns.view import GraphView
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.values import Value
@@ -94,6 +97,8 @@ class GraphStatistics(NamedTuple):
     edges: Mapping[str | None, Cardinality]
     indexes: Sequence[Index]
     """The indexes that are ready."""
+    cached: CacheStatistics | None = None
+    """Known only for a plan that reads the column cache."""
 
 
 class Store(Protocol):
@@ -108,6 +113,27 @@ class Store(Protocol):
         """Return statistics for these labels and types, and for all elements.
 
         They are usually cached; sampling takes some milliseconds for each.
+        """
+        ...
+
+    def steady_s(self) -> float:
+        """Return monotonic seconds, for ``PROFILE``."""
+        ...
+
+    # The column cache. ``cost`` is the estimated time without it, in microseconds.
+
+    def wants_columns(self, cost: float) -> bool:
+        """Return True if a read-only statement should try the cache."""
+        ...
+
+    def cache_statistics(self) -> CacheStatistics | None:
+        """Return the cache's statistics, if it has been built."""
+        ...
+
+    async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
+        """Return the cache at this snapshot, or None if reading the store would be quicker.
+
+        ``names`` are the properties that the statement reads.
         """
         ...
 

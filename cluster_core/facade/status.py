@@ -85,6 +85,7 @@ class StatusApi(FacadeBase):
             cache_bytes=node.host.record_cache.size,
             backups=node.backups.known(),
             tasks=node.supervisor.statuses(),
+            columns=node.column_metrics,
         )
 
     def report_certificate(self) -> None:

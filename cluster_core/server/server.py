@@ -20,6 +20,7 @@ from cluster_core.catalog.placements import Placements
 from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.ports import Engine, OtherCluster, Peer, Protocols, Random, Transport
 from cluster_core.common.supervision import Supervisor
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
@@ -29,6 +30,7 @@ from cluster_core.coordinator.read.follower_reads import FollowerReads
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
+from cluster_core.coordinator.read.version_source import VersionSource
 from cluster_core.coordinator.statements.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
@@ -352,6 +354,8 @@ class Server:
             self._wall.steady_s,
             self.closed,
         )
+        self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
+        self.column_metrics = ColumnCacheMetrics()
         self.replacements = Replacements(
             meta, self.members, self.placements, self.reads, clock, self.initial_cluster.cluster_id
         )
@@ -523,6 +527,7 @@ class Server:
     @cached_property
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
+        from cluster_core.coordinator.statements.column_cache import ColumnCache
         from cluster_core.coordinator.statements.context import StatementContext
         from cluster_core.coordinator.statements.statements import Statements
         from cluster_core.coordinator.statements.statistics import Sampler
@@ -538,6 +543,13 @@ class Server:
             self.clock,
             self._random,
             self.config.limits,
+            ColumnCache(
+                self._versions,
+                self.host,
+                lambda: self.mode().turn,
+                self.column_metrics,
+                self.config.storage.column_cache_bytes_max,
+            ),
         )
         return Statements(context)
 
@@ -579,6 +591,9 @@ class Server:
         self._tasks.append(
             self.supervisor.start("arrival", self.join_progress.run, may_return=True)
         )
+        if self.config.storage.column_cache_bytes_max and self._versions.has_large_graph():
+            warm_up = partial(self.statements.columns.warm_up, self.reads)
+            self._tasks.append(self.supervisor.start("column cache", warm_up, may_return=True))
         if is_new or self.member_directory.members.present == [self.node_id]:
             loop.call_later(
                 self._random.uniform(0.3, 1.0) * FIRST_CAMPAIGN_S, self._campaign_for_own
@@ -618,6 +633,8 @@ class Server:
         await self.outgoing.close()
         await self.incoming.close()
         await self.feed.close()
+        if "statements" in vars(self):
+            await self.statements.columns.close()
         await self.reads.close()
         await self._resolver.close()
         await self.participant.close()

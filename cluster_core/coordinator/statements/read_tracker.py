@@ -6,7 +6,7 @@ of them takes their place.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -53,6 +53,11 @@ class ReadTracker:
         self._list_labels: dict[str | None, None] = {}
         """The labels of all adjacency lists that were read. None stands for every label."""
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
+        self._deferred: list[Callable[[], None]] = []
+
+    def defer(self, record: Callable[[], None]) -> None:
+        """Call ``record``, which records more reads, only if the read set is asked for."""
+        self._deferred.append(record)
 
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
         """Record point reads, whether or not they found an entity."""
@@ -125,6 +130,8 @@ class ReadTracker:
 
     def read_set(self, since: Timestamp) -> list[tuple[Partition, ReadSet]]:
         """Return the read set of each partition. A predicate read applies to all partitions."""
+        while self._deferred:
+            self._deferred.pop(0)()
         predicates = [
             PredicateRead(kind, labels, ranges if _size_of(ranges) <= PREDICATE_BYTES_MAX else {})
             for (kind, labels, _), ranges in self._predicates.items()

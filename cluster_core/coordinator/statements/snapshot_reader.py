@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, TypeVar, cast
 
 from cluster_core.catalog.indexes import IndexTable
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, NodeId, Timestamp
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.statements.cached_reads import track_view
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
 from cluster_core.cypher.sizes import property_text_bytes
@@ -26,7 +29,7 @@ from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_entit
 from cluster_core.graph.unique import UniqueKey, unique_key
 from cluster_core.graph.values import Value
 from cluster_core.scan import scans
-from cluster_core.scan.host import ReadAgain
+from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.plan import Count, FindEdges, FindNodes, OrderBy
 from cluster_core.scan.results import CountRow, ServedConsistency
 from cluster_core.scan.scatter_gather import (
@@ -71,6 +74,8 @@ class _StatementGather(ScatterGather):
     """
 
     is_lasting = False
+    view: GraphView | None = None
+    """The column cache, if the statement reads it. That counts toward no scan limit."""
 
     def extend(self, deadline: float) -> None:
         self._deadline = deadline
@@ -128,7 +133,19 @@ class SnapshotReader:
 
     @property
     def scanned(self) -> int:
-        return 0 if self._gather is None else self._gather.scanned
+        if (gather := self._gather) is None:
+            return 0
+        return gather.scanned + (0 if gather.view is None else gather.view.scanned)
+
+    async def point(self) -> ReadPoint:
+        return (await self._reading()).point
+
+    def read_through(self, view: GraphView) -> None:
+        """Count the reads of ``view`` as those of the current statement."""
+        assert self._gather is not None
+        self._gather.view = view
+        if (tracker := self.read_tracker) is not None:
+            tracker.defer(partial(track_view, view, tracker, self._reads.partition_count))
 
     async def stands(self) -> bool:
         """Confirm the snapshot, so that what was read from it may be returned."""

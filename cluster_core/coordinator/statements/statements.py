@@ -58,6 +58,7 @@ class Statements:
     def __init__(self, context: StatementContext) -> None:
         self._context = context
         self._admission = Admission(context.limits)
+        self.columns = context.columns
 
     async def prepare(
         self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool = False

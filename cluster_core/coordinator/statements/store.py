@@ -13,8 +13,13 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import aclosing, contextmanager
-from typing import Any, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
+from cluster_core.columns.arrays import Spend
+from cluster_core.columns.read_log import ReadLog
+from cluster_core.columns.statistics import CacheStatistics
+from cluster_core.columns.view import GraphView
+from cluster_core.common.deadlines import left_ms
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.context import StatementContext
@@ -48,6 +53,15 @@ T = TypeVar("T")
 
 InnerTransaction = Callable[[Callable[[Store], Awaitable[Any]]], Awaitable[Any]]
 """Runs work in a separate transaction."""
+
+CACHED_COST_MIN: Final = 60
+"""A cheaper statement, such as one lookup by key, reads the store. It then waits only for the
+partitions and the intents that it touches, while the cache waits for all.
+"""
+TRACKED_COST_MIN: Final = 2_000
+"""The same in a transaction that may write, where the cache's read set is the wider one."""
+PATIENCE_S_MIN: Final = 0.01
+"""A statement waits for the cache as long as it would take without it, but at least this long."""
 
 
 class SnapshotStore:
@@ -97,6 +111,29 @@ class SnapshotStore:
         sampler = self._context.sampler
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
         return GraphStatistics(nodes, edges, self._schema.ready())
+
+    def steady_s(self) -> float:
+        return self._context.reads.steady_s()
+
+    # The column cache.
+
+    def wants_columns(self, cost: float) -> bool:
+        least = CACHED_COST_MIN if self.snapshot_reader.read_tracker is None else TRACKED_COST_MIN
+        return cost >= least and not self.changes.touched and self._context.columns.is_enabled
+
+    def cache_statistics(self) -> CacheStatistics | None:
+        generation = self._context.columns.latest
+        return None if generation is None else generation.statistics()
+
+    async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
+        reader = self.snapshot_reader
+        point = await reader.point()
+        patience_s = min(max(cost / 1e6, PATIENCE_S_MIN), left_ms(reader.deadline) / 2_000)
+        if (generation := await self._context.columns.at(point, patience_s)) is None:
+            return None
+        reads = ReadLog(kept=reader.read_tracker is not None)
+        reader.read_through(view := GraphView(generation, point.timestamp, names, spend, reads))
+        return view
 
     # Reading.
 

@@ -59,6 +59,11 @@ class _Sum:
             self._total += _number(value)
         self._count += 1
 
+    def add_total(self, total: float, count: int) -> None:
+        """Add the sum of ``count`` numbers."""
+        self.add(total)
+        self._count += count - 1
+
     def result(self) -> Datum:
         return integer(self._total) if type(self._total) is int else self._total
 

@@ -23,12 +23,15 @@ _RANGE_SELECTIVITY: Final = 0.3
 _HOPS_MAX: Final = 6
 """Longer variable-length patterns are estimated as if they had this length."""
 _WITHOUT_GRAPH_STATS: Final = 1_000.0
+_SHARE_MIN: Final = 0.01
+"""Edges written since they were counted may connect other labels."""
 
 
 class Estimates:
     """Cardinality and selectivity estimator, with defaults for missing statistics."""
 
-    def __init__(self, graph_stats: GraphStatistics | None) -> None:
+    def __init__(self, graph_stats: GraphStatistics | None, *, cached: bool = False) -> None:
+        self.is_cached = cached
         self._graph_stats = graph_stats or GraphStatistics({}, {}, ())
 
     def _cardinality(self, of: Of, labels: Iterable[str]) -> Cardinality | None:
@@ -38,6 +41,11 @@ class Estimates:
         return min(found, key=lambda it: it.count) if found else known.get(None)
 
     def count(self, of: Of, labels: Iterable[str] = ()) -> float:
+        if (cached := self._graph_stats.cached) is not None:
+            return max(cached.count(of == "nodes", labels), 1.0)
+        return self._sampled_count(of, labels)
+
+    def _sampled_count(self, of: Of, labels: Iterable[str]) -> float:
         cardinality = self._cardinality(of, labels)
         return _WITHOUT_GRAPH_STATS if cardinality is None else max(cardinality.count, 1.0)
 
@@ -53,7 +61,7 @@ class Estimates:
         literal = value.value if isinstance(value, Constant) else None
         if cardinality is not None and compared.operator != "in" and _is_plain(literal, compared):
             seen = cardinality.matching(Comparison(compared.property, compared.operator, literal))
-            guess = seen / count or guess / 100
+            guess = seen / self._sampled_count(of, labels) or guess / 100
         return min(max(guess, 0.5 / count), 1.0)
 
     def index(self, of: Of, labels: Iterable[str], compared: list[Compared]) -> Index | None:
@@ -69,29 +77,49 @@ class Estimates:
         return max(fitting, key=lambda it: (it.unique, equal >= {*it.properties}), default=None)
 
     def is_indexed(self, labels: Iterable[str], name: str) -> bool:
-        """Return True if an index can deliver the property in order."""
+        """Return True if an index of the store can deliver the property in order."""
         ordered = (index for index in self._graph_stats.indexes if not index.unique)
         return any(index.label in labels and index.properties == (name,) for index in ordered)
 
-    def label_selectivity(self, labels: Iterable[str]) -> float:
-        """Estimate the fraction of relationship ends that have ``labels``.
+    def declared(self, labels: Iterable[str]) -> dict[str, Index]:
+        """Return the indexes and constraints on ``labels``, by their first properties."""
+        return {it.properties[0]: it for it in self._graph_stats.indexes if it.label in labels}
 
-        It may be 1, or as low as the fraction among all nodes. This is the geometric mean of both.
+    def _counted_ends(
+        self, link: Link, is_left: bool, labels: Iterable[str]
+    ) -> tuple[float, int] | None:
+        """Return the share of a link's ends that have ``labels``, and the nodes they are among."""
+        if (cached := self._graph_stats.cached) is None or link.length is not None:
+            return None
+        sources = (
+            (True, False) if link.direction == "both" else ((link.direction == "out") == is_left,)
+        )
+        return cached.ends.share(link.types, sources, labels)
+
+    def label_selectivity(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
+        """Estimate the fraction of a link's left or right ends that have ``labels``.
+
+        Unless the cache has counted it, it may be 1, or as low as the fraction among all nodes. The
+        estimate is then the geometric mean of both.
         """
+        if (counted := self._counted_ends(link, is_left, labels)) is not None:
+            return max(counted[0], _SHARE_MIN)
         return min(math.sqrt(self.count("nodes", labels) / self.count("nodes")), 1.0)
 
-    def ends(self, labels: Iterable[str]) -> float:
-        """Estimate over how many nodes relationships are spread if one end has ``labels``."""
-        return self.count("nodes", labels) / self.label_selectivity(labels)
+    def ends(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
+        """Estimate over how many nodes a link is spread if that end has ``labels``."""
+        counted = self._counted_ends(link, is_left, labels)
+        nodes = self.count("nodes", labels) if labels or counted is None else max(counted[1], 1)
+        return nodes / self.label_selectivity(link, is_left, labels)
 
     def relationships(self, link: Link) -> float:
         kinds = [(name,) for name in link.types] if link.types else [()]
         count = sum(self.count("edges", kind) for kind in kinds)
         return 2 * count if link.direction == "both" else count
 
-    def fan_out(self, link: Link, labels: Iterable[str]) -> float:
+    def fan_out(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
         """Estimate the relationships, or trails, that start at one node with ``labels``."""
-        first = self.relationships(link) / self.ends(labels)
+        first = self.relationships(link) / self.ends(link, is_left, labels)
         if link.length is None:
             return first
         least, most = link.length

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link
+from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link, Nested
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Call, Expression, Property, Slot
@@ -52,6 +52,14 @@ class Condition:
     def may_fail(self) -> bool:
         """True if it computes something, and so may raise an error for some values."""
         return not all(map(_is_infallible, self.expression.walk()))
+
+    @property
+    def is_simple(self) -> bool:
+        """True if it computes only with constants, so whether it fails does not depend on a row."""
+        computed = (part for part in self.expression.walk() if not _is_infallible(part))
+        return not self.random and not any(
+            isinstance(it, Nested) or slots_of(it) for it in computed
+        )
 
 
 def _is_infallible(part: Expression) -> bool:

@@ -3,21 +3,31 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cache, partial
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Nested
+from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
-from cluster_core.cypher.runtime import evaluators
-from cluster_core.cypher.runtime.closures import Closure, closure_of, reader_of
+from cluster_core.cypher.runtime import evaluators, kernels, vectorized
+from cluster_core.cypher.runtime.closures import Closure, closure_of, label_test, reader_of
 from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
 
 __all__ = ["conjunction", "evaluator_of", "optional_evaluator"]
 
 _NOT_ALLOCATING: Final = (Slot, expressions.Constant, expressions.Parameter)
 _PICKING: Final = (expressions.Property, expressions.Subscript, expressions.Case)
+_STRUCTURAL: Final = (
+    Slot,
+    expressions.Property,
+    expressions.HasLabels,
+    expressions.Connective,
+    expressions.Case,
+)
+_NULL: Final = vectorized.Operation([], None, Plain(lambda row, run: None), is_random=False)
 
 
 def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
@@ -31,12 +41,11 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
         case expressions.Binary():
             expression = id_comparison(expression, builder.statement.id_aliases) or expression
     parts = {id(part): evaluator_of(part, builder) for part in expression.parts()}
-    if not all(isinstance(part, Plain) for part in parts.values()):
-        if isinstance(expression, expressions.Case):
-            return _choice(expression, parts)
-        if isinstance(expression, expressions.Connective) and expression.operator != "XOR":
-            operands = [parts[id(operand)] for operand in expression.operands]
-            return evaluators.ShortCircuit(operands, expression.operator == "OR")
+    is_plain = all(isinstance(part, Plain) for part in parts.values())
+    if not is_plain and (lazy := _lazy(expression, parts)) is not None:
+        return lazy
+    if isinstance(expression, expressions.Property):
+        builder.statement.properties[expression.key] = None
     return _composed(expression, parts, builder)
 
 
@@ -55,15 +64,25 @@ def _composed(
     ahead: list[tuple[int, Evaluator]] = []
 
     def closure(part: Expression) -> Closure:
-        if isinstance(evaluator := parts[id(part)], Plain):
-            return evaluator.closure
-        ahead.append((builder.statement.slot(), evaluator))
-        return reader_of(ahead[-1][0])
+        if not isinstance(evaluator := parts[id(part)], Plain):
+            ahead.append((slot := builder.statement.slot(), evaluator))
+            evaluator = operands[id(part)] = evaluator_of(Slot(slot), builder)
+        assert isinstance(evaluator, Plain)
+        return evaluator.closure
 
+    operands = dict(parts)
     plain = [part for part in parts.values() if isinstance(part, Plain)]
     makes = not isinstance(expression, _NOT_ALLOCATING + _PICKING) or any(it.makes for it in plain)
     size = _terms(expression.labels) if isinstance(expression, expressions.HasLabels) else 1
-    whole = Plain(closure_of(expression, closure), size + sum(part.size for part in plain), makes)
+    is_constant = _is_constant(expression, plain, len(parts))
+    whole = Plain(
+        closure_of(expression, closure),
+        size + sum(part.size for part in plain),
+        makes,
+        cache(partial(_on_columns, expression, operands)),
+        is_constant or (_has_kernel(expression) and all(part.has_kernels for part in plain)),
+        is_constant,
+    )
     return evaluators.Prepared(ahead, whole) if ahead else whole
 
 
@@ -83,12 +102,61 @@ def _case_of(subject: Expression, case: expressions.Case, builder: PlanBuilder) 
     return evaluators.Prepared([(slot.index, evaluator_of(subject, builder))], rest)
 
 
-def _choice(case: expressions.Case, parts: dict[int, Evaluator]) -> Evaluator:
-    pairs = zip(case.conditions, case.results, strict=True)
-    branches = [(parts[id(condition)], parts[id(result)]) for condition, result in pairs]
-    if case.otherwise is not None:
-        branches.append((Plain(lambda row, run: True), parts[id(case.otherwise)]))
-    return evaluators.Choice(branches)
+def _lazy(expression: Expression, parts: dict[int, Evaluator]) -> Evaluator | None:
+    """Compile an expression that evaluates some of its parts only for some rows."""
+    match expression:
+        case expressions.Case(_, conditions, results, otherwise):
+            pairs = zip(conditions, results, strict=True)
+            branches = [(parts[id(condition)], parts[id(result)]) for condition, result in pairs]
+            return vectorized.Choice(branches, _NULL if otherwise is None else parts[id(otherwise)])
+        case expressions.Connective("AND" | "OR" as operator, operands):
+            evaluated = [parts[id(operand)] for operand in operands]
+            return vectorized.ShortCircuit(evaluated, operator == "OR", expression.start)
+        case expressions.Call("coalesce", arguments):
+            return vectorized.Coalesce([parts[id(argument)] for argument in arguments])
+    return None
+
+
+def _on_columns(expression: Expression, parts: dict[int, Evaluator]) -> Evaluator:
+    """Compile the root of an expression for vectors. Its parts compile themselves when they run."""
+    if isinstance(expression, Slot):
+        return vectorized.SlotRead(expression.index)
+    if (lazy := _lazy(expression, parts)) is not None:
+        return lazy
+    places = {part: place for place, part in enumerate(parts)}
+    closure = closure_of(expression, lambda part: reader_of(places[id(part)]))
+    by_value = Plain(closure, makes=not isinstance(expression, _NOT_ALLOCATING + _PICKING))
+    common = list(parts.values()), _kernel_of(expression), by_value, _is_random(expression)
+    if isinstance(expression, expressions.Property):
+        return vectorized.PropertyRead(*common, expression.key)
+    if isinstance(expression, expressions.HasLabels):
+        return vectorized.LabelTest(*common, label_test(expression.labels))
+    return vectorized.Operation(*common)
+
+
+def _kernel_of(expression: Expression) -> kernels.Kernel | None:
+    match expression:
+        case expressions.Binary(operator):
+            return kernels.BINARY.get(operator)
+        case expressions.Unary(operator):
+            return kernels.UNARY.get(operator)
+        case expressions.Call(name, [_]):
+            return kernels.FUNCTIONS.get(name)
+    return None
+
+
+def _has_kernel(expression: Expression) -> bool:
+    is_coalesce = isinstance(expression, expressions.Call) and expression.name == "coalesce"
+    return is_coalesce or isinstance(expression, _STRUCTURAL) or _kernel_of(expression) is not None
+
+
+def _is_random(expression: Expression) -> bool:
+    return isinstance(expression, expressions.Call) and FUNCTIONS[expression.name].random
+
+
+def _is_constant(expression: Expression, plain: list[Plain], part_count: int) -> bool:
+    is_fixed = not isinstance(expression, Slot) and not _is_random(expression)
+    return is_fixed and sum(part.is_constant for part in plain) == part_count
 
 
 def _loop(

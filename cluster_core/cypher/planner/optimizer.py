@@ -24,17 +24,28 @@ from cluster_core.cypher.planner.conditions import Compared, Condition, Identifi
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.store import Index, Of
 
-__all__ = ["Find", "Follow", "Move", "best_order"]
+__all__ = ["STORE_COSTS", "Find", "Follow", "Move", "best_order"]
 
-_SCAN: Final = 500.0
-"""The cost of a request to every partition."""
-_LOOK_UP: Final = 20.0
-_RECORD: Final = 8.0
-_NODE: Final = 4.0
-"""The cost of reading one node's adjacency list."""
-_ROW: Final = 2.0
-_ROW_LATER: Final = 10.0
-"""The expected cost of one row in later moves."""
+
+class Costs(NamedTuple):
+    """The costs of elementary steps."""
+
+    scan: float
+    """Starting a scan, which in the store is a request to every partition."""
+    look_up: float
+    record: float
+    node: float
+    """Finding one node's adjacency list."""
+    row: float
+    row_later: float
+    """The expected cost of one row in later moves."""
+
+
+STORE_COSTS: Final = Costs(scan=500, look_up=20, record=8, node=4, row=2, row_later=10)
+_CACHE_COSTS: Final = Costs(
+    scan=5, look_up=0.03, record=0.004, node=0.008, row=0.008, row_later=0.03
+)
+
 _FIRST_MOVES_MAX: Final = 4
 
 
@@ -80,6 +91,7 @@ class _Optimizer:
         self.pattern = pattern
         self.estimates = estimates
         self.seeks = seeks
+        self.costs = _CACHE_COSTS if estimates.is_cached else STORE_COSTS
         self.declares = pattern.graph.declares
         self.links = {link.slot: link for link in pattern.links}
         self.selectivities = self._selectivities()
@@ -113,7 +125,7 @@ class _Optimizer:
 
     def best(self, rows: float) -> list[Move]:
         unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
-        first = sorted(self._moves(unbound, self.pattern.links, rows), key=_greedy_score)
+        first = sorted(self._moves(unbound, self.pattern.links, rows), key=self._greedy_score)
         orders = [self._from(move, set(unbound)) for move in first[:_FIRST_MOVES_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
 
@@ -125,7 +137,7 @@ class _Optimizer:
             order.append(move)
             unbound -= move.binds
             links = [link for link in links if link is not move.what.link]
-            move = min(self._moves(unbound, links, move.rows), key=_greedy_score, default=None)
+            move = min(self._moves(unbound, links, move.rows), key=self._greedy_score, default=None)
         return order
 
     def _moves(self, unbound: set[int], links: list[Link], rows: float) -> list[Move]:
@@ -144,7 +156,7 @@ class _Optimizer:
         moves += [it for it in finds if it.binds.isdisjoint(ahead) or it.rows < 1.5 * rows]
         if moves or not links:
             return moves
-        return [Move(Follow(links[0], False), {links[0].slot}, rows * _SCAN, rows, rows)]
+        return [Move(Follow(links[0], False), {links[0].slot}, rows * self.costs.scan, rows, rows)]
 
     def _along(self, link: Link, unbound: set[int], rows: float) -> Iterator[Move]:
         left, right = link.left not in unbound, link.right not in unbound
@@ -160,13 +172,13 @@ class _Optimizer:
 
     def _follow(self, link: Link, backwards: bool, unbound: set[int], rows: float) -> Move:
         near, far = (link.right, link.left) if backwards else (link.left, link.right)
-        walked = rows * self.estimates.fan_out(link, self._labels(near))
-        cost, found = rows * _NODE + walked * _ROW, walked
+        walked = rows * self.estimates.fan_out(link, not backwards, self._labels(near))
+        cost, found = rows * self.costs.node + walked * self.costs.row, walked
         if link.length is not None:
-            cost += walked * _NODE
+            cost += walked * self.costs.node
         if far not in unbound:
-            found /= self.estimates.ends(self._labels(far))
-            cost = cost if link.length else rows * _LOOK_UP
+            found /= self.estimates.ends(link, backwards, self._labels(far))
+            cost = cost if link.length else rows * self.costs.look_up
         return self._move(Follow(link, backwards), {link.slot, far} & unbound, unbound, cost, found)
 
     def _find(self, slot: int, link: Link | None, unbound: set[int], rows: float) -> Move:
@@ -178,7 +190,7 @@ class _Optimizer:
             if self._is_known(it.needs, unbound):
                 found = rows * (LIST_ITEMS if it.several else 1)
                 what = Find(slot, link, "cid", labels, [], it, None)
-                return self._move(what, binds, unbound, found * _LOOK_UP, found * twice)
+                return self._move(what, binds, unbound, found * self.costs.look_up, found * twice)
         compared = [it for it in facts.compared if self._is_known(it.needs, unbound)]
         equal = list({it.property: it for it in compared if it.operator == "eq"}.values())
         index = self.estimates.index(self._of(slot), labels, compared)
@@ -193,12 +205,17 @@ class _Optimizer:
             each *= self.selectivities[condition]
         if index is not None and index.unique:
             keys = key_count(unique_key(index, compared))
-            each, cost = min(each, keys), (rows if seeks else 1) * keys * _LOOK_UP
+            each, cost = min(each, keys), (rows if seeks else 1) * keys * self.costs.look_up
         else:
-            read = count if index is None else min(count, each * (rows if seeks else 1))
-            cost = (1 + rows // BATCH) * (_SCAN + read * _RECORD)
+            is_keyed = index is not None or (self.estimates.is_cached and link is None and equal)
+            read = count if not is_keyed else min(count, each * (rows if seeks else 1))
+            cost = (1 + rows // BATCH) * (self.costs.scan + read * self.costs.record)
+        if self.estimates.is_cached:  # the first comparison chooses the value index
+            compared = sorted(compared, key=lambda it: self.selectivities[it.condition])
         what = Find(slot, link, "seek" if seeks else "scan", labels, compared, None, index)
-        return self._move(what, binds, unbound, cost + rows * each * _ROW, rows * each * twice)
+        return self._move(
+            what, binds, unbound, cost + rows * each * self.costs.row, rows * each * twice
+        )
 
     def _is_known(self, needs: set[int], unbound: set[int]) -> bool:
         return needs.isdisjoint(unbound) and all(
@@ -216,18 +233,15 @@ class _Optimizer:
         rows = found = min(found, ROWS_MAX)
         for slot in sorted(binds):
             if slot in arrived and slot in self.conditions_on:
-                cost += found * _RECORD
-                rows *= (
-                    1.0
-                    if slot in self.links
-                    else self.estimates.label_selectivity(self._labels(slot))
-                )
+                cost += found * self.costs.record
+                if slot not in self.links and (link := what.link) is not None:
+                    labels = self._labels(slot)
+                    rows *= self.estimates.label_selectivity(link, slot == link.left, labels)
             for condition in self.conditions_on.get(slot, ()):
                 if condition not in counted and condition.needs & unbound <= binds:
                     counted.add(condition)
                     rows *= self.selectivities.get(condition, DEFAULT_SELECTIVITY)
         return Move(what, binds, cost, found, rows)
 
-
-def _greedy_score(move: Move) -> float:
-    return move.cost + move.rows * _ROW_LATER
+    def _greedy_score(self, move: Move) -> float:
+        return move.cost + move.rows * self.costs.row_later

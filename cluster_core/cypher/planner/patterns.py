@@ -16,21 +16,37 @@ from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
-from cluster_core.cypher.planner.optimizer import Find, Follow, best_order
+from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.runtime import expand, scans
+from cluster_core.cypher.runtime.cached.expand import (
+    CachedConnect,
+    CachedDegree,
+    CachedEnds,
+    CachedExpand,
+)
+from cluster_core.cypher.runtime.cached.scans import (
+    CachedCount,
+    CachedScan,
+    CachedSeek,
+    OrderedCachedScan,
+)
+from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.hops import OPPOSITE, HopSpec
 from cluster_core.cypher.runtime.rows import Filter, PatternFilter
 from cluster_core.cypher.runtime.shortest_path import Shortest
 from cluster_core.cypher.runtime.var_length import Reach, Trails
-from cluster_core.cypher.store import Of
+from cluster_core.cypher.store import Index, Of
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["Supply", "plan_graph"]
 
 _PUSHED_MAX: Final = 16
 _FIRST_PAGE_MIN: Final = 16
+_STORE_ROWS_MIN: Final = 64
+_STORE_ROWS_SHARE: Final = 200
+"""A lookup in the store takes as long as scanning this many cached rows with a closure."""
 
 
 class Supply(NamedTuple):
@@ -49,7 +65,8 @@ class Supply(NamedTuple):
 def plan_graph(
     graph: Graph, builder: PlanBuilder, demand: Demand, *, merging: bool = False
 ) -> Supply:
-    return _GraphPlanner(graph, builder, demand).plan(merging)
+    planner = _CachedGraphPlanner if builder.statement.is_cached else _GraphPlanner
+    return planner(graph, builder, demand).plan(merging)
 
 
 class _GraphPlanner:
@@ -73,6 +90,11 @@ class _GraphPlanner:
         if self._count_in_store():
             return self.supply
         moves = best_order(self.pattern, builder.statement.estimates, builder.rows, seeks=merging)
+        wanted = None if self.demand.order else self.demand.first
+        share = (
+            1.0 if wanted is None or not moves else wanted * builder.rows / max(moves[-1].rows, 1)
+        )
+        builder.statement.cost += sum(move.cost for move in moves) * min(max(share, 0.01), 1.0)
         self._settle(builder.rows)
         for move in moves:
             builder.rows = move.found
@@ -192,10 +214,15 @@ class _GraphPlanner:
         ):
             return False
         find = Find(slot, links[0] if links else None, "scan", labels, compared, None, None)
-        expressions = [it.condition.expression for it in compared]
+        return self._count(find)
+
+    def _count(self, find: Find) -> bool:
+        statement = self.builder.statement
+        statement.cost += STORE_COSTS.scan + statement.estimates.count(_of(find), find.labels)
+        expressions = [it.condition.expression for it in find.compared]
         condition = conjunction(expressions, self.builder) if expressions else None
-        self.supply = Supply(True, times := self.builder.statement.slot())
-        stage = partial(scans.CountScan, slot, self._scan_spec(find), condition, times)
+        self.supply = Supply(True, times := statement.slot())
+        stage = partial(scans.CountScan, find.slot, self._scan_spec(find), condition, times)
         self.builder.add("CountInStore", self._details(find), stage)
         return True
 
@@ -212,21 +239,32 @@ class _GraphPlanner:
             self._drop([it.condition])
         elif (order := self._order_of(find)) is not None:
             self.supply = Supply(presorted=(flag := builder.statement.slot()))
-            scan = partial(
-                scans.OrderedScan, slot, self._scan_spec(find), self._first, False, order, flag
-            )
+            scan = self._ordered_scan(find, order, flag)
             details = f"{self._details(find)} BY {order.property}{' DESC' * order.descending}"
             builder.add("NodeIndexScanInOrder", details, scan, binds=[slot])
             self._drop(list(facts.labels.values()))
         else:
             name = "Join" if find.how == "seek" else "Scan"
-            if find.by_index is not None:
-                name = "UniqueIndexSeek" if find.by_index.unique else "IndexSeek"
+            if (index := self._index_of(find)) is not None:
+                name = "UniqueIndexSeek" if index.unique else "IndexSeek"
             builder.add(noun + name, self._details(find), self._search(find), binds=[slot])
             self._drop([] if find.link else list(facts.labels.values()))
         if find.link is not None:
             self.unbound.discard(slot)
-            self._ends(Follow(find.link, False))
+            self._found_ends(find, Follow(find.link, False))
+
+    def _index_of(self, find: Find) -> Index | None:
+        return find.by_index
+
+    def _found_ends(self, find: Find, follow: Follow) -> None:
+        self._ends(follow)
+
+    def _ordered_scan(self, find: Find, order: OrderBy, flag: int) -> partial[Any]:
+        spec = self._scan_spec(find)
+        return partial(scans.OrderedScan, find.slot, spec, self._first, False, order, flag)
+
+    def _has_order(self, find: Find, name: str) -> bool:
+        return self.builder.statement.estimates.is_indexed(find.labels, name)
 
     def _search(self, find: Find) -> partial[Any]:
         if find.how == "seek":
@@ -246,13 +284,13 @@ class _GraphPlanner:
 
     def _order_of(self, find: Find) -> OrderBy | None:
         """Return the demanded order if ``find`` is the whole first pattern and an index has it."""
-        graph, estimates = self.pattern.graph, self.builder.statement.estimates
+        graph = self.pattern.graph
         if self.demand.order is None or self.builder.operators or graph.nodes != [find.slot]:
             return None
         slot, order = self.demand.order
         better = find.by_index is not None and find.by_index.properties != (order.property,)
         fits = slot == find.slot and find.how == "scan" and not graph.links and not better
-        return order if fits and estimates.is_indexed(find.labels, order.property) else None
+        return order if fits and self._has_order(find, order.property) else None
 
     def _scan_spec(self, find: Find) -> scans.ScanSpec:
         pushed = [
@@ -297,10 +335,10 @@ class _GraphPlanner:
         self.walked.append(link)
         return way
 
-    def _add(self, name: str, follow: Follow, stage: partial[Any]) -> None:
+    def _add(self, name: str, follow: Follow, stage: partial[Any], more: str = "") -> None:
         link = follow.link
         binds = [slot for slot in (link.left, link.slot, link.right) if slot in self.unbound]
-        details = self.formatter.link(link, backwards=follow.backwards)
+        details = self.formatter.link(link, backwards=follow.backwards) + more
         self.builder.add(name, details, stage, binds=dict.fromkeys(binds))
 
     def _ends(self, follow: Follow) -> None:
@@ -316,7 +354,12 @@ class _GraphPlanner:
             self._shortest(follow)
         elif link.length is not None:
             self._trails(follow, last)
-        elif (way := self._hop_spec(follow)).closes:
+        else:
+            self._hop(follow, self._hop_spec(follow), last=last)
+
+    def _hop(self, follow: Follow, way: HopSpec, *, last: bool) -> None:
+        link = follow.link
+        if way.closes:
             self._add(
                 "ExpandInto",
                 follow,
@@ -341,14 +384,20 @@ class _GraphPlanner:
         way = self._hop_spec(follow)
         by_ends = self.demand.distinct and way.slot is None and not (way.others or way.each)
         if not by_ends or way.least > 1 or way.most == 0 or any(it.random for it in self.pending):
-            self._add("Trails", follow, partial(Trails, way))
+            self._add("Trails", follow, self._trail_search(way))
             return
         unequal = [it for it in self.pending if _says_unequal(it, way.near, way.far)]
         self._drop(unequal)
+        self._reach(follow, way, excludes_start=bool(unequal), last=last)
+
+    def _trail_search(self, way: HopSpec) -> partial[Any]:
+        return partial(Trails, way)
+
+    def _reach(self, follow: Follow, way: HopSpec, *, excludes_start: bool, last: bool) -> None:
         as_set = self.demand.counted_node == way.far and last and self._is_unreferenced(way)
         self.supply = self.supply._replace(as_set=as_set and not way.closes)
         name = "CountReach" if self.supply.as_set else "Reach"
-        self._add(name, follow, partial(Reach, way, bool(unequal), self.supply.as_set))
+        self._add(name, follow, partial(Reach, way, excludes_start, self.supply.as_set))
 
     def _shortest(self, follow: Follow) -> None:
         """Conditions on the path are part of the search, except the post-filters of a selector."""
@@ -376,6 +425,103 @@ class _GraphPlanner:
             inputs=None if any(is_random(each) for _, each in link.each) else inputs,
         )
         self._add(name, follow, stage)
+
+
+class _CachedGraphPlanner(_GraphPlanner):
+    """Emits the access operators of the column cache instead of those of the store."""
+
+    @property
+    def _first_batch(self) -> int | None:
+        is_early = self.demand.first is not None and self.demand.order is None
+        return self._first if is_early else None
+
+    @property
+    def _first_hops(self) -> int | None:
+        return None if self._first_batch is None else BATCH
+
+    def _store_rows_max(self, find: Find) -> int:
+        if find.by_index is None:
+            return 0
+        count = self.builder.statement.estimates.count(_of(find), find.labels)
+        return max(int(count) // _STORE_ROWS_SHARE, _STORE_ROWS_MIN)
+
+    def _count(self, find: Find) -> bool:
+        if find.compared:
+            return False
+        self.supply = Supply(True, times := self.builder.statement.slot())
+        stage = partial(CachedCount, _of(find), find.labels, times)
+        self.builder.add("CountInStore", self._details(find), stage)
+        return True
+
+    def _index_of(self, find: Find) -> Index | None:
+        declared = self.builder.statement.estimates.declared(find.labels)
+        ranged = (it.property for it in find.compared if it.operator in ("lt", "le", "gt", "ge"))
+        return find.by_index or next((declared[it] for it in ranged if it in declared), None)
+
+    def _search(self, find: Find) -> partial[Any]:
+        if find.how == "seek":
+            arguments = super()._search(find).args
+            return partial(CachedSeek, *arguments, store_rows_max=self._store_rows_max(find))
+        index = self._index_of(find)
+        row_by_row = index is not None and any(
+            it.needs and it.property in index.properties for it in find.compared
+        )
+        indexed = tuple(self.builder.statement.estimates.declared(find.labels))
+        store_rows_max = 0 if find.link else self._store_rows_max(find)
+        spec = self._scan_spec(find)
+        return partial(
+            CachedScan, find.slot, spec, self._first_batch, row_by_row, indexed, store_rows_max
+        )
+
+    def _has_order(self, find: Find, name: str) -> bool:
+        is_keyed = any(it.operator in ("eq", "in") for it in find.compared)
+        is_declared = name in self.builder.statement.estimates.declared(find.labels)
+        return super()._has_order(find, name) or (is_declared and not is_keyed)
+
+    def _ordered_scan(self, find: Find, order: OrderBy, flag: int) -> partial[Any]:
+        if super()._has_order(find, order.property):  # the store's index also orders strings
+            return super()._ordered_scan(find, order, flag)
+        spec = self._scan_spec(find)
+        return partial(OrderedCachedScan, find.slot, spec, self._first, False, (), 0, order, flag)
+
+    def _found_ends(self, find: Find, follow: Follow) -> None:
+        if find.identified is not None:
+            self._ends(follow)
+            return
+        way = replace(self._hop_spec(follow), slot=follow.link.slot)
+        self._add("Ends", follow, partial(CachedEnds, way))
+
+    def _hop(self, follow: Follow, way: HopSpec, *, last: bool) -> None:
+        statement = self.builder.statement
+        if way.closes:
+            self._add("ExpandInto", follow, partial(CachedConnect, way))
+        elif self.demand.counted and last and self._is_only_counted(follow.link, way):
+            conditions, self.pending = sorted(self.pending, key=lambda it: it.may_fail), []
+            expressions = [it.expression for it in conditions]
+            condition = conjunction(expressions, self.builder) if conditions else None
+            self.supply = Supply(True, times := statement.slot())
+            where = self.formatter.all_of(expressions, " AND ")
+            stage = partial(CachedDegree, way, times, condition)
+            self._add("CountRelationships", follow, stage, f" WHERE {where}" if where else "")
+        else:
+            in_order = statement.has_order
+            self._add("Expand", follow, partial(CachedExpand, way, self._first_hops, in_order))
+
+    def _is_only_counted(self, link: Link, way: HopSpec) -> bool:
+        """Return True if only predicates on themselves read the relationship and its far end."""
+        own = {way.far, link.slot}
+        if self.paths or any(map(self._is_demanded, own)) or own & self.needed_by_links:
+            return False
+        return all(slots_of(it.expression) <= own and it.is_simple for it in self.pending)
+
+    def _trail_search(self, way: HopSpec) -> partial[Any]:
+        return partial(CachedTrails, way, self._first_hops)
+
+    def _reach(self, follow: Follow, way: HopSpec, *, excludes_start: bool, last: bool) -> None:
+        in_order = self.builder.statement.has_order
+        self._add(
+            "Reach", follow, partial(CachedReach, way, excludes_start, self._first_hops, in_order)
+        )
 
 
 def _of(find: Find) -> Of:

@@ -30,6 +30,17 @@ class Statement:
     nested: Callable[[Nested, PlanBuilder], Evaluator]
     id_aliases: set[int] = field(default_factory=set)
     """The slots that hold a result of ``id()``."""
+    properties: dict[str, None] = field(default_factory=dict)
+    """The names of the properties that expressions read."""
+    cost: float = 0.0
+    """The estimated cost of all patterns, in the optimizer's unit."""
+    has_order: bool = False
+    """An operator planned so far produces its rows in an order that the client may rely on."""
+
+    @property
+    def is_cached(self) -> bool:
+        """The plan reads the column cache."""
+        return self.estimates.is_cached
 
     def slot(self) -> int:
         self.width += 1

@@ -15,7 +15,7 @@ from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
-from cluster_core.cypher.runtime import aggregation, rows
+from cluster_core.cypher.runtime import aggregation, rows, sorting
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["amount_of", "demand_of", "plan_filter", "plan_projection"]
@@ -147,11 +147,12 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
     if projection.limit is not None:
         builder.rows = min(builder.rows, _guess(projection.limit))
     if projection.order:
+        builder.statement.has_order = True
         keys = [(evaluator_of(it.expression, builder), it.descending) for it in projection.order]
         builder.add(
             "Top" if limit else "Sort",
             " ".join(words),
-            partial(rows.Sort, keys, skip, limit, supply.presorted),
+            partial(sorting.Sort, keys, skip, limit, supply.presorted),
         )
     elif skip or limit:
         builder.add(

@@ -26,6 +26,8 @@ from cluster_core.cypher.planner.projections import (
     plan_projection,
 )
 from cluster_core.cypher.runtime import calls, evaluators, expand, rows, scans, updates, var_length
+from cluster_core.cypher.runtime.cached.scans import CachedScan
+from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.store import GraphStatistics
@@ -34,7 +36,10 @@ __all__ = ["Plan", "plan_statement"]
 
 _CACHED_READS: Final = (scans.Seek, expand.Connect)
 _PREFETCHABLE: Final = (*_CACHED_READS, rows.Filter, rows.PatternFilter, rows.Project)
-_UNBOUNDED: Final = (scans.Scan, var_length.Trails, var_length.Reach)
+_UNBOUNDED: Final = (
+    *(scans.Scan, var_length.Trails, var_length.Reach),
+    *(CachedScan, CachedTrails, CachedReach),
+)
 """Stages that may produce far more than the one row that ``EXISTS`` needs."""
 
 
@@ -43,18 +48,30 @@ class Plan:
     pipeline: Pipeline
     width: int
     """The number of slots in a row."""
+    cost: float
+    """The estimated cost of its patterns. For a plan that reads the store it is in microseconds."""
+    properties: tuple[str, ...]
 
 
 def plan_statement(
-    query: bound_tree.Query, info: StatementInfo, text: str, graph_stats: GraphStatistics | None
+    query: bound_tree.Query,
+    info: StatementInfo,
+    text: str,
+    graph_stats: GraphStatistics | None,
+    *,
+    cached: bool = False,
 ) -> Plan:
+    """Plan a statement. With ``cached``, its access operators read the column cache."""
     formatter, uses = ExplainFormatter(text, info.names), Counter(info.uses)
     width = len(info.names)
     builder = PlanBuilder(
-        Statement(formatter, Estimates(graph_stats), uses, query.writes, width, _nested)
+        Statement(
+            formatter, Estimates(graph_stats, cached=cached), uses, query.writes, width, _nested
+        )
     )
     _query(query, builder)
-    return Plan(builder.operators, builder.statement.width)
+    statement = builder.statement
+    return Plan(builder.operators, statement.width, statement.cost, tuple(statement.properties))
 
 
 def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand | None = None) -> Supply:
@@ -124,6 +141,7 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
 
 
 def _unwind(source: Expression, slot: int, builder: PlanBuilder) -> None:
+    builder.statement.has_order = True
     evaluator: Evaluator
     if isinstance(source, Call) and source.name == "range":
         evaluator = evaluators.Range(evaluator_of(ListOf(source.arguments), builder))
@@ -229,7 +247,7 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder) -> None:
 
 
 def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
-    procedure = call.procedure
+    procedure, builder.statement.has_order = call.procedure, True
     wrapped = procedure.writes or (call.optional and bool(procedure.gives))
     inner = builder.branch() if wrapped else builder
     arguments = [evaluator_of(argument, inner) for argument in call.arguments]

@@ -1,8 +1,13 @@
 """Runtime: executes the planner's pipeline of operators on batches of rows.
 
-``pipeline.py`` pushes batches through the operators, and ``context.py`` accounts for their time and
-memory. The operators are scans and seeks (``scans.py``), expansions (``expand.py``,
-``var_length.py``, ``shortest_path.py``), filter, projection, sort and limit (``rows.py``),
-aggregation (``aggregation.py``), subqueries and procedure calls (``calls.py``), and writes
-(``updates.py``). Expressions are evaluated by ``evaluators.py`` and ``closures.py``.
+``pipeline.py`` pushes batches (``batches.py``, ``vectors.py``) through the operators, and
+``context.py`` accounts for their time and memory.
+
+- Relational operators work on vectors: filter, projection and limit (``rows.py``), ``sorting.py``,
+  ``aggregation.py``, and subqueries (``calls.py``).
+- Access operators read the column cache (``cached/``) or the store (``scans.py``, ``expand.py``,
+  ``var_length.py``). ``shortest_path.py`` reads either.
+- Writes (``updates.py``) work on rows.
+- An expression runs as array kernels (``vectorized.py``, ``kernels.py``) where the types of its
+  vectors allow it, and otherwise as a closure (``evaluators.py``, ``closures.py``).
 """

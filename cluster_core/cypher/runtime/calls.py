@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import partial
-from operator import itemgetter
 from typing import Final
 
+import numpy as np
+
+from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures import Procedure
+from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
+    BatchStage,
     BlockingStage,
     Pipeline,
     Stage,
     Subplan,
     batched,
-    flow,
+    flow_batches,
     prefetch,
 )
 from cluster_core.cypher.runtime.rows import Amount
+from cluster_core.cypher.runtime.vectors import Numbers, integers
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
 
@@ -40,35 +46,43 @@ class Application:
     optional: bool = False
     prefetch: Pipeline = ()
 
-    async def apply(self, run: ExecutionContext, rows: Rows) -> Batches:
-        await prefetch(self.prefetch, run, rows)
+    async def apply(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
+        if self.prefetch:
+            await prefetch(self.prefetch, run, batch.rows())
         tag = self.subplan.tag
-        answered: set[int] = set()
-        held: Rows = []
-        async with aclosing(self.subplan.flow(run, rows)) as batches:
-            async for batch in batches:
+        answered = np.zeros(len(batch), np.bool_)
+        held: list[Batch] = []
+        held_rows = 0
+        async with aclosing(self.subplan.flow(run, batch)) as outputs:
+            async for output in outputs:
                 if not self.returns:
                     continue
-                answered.update(row[tag] for row in batch)
-                held += batch
-                if len(rows) == 1 or len(held) > _ORDERED_MAX or not self.optional:
-                    yield held
-                    held = []
-        if self.optional or not self.returns:
-            for index, row in enumerate(rows):
-                if index not in answered:
-                    row[tag] = index
-                    held.append(row)
-        for batch in batched(sorted(held, key=itemgetter(tag))):
-            yield batch
+                if not self.optional:
+                    yield output
+                    continue
+                answered[integers(output.column(tag))] = True
+                held.append(output)
+                held_rows += len(output)
+                if len(batch) == 1 or held_rows > _ORDERED_MAX:
+                    while held:
+                        yield held.pop(0)
+                    held_rows = 0
+        if (self.optional or not self.returns) and len(missing := (~answered).nonzero()[0]):
+            held.append(unanswered := batch.take(missing))
+            unanswered.set(tag, Numbers(missing))
+        if held:
+            rest = joined(held)
+            rest = rest.take(integers(rest.column(tag)).argsort(kind="stable"))
+            for part in rest.slices(BATCH if type(rest) is RowBatch else VECTOR_ROWS):
+                yield part
 
 
 @dataclass
-class Apply(Stage):
+class Apply(BatchStage):
     application: Application
 
-    def feed(self, rows: Rows) -> Batches:
-        return self.application.apply(self.run, rows)
+    def accept(self, batch: Batch) -> Batches:
+        return self.application.apply(self.run, batch)
 
 
 @dataclass
@@ -84,11 +98,11 @@ class ApplyWrites(BlockingStage):
 
     async def applied(self, rows: Rows) -> Rows:
         results: Rows = []
-        async with aclosing(self.application.apply(self.run, rows)) as batches:
+        async with aclosing(self.application.apply(self.run, RowBatch(rows))) as batches:
             async for batch in batches:
+                results += (some := batch.rows())
                 if self.application.returns:
-                    await self.count(batch)
-                results += batch
+                    await self.count(some)
         return results
 
 
@@ -129,16 +143,16 @@ class InTransactions(ApplyWrites):
 
 
 @dataclass
-class Union(Stage):
+class Union(BatchStage):
     by_row = False
 
     branches: list[Pipeline]
 
-    async def feed(self, rows: Rows) -> Batches:
+    async def accept(self, batch: Batch) -> Batches:
         for branch in self.branches:
-            async with aclosing(flow(branch, self.run, [row.copy() for row in rows])) as batches:
-                async for batch in batches:
-                    yield batch
+            async with aclosing(flow_batches(branch, self.run, batch.copy())) as outputs:
+                async for output in outputs:
+                    yield output
 
 
 @dataclass

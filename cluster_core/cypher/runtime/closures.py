@@ -16,7 +16,7 @@ from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 from cluster_core.graph.temporal import Duration
 
-__all__ = ["Closure", "closure_of", "reader_of"]
+__all__ = ["Closure", "closure_of", "label_test", "reader_of"]
 
 Closure: TypeAlias = Callable[[Row, ExecutionContext], Datum]
 """Evaluates an expression for one row. Raises NotLoaded if it needs an unloaded record."""
@@ -336,7 +336,7 @@ def _case(expression: expressions.Case, part: Parts) -> Closure:
 
 
 def _has_labels(expression: expressions.HasLabels, part: Parts) -> Closure:
-    subject, holds = part(expression.subject), _label_test(expression.labels)
+    subject, holds = part(expression.subject), label_test(expression.labels)
 
     def labelled(row: Row, run: ExecutionContext) -> Datum:
         value = subject(row, run)
@@ -351,10 +351,10 @@ def _has_labels(expression: expressions.HasLabels, part: Parts) -> Closure:
     return labelled
 
 
-def _label_test(labels: Labels | str) -> Callable[[tuple[str, ...]], bool]:
+def label_test(labels: Labels | str) -> Callable[[tuple[str, ...]], bool]:
     if isinstance(labels, str):
         return lambda own: labels in own
-    tests = [_label_test(term) for term in labels.terms]
+    tests = [label_test(term) for term in labels.terms]
     if labels.operator == "none":
         return lambda own: not any(test(own) for test in tests)
     if len(tests) == 1:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, TypeAlias
 
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.functions import FunctionContext
@@ -26,7 +27,7 @@ Row: TypeAlias = list[Datum]
 Rows: TypeAlias = list[Row]
 
 BATCH: Final = 1_000
-"""The number of rows passed between operators at a time."""
+"""The number of rows passed between operators at a time, if they hold Python objects."""
 PAUSE_AFTER: Final = 2_000
 """The work between two yields to the scheduler. A unit of work is about a microsecond."""
 READ_WORK: Final = 50
@@ -47,6 +48,7 @@ class ResourceUsage:
 
     rows: int = 0
     scanned: int = 0
+    seconds: float = 0.0
 
 
 @dataclass(slots=True)
@@ -68,6 +70,8 @@ class ExecutionContext:
         limits: LimitConfig,
     ) -> None:
         self.store = store
+        self.view: GraphView | None = None
+        """The column cache at the statement's snapshot, if the plan reads it."""
         self.parameters = parameters
         self.function_context = function_context
         self.scheduler = governor.scheduler
@@ -84,6 +88,11 @@ class ExecutionContext:
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
+
+    @property
+    def graph(self) -> GraphView:
+        assert self.view is not None
+        return self.view
 
     async def pause(self) -> None:
         self.work = 0
@@ -115,15 +124,6 @@ class ExecutionContext:
             message = "one expression processes too much data: split it with WITH, or UNWIND"
             raise TooLarge(message, limit=UNPAUSED_MAX)
         self.scheduler.count(work)
-
-    def key_of(self, values: Iterable[Datum]) -> tuple[Hashable, ...]:
-        """Return a key that is equal for rows that ``DISTINCT`` treats as duplicates."""
-        key = []
-        for value in values:
-            if type(value) in BULKY:
-                self.examine(value)
-            key.append(equivalence_key(value))
-        return tuple(key)
 
     def members_of(self, items: list[Datum], asker: object) -> frozenset[Hashable] | None:
         """Return ``items`` as a set of keys if ``asker`` passed the same list last time."""

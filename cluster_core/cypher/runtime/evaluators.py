@@ -2,20 +2,27 @@
 
 Batching makes it affordable to await. Records are loaded on demand for all rows of a batch at
 once, subqueries share their reads, and a loop over a long list can yield.
+
+An evaluator is written either for rows or for vectors, and gets the other method by conversion.
+``vectorized.py`` has the evaluators that apply array kernels.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from typing import Final
+
+import numpy as np
 
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
+from cluster_core.cypher.runtime import vectors
+from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.closures import Closure
 from cluster_core.cypher.runtime.context import (
     BATCH,
@@ -28,6 +35,7 @@ from cluster_core.cypher.runtime.context import (
     row_bytes,
 )
 from cluster_core.cypher.runtime.pipeline import Subplan
+from cluster_core.cypher.runtime.vectors import Numbers, Objects, Vector
 from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.values import Datum, Element, NotLoaded, kind_of
 
@@ -39,6 +47,15 @@ class Evaluator(ABC):
     @abstractmethod
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         """Return the expression's value for each row."""
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        """Like :meth:`column`, for a batch that is not empty."""
+        return Objects(await self.column(run, batch.rows()))
+
+    @property
+    def is_vectorized(self) -> bool:
+        """True if it usually runs as array kernels on vectors, and has no side effects."""
+        return False
 
     async def value(self, run: ExecutionContext, row: Row) -> Datum:
         return (await self.column(run, [row]))[0]
@@ -61,15 +78,39 @@ class Evaluator(ABC):
         return [row for row, it in zip(rows, truths, strict=True) if it is True or truth(it)]
 
 
+class BatchEvaluator(Evaluator):
+    """An evaluator that is written for vectors."""
+
+    @abstractmethod
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector: ...
+
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+        return (await self.vector(run, RowBatch(rows))).values() if rows else []
+
+
 @dataclass(frozen=True, slots=True)
 class Plain(Evaluator):
-    """Evaluates a compiled closure for each row, loading records on demand."""
+    """An expression without loops or subqueries. Its closure loads records on demand."""
 
     closure: Closure
     size: int = 1
     """The number of subexpressions, as a measure of work."""
     makes: bool = False
     """True if it may allocate new values, whose memory must be counted."""
+    on_columns: Callable[[], Evaluator] | None = None
+    """Returns the evaluator for batches stored by column, which is compiled on first use."""
+    has_kernels: bool = False
+    is_constant: bool = False
+    """It reads no slot, so a batch of vectors computes it once."""
+
+    @property
+    def is_vectorized(self) -> bool:
+        return self.has_kernels
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        if type(batch) is RowBatch or self.on_columns is None:
+            return Objects(await self.column(run, batch.rows()))
+        return await self.on_columns().vector(run, batch)
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         closure, work, makes = self.closure, 1 + self.size // 4, self.makes
@@ -114,15 +155,20 @@ class Plain(Evaluator):
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared(Evaluator):
+class Prepared(BatchEvaluator):
     """Evaluates some subexpressions into temporary slots, and then the rest."""
 
     parts: list[tuple[int, Evaluator]]
     rest: Evaluator
 
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        await assign(self.parts, run, rows)
-        return await self.rest.column(run, rows)
+    @property
+    def is_vectorized(self) -> bool:
+        return self.rest.is_vectorized and all(part.is_vectorized for _, part in self.parts)
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        for slot, part in self.parts:
+            batch.set(slot, await part.vector(run, batch))
+        return await self.rest.vector(run, batch)
 
 
 async def assign(
@@ -141,44 +187,6 @@ class Range(Evaluator):
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         return [_LAZY_RANGE(*arguments) for arguments in await self.arguments.column(run, rows)]
-
-
-@dataclass(frozen=True, slots=True)
-class Choice(Evaluator):
-    """``CASE``. Each result is evaluated only for the rows that select it."""
-
-    branches: list[tuple[Evaluator, Evaluator]]
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        values: list[Datum] = [None] * len(rows)
-        undecided = list(range(len(rows)))
-        for condition, result in self.branches:
-            truths = await condition.truths(run, [rows[index] for index in undecided])
-            taking = [index for index, it in zip(undecided, truths, strict=True) if it]
-            undecided = [index for index, it in zip(undecided, truths, strict=True) if not it]
-            results = await result.column(run, [rows[index] for index in taking])
-            for index, value in zip(taking, results, strict=True):
-                values[index] = value
-        return values
-
-
-@dataclass(frozen=True, slots=True)
-class ShortCircuit(Evaluator):
-    """``AND`` or ``OR``. Each operand is evaluated only for the rows still undecided."""
-
-    operands: list[Evaluator]
-    deciding: bool
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        values: list[Datum] = [not self.deciding] * len(rows)
-        undecided = list(range(len(rows)))
-        for operand in self.operands:
-            truths = await operand.truths(run, [rows[index] for index in undecided])
-            for index, value in zip(undecided, truths, strict=True):
-                if value is None or value is self.deciding:
-                    values[index] = value
-            undecided = [index for index in undecided if values[index] is not self.deciding]
-        return values
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,45 +321,56 @@ class Reduce(Loop):
 
 
 @dataclass(frozen=True, slots=True)
-class Exists(Evaluator):
+class _Subquery(BatchEvaluator):
     subplan: Subplan
 
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        found: set[int] = set()
-        async with aclosing(self.subplan.flow(run, rows)) as batches:
-            async for batch in batches:
-                found.update(row[self.subplan.tag] for row in batch)
-                if len(found) == len(rows):
-                    break
-        return [index in found for index in range(len(rows))]
+    @property
+    def is_vectorized(self) -> bool:
+        return self.subplan.together
 
 
 @dataclass(frozen=True, slots=True)
-class Count(Evaluator):
-    subplan: Subplan
+class Exists(_Subquery):
+    """A semi-join, or under ``NOT`` an anti-join."""
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        found = np.zeros(len(batch), np.bool_)
+        async with aclosing(self.subplan.flow(run, batch)) as outputs:
+            async for output in outputs:
+                found[vectors.integers(output.column(self.subplan.tag))] = True
+                if found.all():
+                    break
+        return Numbers(found)
+
+
+@dataclass(frozen=True, slots=True)
+class Count(_Subquery):
     times: int | None
     """The slot that holds a row's multiplicity."""
 
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        counts = [0] * len(rows)
-        async with aclosing(self.subplan.flow(run, rows)) as batches:
-            async for batch in batches:
-                for row in batch:
-                    counts[row[self.subplan.tag]] += 1 if self.times is None else row[self.times]
-        return counts
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        counts = np.zeros(len(batch), np.int64)
+        async with aclosing(self.subplan.flow(run, batch)) as outputs:
+            async for output in outputs:
+                times = 1 if self.times is None else vectors.integers(output.column(self.times))
+                np.add.at(counts, vectors.integers(output.column(self.subplan.tag)), times)
+        return Numbers(counts)
 
 
 @dataclass(frozen=True, slots=True)
-class Collect(Evaluator):
+class Collect(BatchEvaluator):
     subplan: Subplan
     slot: int
     only_first: bool
 
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        made = _Lists(run, len(rows))
-        async with aclosing(self.subplan.flow(run, rows)) as batches:
-            async for batch in batches:
-                owners = [row[self.subplan.tag] for row in batch]
-                await made.extend(owners, [row[self.slot] for row in batch])
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        made = _Lists(run, len(batch))
+        async with aclosing(self.subplan.flow(run, batch)) as outputs:
+            async for output in outputs:
+                for part in output.slices(BATCH):
+                    owners = part.column(self.subplan.tag).values()
+                    await made.extend(owners, part.column(self.slot).values())
         lists = await made.done()
-        return [items[0] if items else None for items in lists] if self.only_first else lists
+        return Objects(
+            [items[0] if items else None for items in lists] if self.only_first else lists
+        )

@@ -81,10 +81,10 @@ def key_of(relationship: Relationship) -> bytes:
 
 def with_nodes(rows: Rows, slot: int) -> Rows:
     """Return the rows with a node in ``slot``. Null is dropped; other values are errors."""
-    return [row for row in rows if type(row[slot]) is Node or _refuse_unless_null(row[slot])]
+    return [row for row in rows if type(row[slot]) is Node or refuse_unless_null(row[slot])]
 
 
-def _refuse_unless_null(value: Datum) -> bool:
+def refuse_unless_null(value: Datum) -> bool:
     if value is not None:
         raise type_error(f"a pattern needs a node here, not {kind_of(value)}")
     return False

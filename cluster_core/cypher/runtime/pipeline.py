@@ -5,17 +5,24 @@ receives a batch and yields any number of batches, each of which travels through
 pipeline before the next is requested. A *blocking* stage yields only after all earlier stages have
 ended. Sorting, grouping and writing all block, so no clause sees the changes of a later one.
 
+A :class:`BatchStage` works on the vectors of a batch. Any other stage works on rows, and gets a
+longer batch in slices.
+
 The executor has an explicit stack, so the number of clauses is not limited by recursion.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
-from typing import ClassVar, Final, TypeAlias, TypeVar
+from typing import ClassVar, Final, Protocol, TypeAlias, TypeVar
 
+import numpy as np
+
+from cluster_core.columns.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
     BATCH,
     PAUSE_AFTER,
@@ -25,12 +32,23 @@ from cluster_core.cypher.runtime.context import (
     Rows,
     row_bytes,
 )
+from cluster_core.cypher.runtime.grouping import Grouper
+from cluster_core.cypher.runtime.vectors import Numbers, Objects, RelationshipLists, Scalar, Vector
 from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.values import Datum
 
-Batches: TypeAlias = AsyncGenerator[Rows, None]
+Batches: TypeAlias = AsyncGenerator[Batch | Rows, None]
 T = TypeVar("T")
 
 _STEP_WORK: Final = 3
+_VECTOR_ROWS_PER_WORK: Final = 50
+_VECTOR_ROW_BYTES: Final = 16
+"""What an operator allocates for a row of a column batch: about an index and one value."""
+
+
+class _Expression(Protocol):
+    @property
+    def is_vectorized(self) -> bool: ...
 
 
 @dataclass(kw_only=True)
@@ -47,6 +65,11 @@ class Stage:
     satisfied: bool = False
     """The stage needs no more input."""
     kept_bytes: int = 0
+    rows_max: int = BATCH
+    """The longest batch that the stage accepts."""
+
+    def accept(self, batch: Batch) -> Batches:
+        return self.feed(batch.rows())
 
     def feed(self, rows: Rows) -> Batches:
         raise NotImplementedError
@@ -62,6 +85,25 @@ class Stage:
     def release(self) -> None:
         self.run.kept_bytes -= self.kept_bytes
         self.kept_bytes = 0
+
+
+@dataclass(kw_only=True)
+class BatchStage(Stage):
+    """A stage that implements ``accept`` on vectors."""
+
+    rows_max: int = VECTOR_ROWS
+
+    def limit_batches(self, expressions: Iterable[_Expression]) -> None:
+        """Take short batches if an expression makes Python objects, which may be large."""
+        if not all(it.is_vectorized for it in expressions):
+            self.rows_max = BATCH
+
+    async def grouped(self, grouper: Grouper, keys: Sequence[Vector]) -> tuple[Array, Array]:
+        """Call ``grouper.assign``, and account for the keys that it retains."""
+        before = grouper.size_bytes
+        assigned = await grouper.assign(self.run, keys)
+        self.keep(grouper.size_bytes - before)
+        return assigned
 
 
 @dataclass(kw_only=True)
@@ -81,18 +123,35 @@ class BlockingStage(Stage):
         yield []
 
     async def count(self, rows: Rows) -> None:
-        run, counted = self.run, self._counted
         for row in rows:
-            size = row_bytes(row)
-            for value in row:
-                if value is not None and id(value) not in counted:
-                    size += (own := run.held(value))
-                    if own > 4 * ITEM_BYTES:
-                        counted.add(id(value))
-            self.keep(size)
-            run.work += 2 + len(row) // 16
-            if run.work > PAUSE_AFTER:
-                await run.pause()
+            self.keep(row_bytes(row) + self._size_of(row))
+            self.run.work += 2 + len(row) // 16
+            if self.run.work > PAUSE_AFTER:
+                await self.run.pause()
+
+    async def count_batch(self, batch: Batch) -> None:
+        """Like :meth:`count`. It gathers the batch's columns, which frees those they came from."""
+        if not isinstance(batch, ColumnBatch):
+            await self.count(batch.rows())
+            return
+        for vector in map(batch.column, batch.slots):
+            if type(vector) is Scalar:
+                self.keep(self._size_of([vector.value]))
+                continue
+            width = vector.numbers.shape[1] if type(vector) is RelationshipLists else 1
+            self.keep(_VECTOR_ROW_BYTES * width * len(vector))
+            for value in vector.items if type(vector) is Objects else ():
+                self.keep(self._size_of([value]))
+                await self.run.spend(1)
+
+    def _size_of(self, values: Iterable[Datum]) -> int:
+        size, counted = 0, self._counted
+        for value in values:
+            if value is not None and id(value) not in counted:
+                size += (own := self.run.held(value))
+                if own > 4 * ITEM_BYTES:
+                    counted.add(id(value))
+        return size
 
     def release(self) -> None:
         super().release()
@@ -117,15 +176,31 @@ class Operator:
 Pipeline: TypeAlias = Sequence[Operator]
 
 
-async def flow(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> Batches:
-    """Run ``pipeline`` on ``rows`` and yield non-empty batches. The caller must close this."""
+async def flow(
+    pipeline: Pipeline, run: ExecutionContext, rows: Rows, wanted: Collection[int] | None = None
+) -> AsyncGenerator[Rows, None]:
+    """Like :func:`flow_batches`, for rows. Slots other than the ``wanted`` ones may be null."""
+    async with aclosing(flow_batches(pipeline, run, RowBatch(rows))) as batches:
+        async for batch in batches:
+            if not isinstance(batch, ColumnBatch):
+                yield batch.rows()
+                continue
+            for part in batch.only(wanted).slices(BATCH):
+                yield part.rows()
+                await run.spend(len(part))
+
+
+async def flow_batches(
+    pipeline: Pipeline, run: ExecutionContext, given: Batch
+) -> AsyncGenerator[Batch, None]:
+    """Run ``pipeline`` on ``given`` and yield non-empty batches. The caller must close this."""
     if not pipeline:
-        yield rows
+        yield given
         return
-    seed, passing = rows[0].copy(), run.passing_bytes
+    seed, passing = _seed(pipeline, given), run.passing_bytes
     stages = {index: operator.open(run=run, seed=seed) for index, operator in enumerate(pipeline)}
     unfinished = [index for index in reversed(stages) if stages[index].is_blocking]
-    stack = [(0, stages[0].feed(rows), passing)]
+    stack = [(0, _fed(stages[0], given), passing)]
     each_bytes, ended = row_bytes(seed), 0
     try:
         while stack or unfinished:
@@ -137,10 +212,12 @@ async def flow(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> Batches
                 stack.append((index, stages[index].finish(), passing))
             index, batches, passing_before = stack[-1]
             if run.profile is None:
-                batch = await anext(batches, None)
+                output = await anext(batches, None)
             else:
-                batch = await _profiled(batches, run, run.profile, pipeline[index])
-            run.work += _STEP_WORK + (len(batch) * (1 + each_bytes // 512) if batch else 0)
+                output = await _profiled(batches, run, run.profile, pipeline[index])
+            batch = RowBatch(output) if isinstance(output, list) else output
+            work, size = _cost_of(batch, each_bytes)
+            run.work += work
             if run.work > PAUSE_AFTER:
                 await run.pause()
             if batch is None:
@@ -148,16 +225,47 @@ async def flow(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> Batches
                 run.passing_bytes = passing_before
                 if stages[index].satisfied:
                     await _close(stack)
-            elif batch and index + 1 == len(pipeline):
+            elif size and index + 1 == len(pipeline):
                 yield batch
-            elif batch:
-                stack.append((index + 1, stages[index + 1].feed(batch), run.passing_bytes))
-                run.take(passing=0 if batch is rows else len(batch) * each_bytes)
-                rows = batch
+            elif size:
+                stack.append((index + 1, _fed(stages[index + 1], batch), run.passing_bytes))
+                run.take(passing=0 if batch is given else size)
+                given = batch
     finally:
         await _close(stack)
         for stage in stages.values():
             run.kept_bytes -= stage.kept_bytes
+
+
+def _seed(pipeline: Pipeline, batch: Batch) -> Row:
+    """Return the first row. Stages that treat rows independently need only its length."""
+    if isinstance(batch, ColumnBatch) and all(it.stage.by_row for it in pipeline):
+        return [None] * batch.width
+    return batch.slice(0, 1).rows()[0].copy()
+
+
+def _cost_of(batch: Batch | None, each_bytes: int) -> tuple[int, int]:
+    """Return the work of producing ``batch``, and its size in bytes."""
+    rows = 0 if batch is None else len(batch)
+    if type(batch) is ColumnBatch:
+        return 10 * _STEP_WORK + rows // _VECTOR_ROWS_PER_WORK, rows * _VECTOR_ROW_BYTES
+    return _STEP_WORK + rows * (1 + each_bytes // 512), rows * each_bytes
+
+
+def _fed(stage: Stage, batch: Batch) -> Batches:
+    return stage.accept(batch) if len(batch) <= stage.rows_max else _in_slices(stage, batch)
+
+
+async def _in_slices(stage: Stage, batch: Batch) -> Batches:
+    for part in batch.slices(stage.rows_max):
+        passing = stage.run.passing_bytes
+        async with aclosing(stage.accept(part)) as outputs:
+            async for output in outputs:
+                yield output
+        stage.run.passing_bytes = passing
+        await stage.run.spend(len(part))
+        if stage.satisfied:
+            return
 
 
 async def _close(stack: list[tuple[int, Batches, int]]) -> None:
@@ -170,16 +278,19 @@ async def _profiled(
     run: ExecutionContext,
     profile: dict[object, ResourceUsage],
     operator: Operator,
-) -> Rows | None:
-    def unclaimed() -> int:  # nested operators claim their reads first
-        return run.store.scanned - profile[None].scanned
+) -> Batch | Rows | None:
+    claimed = profile.setdefault(None, ResourceUsage())
+    spent = profile.setdefault(operator, ResourceUsage())
 
-    profile.setdefault(None, ResourceUsage())
-    spent, before = profile.setdefault(operator, ResourceUsage()), unclaimed()
+    def unclaimed() -> tuple[int, float]:  # nested operators claim their share first
+        return run.store.scanned - claimed.scanned, run.store.steady_s() - claimed.seconds
+
+    before = unclaimed()
     batch = await anext(batches, None)
-    scanned = unclaimed() - before
-    profile[None].scanned += scanned
-    spent.scanned += scanned
+    after = unclaimed()
+    for usage in (claimed, spent):
+        usage.scanned += after[0] - before[0]
+        usage.seconds += after[1] - before[1]
     spent.rows += len(batch or ())
     return batch
 
@@ -205,15 +316,19 @@ class Subplan:
     together: bool
     """The input rows run as one batch, and so share their reads."""
 
-    async def flow(self, run: ExecutionContext, rows: Rows) -> Batches:
-        """Run the pipeline on copies of ``rows``."""
-        for start in range(0, len(rows), size := BATCH if self.together else 1):
-            copies = [row.copy() for row in rows[start : start + size]]
-            for index, row in enumerate(copies, start):
-                row[self.tag] = index
-            async with aclosing(flow(self.pipeline, run, copies)) as batches:
-                async for batch in batches:
-                    yield batch
+    async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
+        """Run the pipeline on copies of the rows."""
+        start = 0
+        for part in batch.slices(len(batch) if self.together else 1):
+            copy = part.copy()
+            if len(part) == 1:
+                copy.set(self.tag, Scalar(start, 1))
+            else:
+                copy.set(self.tag, Numbers(np.arange(start, start + len(part))))
+            start += len(part)
+            async with aclosing(flow_batches(self.pipeline, run, copy)) as outputs:
+                async for output in outputs:
+                    yield output
 
 
 def batched(items: list[T], size: int = BATCH) -> Iterator[list[T]]:

@@ -13,7 +13,7 @@ from cluster_core.cypher.runtime.context import (
     elements_in,
     size_of,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.sizes import ITEM_BYTES, text_bytes
 from cluster_core.cypher.values import Element
 from cluster_core.errors import TooLarge
 
@@ -73,6 +73,9 @@ class ResultBuffer:
             fitting = min(len(rows), room // (each := ITEM_BYTES * len(self._slots)))
             self._bytes += fitting * each
             return fitting
+        if (size := _plain_bytes(rows)) is not None and size <= room:
+            self._bytes += size
+            return len(rows)
         weighed: list[tuple[int, list[Element]]] = []
         for row in rows:
             size = ITEM_BYTES * len(row)
@@ -97,3 +100,13 @@ class ResultBuffer:
             if self._bytes > run.limits.query_bytes_max:
                 return count
         return len(weighed)
+
+
+def _plain_bytes(rows: Rows) -> int | None:
+    """Return the size of rows of numbers and strings, or None if they hold anything else."""
+    values = list(chain.from_iterable(rows))
+    if not (_SMALL | {str}).issuperset(map(type, values)):
+        return None
+    texts = list(filter(str.__instancecheck__, values))
+    size_of_text = len if all(map(str.isascii, texts)) else text_bytes
+    return ITEM_BYTES * len(values) + sum(map(size_of_text, texts))

@@ -1,37 +1,45 @@
-"""Relational operators: filter, project, unwind, distinct, limit and sort."""
+"""Relational operators: filter, project, unwind, distinct and limit."""
 
 from __future__ import annotations
 
-from collections.abc import Hashable
-from dataclasses import dataclass, field
-from heapq import merge
-from itertools import islice
-from operator import itemgetter
-from typing import Any, Final
+from dataclasses import dataclass
 
-from cluster_core.cypher.comparison import sort_key
+import numpy as np
+
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.operators import truth
-from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, Row, Rows, row_bytes
-from cluster_core.cypher.runtime.evaluators import Evaluator, assign
-from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage
-from cluster_core.cypher.values import Datum, kind_of
+from cluster_core.cypher.runtime.batches import Batch, RowBatch
+from cluster_core.cypher.runtime.context import BATCH, Rows
+from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.grouping import Grouper
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
+from cluster_core.cypher.runtime.vectors import Objects, Scalar, Vector, truths
+from cluster_core.cypher.values import kind_of
 
-_KEY_BYTES: Final = 120
-_TOP_MAX: Final = 5_000
-"""The largest limit for top-k selection. Above it, all rows are kept and sorted."""
+
+def passing(batch: Batch, condition: Vector) -> Batch:
+    """Return the rows for which ``condition`` is true."""
+    if type(condition) is Scalar and condition.value is True:
+        return batch
+    if type(batch) is RowBatch:
+        pairs = zip(batch.rows(), condition.values(), strict=True)
+        return RowBatch([row for row, it in pairs if it is True or truth(it)])
+    return batch.where(truths(condition)[0])
 
 
 @dataclass
-class Filter(Stage):
+class Filter(BatchStage):
     condition: Evaluator
 
-    async def feed(self, rows: Rows) -> Batches:
-        yield await self.condition.filter(self.run, rows)
+    def __post_init__(self) -> None:
+        self.limit_batches([self.condition])
+
+    async def accept(self, batch: Batch) -> Batches:
+        yield passing(batch, await self.condition.vector(self.run, batch))
 
 
 @dataclass
-class PatternFilter(Stage):
+class PatternFilter(BatchStage):
     """Filters partial matches, and defers the errors of its conditions.
 
     The optimizer may test a condition on an element that the rest of the pattern then rejects. A
@@ -44,29 +52,47 @@ class PatternFilter(Stage):
     last: bool
     """The rows that pass are complete matches."""
 
-    async def feed(self, rows: Rows) -> Batches:
-        for condition in self.conditions:
-            outcomes = zip(rows, await condition.outcomes(self.run, rows), strict=True)
-            rows = [row for row, it in outcomes if it is True or self._passes(row, it)]
-        for row in rows if self.last else ():
-            if row[self.error_slot] is not None:
-                raise row[self.error_slot]
-        yield rows
+    def __post_init__(self) -> None:
+        self.limit_batches(self.conditions)
 
-    def _passes(self, row: Row, outcome: Datum) -> bool:
-        if not isinstance(outcome, CypherError):
-            return bool(truth(outcome))
-        row[self.error_slot] = row[self.error_slot] or outcome.with_traceback(None)
-        return True
+    async def accept(self, batch: Batch) -> Batches:
+        for condition in self.conditions:
+            if len(batch):
+                batch = passing(batch, await self._outcomes(condition, batch))
+        errors = batch.column(self.error_slot)
+        if self.last and not (type(errors) is Scalar and errors.value is None):
+            for error in filter(None, errors.values()):
+                raise error
+        yield batch
+
+    async def _outcomes(self, condition: Evaluator, batch: Batch) -> Vector:
+        """Evaluate ``condition``. Where it fails it is true, and the row gets the error."""
+        try:
+            return await condition.vector(self.run, batch)
+        except CypherError:
+            outcomes = []
+            for part in batch.slices(BATCH):
+                outcomes += await condition.outcomes(self.run, part.rows())
+        failed = np.array([isinstance(it, CypherError) for it in outcomes]).nonzero()[0].tolist()
+        errors = batch.column(self.error_slot).values().copy()
+        for index in failed:
+            errors[index] = errors[index] or outcomes[index].with_traceback(None)
+            outcomes[index] = True
+        batch.set(self.error_slot, Objects(errors))
+        return Objects(outcomes)
 
 
 @dataclass
-class Project(Stage):
+class Project(BatchStage):
     values: list[tuple[int, Evaluator]]
 
-    async def feed(self, rows: Rows) -> Batches:
-        await assign(self.values, self.run, rows)
-        yield rows
+    def __post_init__(self) -> None:
+        self.limit_batches(evaluator for _, evaluator in self.values)
+
+    async def accept(self, batch: Batch) -> Batches:
+        for slot, evaluator in self.values:
+            batch.set(slot, await evaluator.vector(self.run, batch))
+        yield batch
 
 
 @dataclass
@@ -89,24 +115,18 @@ class Unwind(Stage):
 
 
 @dataclass
-class Distinct(Stage):
+class Distinct(BatchStage):
     by_row = False
 
     slots: list[int]
-    seen: set[Hashable] = field(default_factory=set)
 
-    async def feed(self, rows: Rows) -> Batches:
-        run, batch = self.run, []
-        for row in rows:
-            values = [row[slot] for slot in self.slots]
-            if (key := run.key_of(values)) not in self.seen:
-                self.seen.add(key)
-                self.keep(row_bytes(values) + sum(map(run.held, values)))
-                batch.append(row)
-            run.work += len(values)
-            if run.work > PAUSE_AFTER:
-                await run.pause()
-        yield batch
+    def __post_init__(self) -> None:
+        self.grouper = Grouper(max(len(self.slots), 1))
+
+    async def accept(self, batch: Batch) -> Batches:
+        keys = list(map(batch.column, self.slots)) or [Scalar(None, len(batch))]
+        _, firsts = await self.grouped(self.grouper, keys)
+        yield batch if len(firsts) == len(batch) else batch.take(firsts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +153,7 @@ class Amount:
 
 
 @dataclass
-class Window(Stage):
+class Window(BatchStage):
     """``SKIP`` and ``LIMIT``."""
 
     by_row = False
@@ -143,91 +163,15 @@ class Window(Stage):
     bounds: tuple[int, int | None] | None = None
     seen: int = 0
 
-    async def feed(self, rows: Rows) -> Batches:
-        begin, end = self.bounds = self.bounds or await _bounds(self, self.skip, self.limit)
-        before, self.seen = self.seen, self.seen + len(rows)
+    async def accept(self, batch: Batch) -> Batches:
+        begin, end = self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
+        before, self.seen = self.seen, self.seen + len(batch)
         self.satisfied = end is not None and self.seen >= end
-        yield rows[max(begin - before, 0) : None if end is None else end - before]
+        yield batch.slice(max(begin - before, 0), None if end is None else end - before)
 
 
-async def _bounds(
+async def bounds_of(
     stage: Stage, skip: Amount | None, limit: Amount | None
 ) -> tuple[int, int | None]:
     begin = 0 if skip is None else await skip.of(stage)
     return begin, None if limit is None else begin + await limit.of(stage)
-
-
-class _Reversed:
-    __slots__ = ("key",)
-
-    def __init__(self, key: tuple[Any, ...]) -> None:
-        self.key = key
-
-    def __lt__(self, other: _Reversed) -> bool:
-        return other.key < self.key
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Reversed) and self.key == other.key
-
-    __hash__ = None  # type: ignore[assignment]
-
-
-@dataclass
-class Sort(BlockingStage):
-    """``ORDER BY`` with its ``SKIP`` and ``LIMIT``, as a stable merge sort.
-
-    Each batch is sorted separately and the runs are merged at the end, so that the sort can yield.
-    """
-
-    keys: list[tuple[Evaluator, bool]]
-    skip: Amount | None
-    limit: Amount | None
-    presorted: int | None
-    """The slot that is true if the rows arrive ordered by the first key."""
-    bounds: tuple[int, int | None] | None = None
-    sorted_runs: list[list[tuple[Any, Row]]] = field(default_factory=list)
-
-    async def feed(self, rows: Rows) -> Batches:
-        _, end = self.bounds = self.bounds or await _bounds(self, self.skip, self.limit)
-        columns = [await self._column(key, descending, rows) for key, descending in self.keys]
-        keys = columns[0] if len(columns) == 1 else zip(*columns, strict=True)
-        pairs = list(zip(keys, rows, strict=True))
-        if picking := end is not None and end <= _TOP_MAX:
-            pairs[:0] = self.sorted_runs.pop() if self.sorted_runs else ()
-            self.release()
-        pairs.sort(key=itemgetter(0), reverse=self._descending)
-        self.sorted_runs.append(pairs[:end])
-        if picking and self.presorted is not None and rows[0][self.presorted]:
-            self.satisfied = self._has_all(pairs, end or 1, columns[0][-1])
-        await self.run.spend(2 * len(pairs))
-        await self.count([row for _, row in pairs[:end]] if picking else rows)
-        yield []
-
-    def _has_all(self, pairs: list[tuple[Any, Row]], end: int, latest: Any) -> bool:
-        """Return True if no row after the ``latest`` first key can enter the top ``end``."""
-        return len(pairs) >= end and (len(self.keys) == 1 or pairs[end - 1][0][0] != latest)
-
-    @property
-    def _descending(self) -> bool:
-        return self.keys[0][1]
-
-    async def _column(self, evaluator: Evaluator, descending: bool, rows: Rows) -> list[Any]:
-        run, keys = self.run, []
-        self.keep(_KEY_BYTES * len(rows))
-        for value in await evaluator.column(run, rows):
-            if type(value) in BULKY:
-                self.keep(run.examine(value) * (1 if type(value) is str else 3))
-                if run.work > PAUSE_AFTER:
-                    await run.pause()
-            keys.append(sort_key(value))
-        return keys if descending == self._descending else list(map(_Reversed, keys))
-
-    async def finish(self) -> Batches:
-        begin, end = self.bounds or await _bounds(self, self.skip, self.limit)
-        merged = merge(*self.sorted_runs, key=itemgetter(0), reverse=self._descending)
-        seen = 0
-        while (end is None or seen < end) and (pairs := list(islice(merged, BATCH))):
-            await self.run.spend(2 * len(pairs))
-            window = pairs[max(begin - seen, 0) : None if end is None else end - seen]
-            seen += len(pairs)
-            yield [row for _, row in window]

@@ -55,7 +55,7 @@ class ScanSpec:
         """
         comparisons: list[Where] = []
         literals = pushed_bytes = 0
-        await run.spend(10 * READ_WORK)  # a scan contacts every partition
+        await run.spend(READ_WORK * (1 if run.view else 10))  # the store asks every partition
         for name, operator, evaluator, per_row in self.conditions:
             if per_row and len(rows) > 1:
                 continue

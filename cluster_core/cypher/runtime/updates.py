@@ -14,6 +14,7 @@ from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelatio
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.operators import stored
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
+from cluster_core.cypher.runtime.batches import RowBatch
 from cluster_core.cypher.runtime.context import ExecutionContext, Row, Rows, elements_in, size_of
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.expand import make_paths
@@ -22,7 +23,7 @@ from cluster_core.cypher.runtime.pipeline import (
     BlockingStage,
     Pipeline,
     batched,
-    flow,
+    flow_batches,
     prefetch,
 )
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
@@ -230,8 +231,8 @@ class Merge(BlockingStage):
 
     async def _matches(self, row: Row) -> Rows:
         matches: Rows = []
-        async with aclosing(flow(self.search, self.run, [row.copy()])) as batches:
+        async with aclosing(flow_batches(self.search, self.run, RowBatch([row.copy()]))) as batches:
             async for batch in batches:
-                await self.count(batch)
-                matches += batch
+                matches += (rows := batch.rows())
+                await self.count(rows)
         return matches

@@ -213,37 +213,38 @@ class Reach(Stage):
                     await self.run.spend(len(links.fars) // 10)
             frontier = following
         if not self.excludes_start and (
-            returns or (way.direction == "both" and await self._on_cycle(beginning))
+            returns or (way.direction == "both" and await is_on_cycle(self, way, beginning))
         ):
             yield [beginning]
         else:
             seen.discard(beginning)
 
-    async def _on_cycle(self, beginning: EntityId) -> bool:
-        """Detect an undirected cycle: two paths meet that start with different relationships."""
-        way, store = self.way, self.run.store
-        branches: dict[EntityId, tuple[bytes, int]] = {}
-        frontier, depth = [beginning], 0
-        while frontier and (way.most is None or 2 * depth < way.most):
-            following = []
-            await self.run.spend(READ_WORK)
-            async with aclosing(store.expand(frontier, "both", way.types)) as pieces:
-                async for links in pieces:
-                    nears = chain.from_iterable(map(repeat, links.nodes, links.counts))
-                    for near, far, edge in zip(nears, links.fars, links.edges, strict=True):
-                        if far == beginning:
-                            if depth == 0:
-                                return True
-                            continue  # seen from the other side at depth 0
-                        branch = branches[near][0] if depth else edge + far
-                        if far not in branches:
-                            branches[far] = branch, depth + 1
-                            following.append(far)
-                        elif branches[far][0] != branch and (
-                            way.most is None or depth + 1 + branches[far][1] <= way.most
-                        ):
+
+async def is_on_cycle(stage: Stage, way: HopSpec, beginning: EntityId) -> bool:
+    """Detect an undirected cycle: two paths meet that start with different relationships."""
+    store = stage.run.store
+    branches: dict[EntityId, tuple[bytes, int]] = {}
+    frontier, depth = [beginning], 0
+    while frontier and (way.most is None or 2 * depth < way.most):
+        following = []
+        await stage.run.spend(READ_WORK)
+        async with aclosing(store.expand(frontier, "both", way.types)) as pieces:
+            async for links in pieces:
+                nears = chain.from_iterable(map(repeat, links.nodes, links.counts))
+                for near, far, edge in zip(nears, links.fars, links.edges, strict=True):
+                    if far == beginning:
+                        if depth == 0:
                             return True
-                    self.keep(2 * ID_BYTES_IN_SET * len(links.fars))
-                    await self.run.spend(len(links.fars))
-            frontier, depth = following, depth + 1
-        return False
+                        continue  # seen from the other side at depth 0
+                    branch = branches[near][0] if depth else edge + far
+                    if far not in branches:
+                        branches[far] = branch, depth + 1
+                        following.append(far)
+                    elif branches[far][0] != branch and (
+                        way.most is None or depth + 1 + branches[far][1] <= way.most
+                    ):
+                        return True
+                stage.keep(2 * ID_BYTES_IN_SET * len(links.fars))
+                await stage.run.spend(len(links.fars))
+        frontier, depth = following, depth + 1
+    return False

@@ -13,7 +13,7 @@ from cluster_core.cypher.engine import STATEMENT_CHARACTERS_MAX
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.token_stream import NESTING_MAX
 from cluster_core.errors import OutcomeUnknown, TooLarge
-from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
+from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -22,10 +22,12 @@ LIMITS = LimitConfig(cypher_memory_bytes_max=4 << 20, query_bytes_max=1 << 20)
 ENDLESS = "UNWIND range(1, 1000000000) AS i"
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def node() -> AsyncIterator[KotobaCluster]:
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=STORAGES)
+async def node(request: pytest.FixtureRequest) -> AsyncIterator[KotobaCluster]:
     """With a complete graph of twelve."""
-    async with single_node(ClusterConfig(partition_count=4, limits=LIMITS)) as node:
+    async with single_node(
+        ClusterConfig(partition_count=4, limits=LIMITS, storage=STORAGES[request.param])
+    ) as node:
         await node.execute_cypher(
             """UNWIND range(1, 12) AS i CREATE (:K {i: i}) WITH count(*) AS made
             MATCH (a:K), (b:K) WHERE a.i < b.i CREATE (a)-[:T]->(b)"""

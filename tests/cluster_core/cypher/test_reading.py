@@ -15,7 +15,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures import Procedure, register, unregister
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Kind
-from tests.cluster_core.cypher.town import TOWN, rows_of, value_of
+from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -25,9 +25,11 @@ ADA_AND_CY = f"{ADA}, (c:Cook)"
 NAMES = "[n IN nodes(p) | n.name]"
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def town() -> AsyncIterator[KotobaCluster]:
-    async with single_node(ClusterConfig(partition_count=4)) as node:
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=STORAGES)
+async def town(request: pytest.FixtureRequest) -> AsyncIterator[KotobaCluster]:
+    async with single_node(
+        ClusterConfig(partition_count=4, storage=STORAGES[request.param])
+    ) as node:
         await node.execute_cypher(TOWN)
         yield node
 

@@ -1,4 +1,4 @@
-"""Tests of the accounting for a large value that many rows share."""
+"""Tests of the accounting for a large value that many rows share, on reads of the store."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster_core.coordinator.statements import write_buffer
 from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.cypher.sizes import weight
 from cluster_core.errors import TooLarge
-from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.cypher.town import NO_CACHE, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
 JOIN = "UNWIND range(1, 20) AS i MATCH (n:A {k: $k, i: i}) RETURN count(*)"
@@ -24,7 +24,9 @@ JOIN = "UNWIND range(1, 20) AS i MATCH (n:A {k: $k, i: i}) RETURN count(*)"
 @pytest.fixture
 async def node() -> AsyncIterator[KotobaCluster]:
     limits = LimitConfig(query_held_max=2_000)
-    async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:
+    async with single_node(
+        ClusterConfig(partition_count=2, limits=limits, storage=NO_CACHE)
+    ) as node:
         yield node
 
 

@@ -6,7 +6,12 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.config import StorageConfig
 from cluster_core.cypher.statements import PlanStep
+
+NO_CACHE: Final = StorageConfig(column_cache_bytes_max=0)
+STORAGES: Final = {"cache": StorageConfig(), "store": NO_CACHE}
+"""Statements read the column cache, or the store."""
 
 TOWN: Final = """
 CREATE (ada:Person {name: 'Ada', age: 36}), (bob:Person {name: 'Bob', age: 25}),

@@ -27,7 +27,7 @@ async def test_counts_and_values_are_near_the_truth() -> None:
         made = await execute(cluster, [*many, *[CreateNode(("Few",))] * 5])
         await execute(cluster, [CreateEdge("T", one, made[0]) for one in made[:7]])
         assert await count(cluster, "edges") == 7  # and no longer intents
-        nodes, edges, _ = (await perform(cluster, ask, "read")).rows[0][0]
+        nodes, edges, *_ = (await perform(cluster, ask, "read")).rows[0][0]
     finally:
         await cluster.stop()
     assert (nodes["Few"].count, nodes["None"].count, edges["T"].count) == (5, 0, 7)

@@ -8,6 +8,7 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import streaming
+from cluster_core.coordinator.statements.column_cache import ColumnCache
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import result as result_buffer
@@ -91,6 +92,7 @@ async def test_later_parts_read_the_snapshot_of_the_first(cluster):
 
 
 async def test_a_failure_after_the_first_part_is_not_retried(cluster, monkeypatch):
+    monkeypatch.setattr(ColumnCache, "is_enabled", False)  # the cache needs no replica
     first = await cluster.execute_cypher(
         f"{NUMBERS} UNION ALL MATCH (p:P) RETURN p.v AS n", stream=True
     )

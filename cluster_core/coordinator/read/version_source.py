@@ -1,0 +1,233 @@
+"""Version source: reads entity versions from replicas, local or remote, for the column cache.
+
+It reads a whole snapshot, or the versions written between two timestamps. The latter come from the
+change log that the changefeed and incremental backups use, so the write path does no work for the
+cache. Before a partition is read, its replica has applied the read point's index and has no intent
+left that could commit at or below the timestamp. Nothing can then be added to what was read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Final, NamedTuple
+
+import msgspec
+
+from cluster_core.common.deadlines import Milliseconds, in_ms
+from cluster_core.common.ports import DATA
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.types import (
+    ID_BYTES,
+    META_GROUP,
+    GroupId,
+    NodeId,
+    Partition,
+    Timestamp,
+    group_of,
+)
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
+from cluster_core.replication.router import Router
+from cluster_core.replication.rpc import decoded
+from cluster_core.scan.host import ReadAgain, ReadPoint
+from cluster_core.storage import keys, mvcc
+
+__all__ = ["PartitionState", "VersionPage", "VersionSource"]
+
+PAGE_VERSIONS: Final = 5_000
+PAGE_BYTES: Final = 1 << 20
+LARGE_GRAPH_VERSIONS: Final = 20_000
+"""For a graph with fewer versions, the cache is built in a tenth of a second."""
+_PAIRS_PER_SLICE: Final = 2_000
+_CHANGE_PAIRS: Final = 8
+"""Looking up the record of a change takes as long as scanning this many pairs."""
+
+
+class PartitionState(NamedTuple):
+    """What a replica knew when it had been read to the end."""
+
+    turn: int = 0
+    """The turn of its mode. A change of mode can rewrite history without a change log."""
+    quiet_index: int = -1
+    """A log index up to which there is neither an intent nor a version above those read."""
+
+
+class VersionPage(msgspec.Struct, array_like=True):
+    """Versions of some partitions. Those of one entity are in timestamp order."""
+
+    keys: list[bytes] = []
+    """Each is an id and an inverted timestamp, as in the store."""
+    records: list[bytes] = []
+    deletions: list[int] = []
+    """The indexes of deletions, whose records are those of the versions before them."""
+    finished: list[PartitionState] = []
+    """The state of each partition that this page completes."""
+    after: bytes = b""
+    """The key at which the next partition resumes."""
+
+
+class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
+    point: ReadPoint
+    since: Timestamp | None
+    partitions: list[Partition]
+    after: bytes
+    timeout_ms: Milliseconds
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_request: Final = msgspec.msgpack.Decoder(_PageRequest).decode
+_decode_page: Final = msgspec.msgpack.Decoder(VersionPage).decode
+
+_Found = tuple[int, list[tuple[bytes, bytes]], bool, bytes]
+"""Pairs read, versions found, True if these are deletions, and the key at which to resume."""
+
+
+class VersionSource:
+    """Reads pages of versions for this server's cache, and serves those of its peers."""
+
+    def __init__(self, router: Router, reads: Reads, timeout_ms: int) -> None:
+        self._router = router
+        self._reads = reads
+        self._timeout_ms = timeout_ms
+        router.rpc.handle("versions", self._serve, cancellable=True)
+
+    def has_large_graph(self) -> bool:
+        """Estimate from one local partition, since ids spread entities evenly."""
+        group = max(self._router.host.replicas, default=META_GROUP)
+        prefix, share = (
+            keys.table_prefix(group, keys.ENTITY),
+            LARGE_GRAPH_VERSIONS // self._reads.partition_count,
+        )
+        with suppress(StorageDamaged):  # the engine reports it
+            scan = self._reads.engine.scan(DATA, prefix, keys.after(prefix))
+            return next(islice(scan, share, None), None) is not None
+        return False
+
+    def by_server(
+        self, partitions: Sequence[Partition], point: ReadPoint
+    ) -> dict[NodeId, list[Partition]]:
+        servers: dict[NodeId, list[Partition]] = {}
+        for partition in partitions:
+            servers.setdefault(self._reads.serving_node(partition, point), []).append(partition)
+        return servers
+
+    async def pages(
+        self,
+        server: NodeId,
+        partitions: list[Partition],
+        point: ReadPoint,
+        since: Timestamp | None,
+        states: dict[Partition, PartitionState],
+    ) -> AsyncGenerator[VersionPage, None]:
+        """Yield the snapshot at ``point``, or with ``since`` the later versions up to it.
+
+        Finished partitions are entered in ``states``. Raises a KotobaError, also if ``server`` runs
+        a release that does not know the request.
+        """
+        after = b""
+        while partitions:
+            request = _PageRequest(point, since, partitions, after, self._timeout_ms)
+            if server == self._reads.node_id:
+                page = await self._page(request)
+            else:
+                deadline, body = in_ms(self._timeout_ms), _encode(request)
+                body = await self._router.rpc.request(server, "versions", body, deadline=deadline)
+                page = decoded(body, _decode_page)
+            states.update(zip(partitions, page.finished, strict=False))
+            partitions, after = partitions[len(page.finished) :], page.after
+            yield page
+
+    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
+        return _encode(await self._page(_decode_request(body)))
+
+    async def _page(self, request: _PageRequest) -> VersionPage:
+        try:
+            async with asyncio.timeout(request.timeout_ms / 1000):
+                return await self._read(request)
+        except TimeoutError:
+            raise OutcomeUnknown("a replica did not reach the snapshot in time") from None
+        except StorageDamaged as error:  # this server is about to give up its replicas
+            raise NoLeader(f"the store of {self._reads.node_id} is damaged") from error
+
+    async def _read(self, request: _PageRequest) -> VersionPage:
+        page, after, size = VersionPage(), request.after, 0
+        point, since = request.point, request.since
+        time_slice = TimeSlice(_PAIRS_PER_SLICE)
+        for partition in request.partitions:
+            replica = self._require_history(partition, request)
+            await self._settle(partition, point)
+            group = group_of(partition)
+            state = self._state(group, point.timestamp)
+            if since is None:
+                batches = self._snapshot(group, point.timestamp, after)
+            else:
+                batches = self._changes(group, since, point.timestamp, after)
+            for read, versions, are_deletions, after in batches:  # noqa: B007 (kept for the page)
+                if are_deletions:
+                    page.deletions += range(len(page.keys), len(page.keys) + len(versions))
+                page.keys += [key[keys.TABLE_PREFIX_BYTES :] for key, _ in versions]
+                page.records += (records := [record for _, record in versions])
+                size += sum(map(len, records))
+                await time_slice.spend(read)
+                if len(page.keys) >= PAGE_VERSIONS or size >= PAGE_BYTES:
+                    break
+            else:
+                after = b""
+            if replica is not self._require_history(partition, request):
+                raise NoLeader("a replica was replaced while it was read")
+            if after:
+                page.after = after
+                break
+            page.finished.append(state)
+        return page
+
+    def _require_history(self, partition: Partition, request: _PageRequest) -> object:
+        if request.since is not None:
+            self._reads.require_history(partition, request.since)
+        return self._reads.require_history(partition, request.point.timestamp)
+
+    async def _settle(self, partition: Partition, point: ReadPoint) -> None:
+        """Wait until the replica has every version at or below the timestamp.
+
+        An intent that commits above the timestamp needs no restart: every transaction that was
+        acknowledged before a cluster-wide snapshot was taken is at or below it.
+        """
+        await self._reads.wait_applied(partition, point.applied[partition])
+        while True:
+            with suppress(ReadAgain):
+                return await self._reads.settle(partition, point.timestamp, None)
+
+    def _state(self, group: GroupId, timestamp: Timestamp) -> PartitionState:
+        replica = self._router.host.replicas.get(group)
+        if replica is None:
+            raise NoLeader("a replica was removed while it was read")
+        end = keys.after(keys.table_prefix(group, keys.CHANGE))
+        later = self._reads.engine.first(DATA, keys.change(group, timestamp + 1, b""), end)
+        is_quiet = later is None and not replica.intents
+        return PartitionState(replica.mode.turn, replica.applied if is_quiet else -1)
+
+    def _snapshot(self, group: GroupId, timestamp: Timestamp, after: bytes) -> Iterator[_Found]:
+        prefix = keys.table_prefix(group, keys.ENTITY)
+        scan = self._reads.engine.scan(DATA, after or prefix, keys.after(prefix))
+        for read, visible in mvcc.visible_batches(scan, timestamp):
+            if visible:
+                after = keys.split_version(visible[-1][0])[0] + keys.ALL_VERSIONS
+            yield read, visible, False, after or prefix
+
+    def _changes(
+        self, group: GroupId, since: Timestamp, upto: Timestamp, after: bytes
+    ) -> Iterator[_Found]:
+        engine = self._reads.engine
+        begin, end = keys.change(group, since + 1, b""), keys.change(group, upto + 1, b"")
+        for key, _ in engine.scan(DATA, after or begin, end):
+            entity = keys.entity(group, key[-ID_BYTES:])
+            written = int.from_bytes(key[keys.TABLE_PREFIX_BYTES : -ID_BYTES])
+            version = keys.versioned(entity, written)
+            record = engine.get(DATA, version)
+            if is_deletion := not record:
+                _, record = mvcc.read_at(engine, entity, written - 1) or (0, b"")
+            # An entity that one transaction created and deleted was never visible.
+            yield _CHANGE_PAIRS, [(version, record)] if record else [], is_deletion, key + b"\0"

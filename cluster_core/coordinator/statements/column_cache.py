@@ -1,0 +1,330 @@
+"""Column cache lifecycle: builds generations, advances them, and keeps them within their budget.
+
+The cache holds the whole graph, including partitions that this server does not replicate. It is
+filled by pulling (``coordinator/read/version_source.py``), under these rules:
+
+1. A generation serves a timestamp only once every partition has been read up to it, after waiting
+   for its log and its intents. A partition whose log has not grown since it was found quiet needs
+   no read, so an unchanged cluster costs a statement one comparison per partition.
+2. It serves no timestamp below its base, and no read that skips intents.
+3. It is dropped when history may have changed outside the change log: when a mode has changed
+   (restore, standby), or a local replica has been replaced.
+
+The cache is an optimization. Whenever it cannot serve a statement, in time or at all, the statement
+reads the store.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import weakref
+from collections.abc import Callable
+from contextlib import aclosing, suppress
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.columns.builder import Builder
+from cluster_core.columns.generation import Generation, Version
+from cluster_core.common.deadlines import within
+from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.supervision import spawn
+from cluster_core.common.types import META_GROUP, NodeId, Partition, partition_of_group
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
+from cluster_core.errors import HistoryCollected, KotobaError
+from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.replica import Replica
+from cluster_core.scan.host import ReadPoint
+from cluster_core.scan.scatter_gather import in_chunks, together
+
+__all__ = ["ColumnCache"]
+
+log = logging.getLogger("kotoba.columns")
+
+RETRY_S: Final = 1.0
+"""The pause after a failed build."""
+TOO_LARGE_PAUSE: Final = 100
+"""After a build that did not fit, the pause is this many times its duration."""
+SMALL_BUILD_S: Final = 0.1
+"""A statement waits this long for a build that has just begun, however cheap the statement is."""
+_CHANGES_PER_TURN: Final = 200
+
+
+class _Overflow(Exception):
+    """The versions do not fit the tail or the budget."""
+
+
+class _Current:
+    """A generation, and the state of each partition when it was last read."""
+
+    def __init__(
+        self,
+        generation: Generation,
+        states: dict[Partition, PartitionState],
+        turn: int,
+        replicas: dict[int, weakref.ref[Replica]],
+    ) -> None:
+        self.generation = generation
+        self.states = states
+        self.turn = turn
+        self.replicas = replicas
+
+
+class ColumnCache:
+    """The column cache of one server. ``mode_turn`` returns the turn of the cluster's mode."""
+
+    def __init__(
+        self,
+        source: VersionSource,
+        host: ReplicationHost,
+        mode_turn: Callable[[], int],
+        metrics: ColumnCacheMetrics,
+        bytes_max: int,
+    ) -> None:
+        self._source = source
+        self._host = host
+        self._mode_turn = mode_turn
+        self._metrics = metrics
+        self._bytes_max = bytes_max
+        self._current: _Current | None = None
+        self._retired: weakref.WeakSet[Generation] = weakref.WeakSet()
+        """Replaced generations that running statements still read."""
+        self._building: asyncio.Task[None] | None = None
+        self._build_began = 0.0
+        self._paused_until = 0.0
+        self._advancing: asyncio.Task[bool] | None = None
+        self._is_closed = False
+
+    @property
+    def is_enabled(self) -> bool:
+        """False if the cache is turned off, or the graph was recently found too large for it."""
+        is_paused = asyncio.get_running_loop().time() < self._paused_until
+        return self._bytes_max > 0 and not (self._metrics.is_too_large and is_paused)
+
+    @property
+    def latest(self) -> Generation | None:
+        """The current generation, whatever its watermark, for estimates."""
+        return None if self._current is None else self._current.generation
+
+    async def close(self) -> None:
+        self._is_closed = True
+        tasks = [task for task in (self._building, self._advancing) if task is not None]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        self._current = None
+
+    async def at(self, point: ReadPoint, patience_s: float) -> Generation | None:
+        """Return a generation that serves ``point``, or None if there is none in time."""
+        generation = None if point.skip_intents else await self._reach(point, patience_s)
+        self._metrics.hits += generation is not None
+        self._metrics.misses += generation is None
+        self.trim()
+        return generation
+
+    def trim(self) -> None:
+        """Evict what statements have derived beyond the budget."""
+        retired = sum(generation.size_bytes for generation in self._retired)
+        if (generation := self.latest) is not None:
+            generation.shrink(self._bytes_max - retired)
+        self._metrics.size_bytes = retired + (generation.size_bytes if generation else 0)
+
+    async def _reach(self, point: ReadPoint, patience_s: float) -> Generation | None:
+        loop = asyncio.get_running_loop()
+        deadline, has_built = loop.time() + patience_s, False
+        while not self._is_closed:
+            current = self._valid()
+            if current is None:
+                if has_built or (building := self.build(point)) is None:
+                    return None
+                until = max(deadline, self._build_began + SMALL_BUILD_S)
+                await asyncio.wait([building], timeout=max(until - loop.time(), 0))
+                has_built = True
+                continue
+            generation = current.generation
+            if point.timestamp <= generation.watermark:
+                return generation if self._has_history(generation, point) else None
+            if self._advancing is None and not self._stale(current, point):
+                generation.watermark = point.timestamp
+                continue
+            if self._advancing is None:
+                self._advancing = spawn(self._advance(current, point), name="column cache update")
+            advancing = self._advancing
+            await asyncio.wait([advancing], timeout=max(deadline - loop.time(), 0))
+            if not advancing.done() or advancing.cancelled() or advancing.exception():
+                return None
+            if not advancing.result() and self._current is current:
+                return None
+        return None
+
+    def _valid(self) -> _Current | None:
+        """Return the current generation, unless rule 3 drops it."""
+        current = self._current
+        if current is None:
+            return None
+        is_valid = current.turn == self._mode_turn()
+        for group, replica in self._host.replicas.items():
+            known = current.replicas.get(group)
+            if known is None and replica.has_joined:
+                known = current.replicas[group] = weakref.ref(replica)
+            if known is not None and group != META_GROUP:
+                turn = current.states[partition_of_group(group)].turn
+                is_valid = is_valid and known() is replica and replica.mode.turn <= turn
+        if not is_valid:
+            self._replace(None)
+        return self._current
+
+    def _has_history(self, generation: Generation, point: ReadPoint) -> bool:
+        """A read below the GC threshold is left to the store, which refuses it."""
+        if point.timestamp == generation.watermark > generation.floor:
+            return True
+        kept_since = (replica.kept_since for replica in self._host.replicas.values())
+        return point.timestamp >= max(generation.floor, *kept_since, 0)
+
+    def _stale(self, current: _Current, point: ReadPoint) -> list[Partition]:
+        """Return the partitions that may have versions between the watermark and ``point``."""
+        states = current.states
+        return [it for it, index in point.applied.items() if index > states[it].quiet_index]
+
+    def _replace(self, current: _Current | None) -> None:
+        if self._current is not None:
+            self._retired.add(self._current.generation)
+        self._current = current
+        self.trim()
+
+    # Advancing. It runs in a task of its own, so that a statement's timeout cannot tear it.
+
+    async def _advance(self, current: _Current, point: ReadPoint) -> bool:
+        """Append the versions up to ``point``, and return True if that succeeded."""
+        generation, states = current.generation, dict(current.states)
+        try:
+            versions = await self._changes(current, point, states)
+            if any(state.turn != current.states[it].turn for it, state in states.items()):
+                raise _Overflow
+            await _apply(generation, versions)
+        except BaseException as error:
+            # After any other error than a failed read, the tail may hold a part of the versions.
+            is_intact = isinstance(error, KotobaError) and not isinstance(error, HistoryCollected)
+            if not is_intact and self._current is current:
+                self._replace(None)
+            if isinstance(error, KotobaError | _Overflow):
+                return False
+            raise
+        finally:
+            self._advancing = None
+        generation.watermark, current.states = point.timestamp, states
+        if 2 * generation.tail_rows > generation.tail_capacity and self._current is current:
+            self.build(point)
+        return True
+
+    async def _changes(
+        self, current: _Current, point: ReadPoint, states: dict[Partition, PartitionState]
+    ) -> list[Version]:
+        generation, versions = current.generation, list[Version]()
+        rows_left = generation.tail_capacity - generation.tail_rows
+        bytes_left = self._bytes_max - generation.table_bytes
+
+        async def read(server: NodeId, partitions: list[Partition]) -> None:
+            nonlocal bytes_left
+            pages = self._source.pages(server, partitions, point, generation.watermark, states)
+            async with aclosing(pages):
+                async for page in pages:
+                    versions.extend(_versions_of(page))
+                    bytes_left -= sum(map(len, page.records))
+                    if len(versions) > rows_left or bytes_left < 0:
+                        raise _Overflow
+
+        servers = self._source.by_server(self._stale(current, point), point)
+        await together([read(server, partitions) for server, partitions in servers.items()])
+        return versions
+
+    # Building.
+
+    async def warm_up(self, reads: Reads) -> None:
+        """Build the first generation as soon as the cluster can be read."""
+        while not self._metrics.builds and not self._metrics.is_too_large:
+            with suppress(KotobaError):
+                snapshot = await reads.snapshot(within(RETRY_S))
+                if not self._metrics.builds and (building := self.build(snapshot.point)):
+                    await asyncio.wait([building])
+            await asyncio.sleep(RETRY_S / 4)
+
+    def build(self, point: ReadPoint) -> asyncio.Task[None] | None:
+        """Return the running build, starting one at ``point`` unless builds are paused."""
+        now = asyncio.get_running_loop().time()
+        is_allowed = self._bytes_max and not self._is_closed and now >= self._paused_until
+        if self._building is None and is_allowed:
+            self._build_began = now
+            self._building = spawn(self._build(point), name="column cache build")
+        return self._building
+
+    async def _build(self, point: ReadPoint) -> None:
+        loop, metrics = asyncio.get_running_loop(), self._metrics
+        pause_s = RETRY_S
+        try:
+            self._replace(await self._built(point))
+            metrics.builds += 1
+            metrics.is_too_large, pause_s = False, 0.0
+            log.debug("built the column cache in %.2f s", loop.time() - self._build_began)
+        except _Overflow:
+            if not metrics.is_too_large:
+                log.warning("the graph does not fit column_cache_bytes_max; Cypher reads the store")
+            metrics.is_too_large = True
+            pause_s += TOO_LARGE_PAUSE * (loop.time() - self._build_began)
+        except KotobaError as error:
+            log.debug("the column cache was not built: %s", error.detail)
+        finally:
+            self._building, self._paused_until = None, loop.time() + pause_s
+
+    async def _built(self, point: ReadPoint) -> _Current:
+        builder, turn = Builder(point.timestamp), self._mode_turn()
+        local = self._host.replicas.items()
+        replicas = {group: weakref.ref(it) for group, it in local if it.has_joined}
+        states: dict[Partition, PartitionState] = {}
+        for server, partitions in self._source.by_server(sorted(point.applied), point).items():
+            async with aclosing(
+                self._source.pages(server, partitions, point, None, states)
+            ) as pages:
+                async for page in pages:
+                    builder.add(*_columns_of(page), page.records)
+                    self._make_room(builder.size_bytes)
+                    if len(page.finished) < len(partitions):
+                        await asyncio.sleep(0)
+        return _Current(await builder.finish(), states, turn, replicas)
+
+    def _make_room(self, size_bytes: int) -> None:
+        """Shrink or drop the current generation for a new one. Raises _Overflow."""
+        if (generation := self.latest) is not None:
+            generation.shrink(self._bytes_max - size_bytes)
+            if generation.table_bytes + size_bytes > self._bytes_max:
+                self._replace(None)
+        if size_bytes > self._bytes_max:
+            raise _Overflow
+
+
+def _columns_of(page: VersionPage) -> tuple[Array, Array]:
+    """Return the ids and the timestamps of a page's versions."""
+    words = np.frombuffer(b"".join(page.keys), ">u8").astype(np.uint64)
+    return words[0::2], (~words[1::2]).astype(np.int64)
+
+
+def _versions_of(page: VersionPage) -> list[Version]:
+    ids, timestamps = _columns_of(page)
+    deletions = map(set(page.deletions).__contains__, range(len(ids)))
+    return list(map(Version, ids.tolist(), timestamps.tolist(), page.records, deletions))
+
+
+async def _apply(generation: Generation, versions: list[Version]) -> None:
+    """Append versions. Readers ignore them until the watermark moves, so this may yield."""
+    vertices = [it for it in versions if record_kind(it.record) == VERTEX]
+    edges = [it for it in versions if record_kind(it.record) != VERTEX]
+    for change, changed in ((generation.change_vertex, vertices), (generation.change_edge, edges)):
+        for number, some in enumerate(in_chunks(changed, _CHANGES_PER_TURN)):
+            if number:
+                await asyncio.sleep(0)
+            for version in some:
+                change(version)

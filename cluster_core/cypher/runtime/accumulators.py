@@ -1,0 +1,254 @@
+"""Aggregate states: the running value of one aggregate for all groups.
+
+Counts, and sums and extremes of typed numbers, are kept in arrays indexed by group. All other
+values go to the aggregate's accumulator for their group (``functions/aggregates.py``). If both
+occur, the arrays are *spilled* into the accumulators, so the result does not depend on the vectors.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any, Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.common.types import EntityId
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.functions import Aggregate
+from cluster_core.cypher.runtime.context import BULKY, PAUSE_AFTER, ExecutionContext
+from cluster_core.cypher.runtime.kernels import EXACT_MAX, magnitude
+from cluster_core.cypher.runtime.vectors import Numbers, Objects, Vector, integers, narrowed
+from cluster_core.graph.values import INT_MAX
+
+__all__ = ["Counts", "IdSets", "State", "state_of"]
+
+_ACCUMULATOR_BYTES: Final = 300
+_MEMBER_BYTES: Final = 100
+_ARRAY_BYTES: Final = 32
+
+Keep = Callable[[int], None]
+
+
+class State(ABC):
+    """``groups`` has each row's group, which is below ``count``. ``keep`` accounts for memory."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep) -> None:
+        self._run = run
+        self._keep = keep
+
+    @abstractmethod
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None: ...
+
+    @abstractmethod
+    async def results(self, count: int) -> Vector: ...
+
+    def _grown(self, array: Array, count: int, fill: float = 0) -> Array:
+        """Return ``array`` with room for ``count`` groups."""
+        if count <= len(array):
+            return array
+        more = max(count - len(array), len(array) // 2)
+        self._keep(_ARRAY_BYTES * more // 2)
+        return np.concatenate([array, np.full(more, fill, array.dtype)])
+
+
+def _add_at(totals: Array, groups: Array, count: int, values: Array | int) -> None:
+    """Add ``values`` to their groups' totals. Integers stay exact."""
+    if count == 1:
+        totals[0] += values * len(groups) if isinstance(values, int) else values.sum()
+    elif isinstance(values, int) and count <= 4 * len(groups):
+        totals[:count] += np.bincount(groups, minlength=count)
+    elif totals.dtype.kind == "f" and count <= 4 * len(groups):
+        totals[:count] += np.bincount(groups, values, count)
+    else:
+        np.add.at(totals, groups, values)
+
+
+class Counts(State):
+    """Counts rows, or with ``weighted`` sums their multiplicities, or counts non-null values."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep, *, weighted: bool = False) -> None:
+        super().__init__(run, keep)
+        self._weighted = weighted
+        self._counts = EMPTY
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        self._counts = self._grown(self._counts, count)
+        if self._weighted:
+            _add_at(self._counts, groups, count, integers(arguments[0]))
+            return
+        nulls = arguments[0].nulls() if arguments else None
+        _add_at(self._counts, groups if nulls is None else groups[~nulls], count, 1)
+
+    async def results(self, count: int) -> Vector:
+        return Numbers(self._grown(self._counts, count)[:count])
+
+
+class IdSets(State):
+    """Counts distinct nodes, from a set of ids in each row."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep) -> None:
+        super().__init__(run, keep)
+        self._sets: dict[int, set[EntityId]] = {}
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        for group, ids in zip(groups.tolist(), arguments[0].values(), strict=True):
+            before = len(self._sets.get(group, ()))
+            if before:
+                self._sets[group] |= ids
+            else:
+                self._sets[group] = ids
+            self._keep(_MEMBER_BYTES * (len(self._sets[group]) - before))
+            await self._run.spend(len(ids) // 16 if before else 1)
+
+    async def results(self, count: int) -> Vector:
+        return Objects([len(self._sets.get(group, ())) for group in range(count)])
+
+
+class _Accumulators(State):
+    """One accumulator per group, which receives each value."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep, function: Aggregate, start: int) -> None:
+        super().__init__(run, keep)
+        self._function = function
+        self._start = start
+        self._each: defaultdict[int, Any] = defaultdict(self._new)
+
+    def _new(self) -> Any:
+        self._keep(_ACCUMULATOR_BYTES)
+        return self._function.start()
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        run, function, each = self._run, self._function, self._each
+        columns = zip(*(it.values() for it in arguments), strict=True)
+        for group, values in zip(groups.tolist(), columns, strict=True):
+            run.work += 1
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+            if (value := values[0]) is None:
+                continue
+            if type(value) in BULKY:
+                (run.examine if function.by_item else run.handle)(value)
+            if function.holds_values:
+                self._keep(run.held(value))
+            try:
+                each[group].add(*values)
+            except CypherError as error:
+                raise error.at(self._start) from None
+
+    async def results(self, count: int) -> Vector:
+        results, empty = [], self._function.start()
+        for group in range(count):
+            results.append(self._each.get(group, empty).result())
+            await self._run.spend(1)
+        return Objects(results)
+
+
+class _Numeric(_Accumulators):
+    """Keeps a value and a count per group in arrays, while the vectors have one numeric type."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep, function: Aggregate, start: int) -> None:
+        super().__init__(run, keep, function, start)
+        self._values = EMPTY
+        self._counts = EMPTY
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        vector = narrowed(arguments[0])
+        if type(vector) is Numbers and vector.data.dtype.kind != "b":
+            data, some = vector.data, groups
+            if vector.mask is not None:
+                data, some = data[~vector.mask], groups[~vector.mask]
+            if data.dtype != self._values.dtype:
+                await self._spill()
+                self._values = np.zeros(0, data.dtype)
+            if self._fold(some, count, data):
+                self._counts = self._grown(self._counts, count)
+                _add_at(self._counts, some, count, 1)
+                return
+        await self._spill()
+        await super().add(groups, count, arguments)
+
+    @abstractmethod
+    def _fold(self, groups: Array, count: int, data: Array) -> bool:
+        """Fold ``data`` into the values, or return False if the arrays cannot do that exactly."""
+
+    @abstractmethod
+    def _merge(self, accumulator: Any, value: float, count: int) -> None: ...
+
+    @abstractmethod
+    def _finished(self, values: Array, counts: Array) -> Vector | None: ...
+
+    async def _spill(self) -> None:
+        used = self._counts.nonzero()[0]
+        values, counts = self._values.take(used).tolist(), self._counts.take(used).tolist()
+        self._values, self._counts = self._values[:0], EMPTY
+        for group, value, count in zip(used.tolist(), values, counts, strict=True):
+            try:
+                self._merge(self._each[group], value, count)
+            except CypherError as error:
+                raise error.at(self._start) from None
+            await self._run.spend(1)
+
+    async def results(self, count: int) -> Vector:
+        if not self._each:
+            values, counts = self._grown(self._values, count), self._grown(self._counts, count)
+            if (finished := self._finished(values[:count], counts[:count])) is not None:
+                return finished
+        await self._spill()
+        return await super().results(count)
+
+
+class _Sums(_Numeric):
+    _bound = 0
+    """No integer total can have a larger magnitude."""
+
+    def _fold(self, groups: Array, count: int, data: Array) -> bool:
+        if data.dtype.kind == "i":
+            self._bound = (self._bound if len(self._counts) else 0) + magnitude(data) * len(data)
+            if self._bound > INT_MAX:
+                return False
+        self._values = self._grown(self._values, count)
+        with np.errstate(all="ignore"):
+            _add_at(self._values, groups, count, data)
+        return True
+
+    def _merge(self, accumulator: Any, value: float, count: int) -> None:
+        accumulator.add_total(value, count)
+
+    def _finished(self, values: Array, counts: Array) -> Vector | None:
+        is_integral = values.dtype.kind == "i"
+        if self._function.name == "sum":  # the sum of no floats is the integer 0
+            return Numbers(values) if is_integral or counts.all() else None
+        if is_integral and magnitude(values) > EXACT_MAX:
+            return None
+        return Numbers(values / np.maximum(counts, 1), counts == 0)
+
+
+class _Extremes(_Numeric):
+    def _fold(self, groups: Array, count: int, data: Array) -> bool:
+        if data.dtype.kind == "f" and np.isnan(data).any():
+            return False
+        is_min = self._function.name == "min"
+        worst = np.inf if data.dtype.kind == "f" else INT_MAX
+        fill = worst if is_min else -worst - 1
+        self._values = self._grown(self._values, count, fill)
+        (np.minimum if is_min else np.maximum).at(self._values, groups, data)
+        return True
+
+    def _merge(self, accumulator: Any, value: float, count: int) -> None:
+        accumulator.add(value)
+
+    def _finished(self, values: Array, counts: Array) -> Vector:
+        return Numbers(values, counts == 0)
+
+
+_NUMERIC: Final = {"sum": _Sums, "avg": _Sums, "min": _Extremes, "max": _Extremes}
+
+
+def state_of(function: Aggregate, start: int, run: ExecutionContext, keep: Keep) -> State:
+    """Return an empty state. ``start`` is the call's offset in the text, for its errors."""
+    if function.name == "count":
+        return Counts(run, keep)
+    return _NUMERIC.get(function.name, _Accumulators)(run, keep, function, start)

@@ -1,0 +1,237 @@
+"""Single-hop operators on the column cache: expand, expand-into, degree, and relationship ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.traversal import SIDES, Hops, Traversal
+from cluster_core.columns.view import GraphView
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
+from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.hops import HopSpec, key_of, refuse_unless_null
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
+from cluster_core.cypher.runtime.vectors import (
+    Nodes,
+    Numbers,
+    RelationshipLists,
+    Relationships,
+    Scalar,
+    Vector,
+    truths,
+)
+from cluster_core.cypher.values import Node
+
+__all__ = [
+    "CachedConnect",
+    "CachedDegree",
+    "CachedEnds",
+    "CachedExpand",
+    "HopStage",
+    "is_untraversed",
+]
+
+
+def _node_numbers(view: GraphView, vector: Vector) -> Array:
+    """Return the number of each node, and 0 for null. Raises a type error for other values."""
+    if type(vector) is Nodes:
+        return vector.codes
+    if type(vector) is Scalar and len(vector) > 1:
+        return _node_numbers(view, Scalar(vector.value, 1)).repeat(len(vector))
+    values = vector.values()
+    is_node = [type(it) is Node or refuse_unless_null(it) for it in values]
+    numbers = np.zeros(len(values), np.int64)
+    numbers[is_node] = view.generation.numbers_of(it.id for it in values if it is not None)
+    return numbers
+
+
+def is_untraversed(
+    view: GraphView, batch: ColumnBatch, slots: tuple[int, ...], edges: Array
+) -> Array:
+    """Relationship uniqueness: return a mask of the rows whose edge is in none of ``slots``."""
+    mask = np.ones(len(edges), np.bool_)
+    for other in map(batch.column, slots):
+        if type(other) is Relationships:
+            mask &= other.codes != edges
+        elif type(other) is RelationshipLists:
+            mask &= (other.numbers != edges[:, None]).all(axis=1)
+        else:
+            pairs = zip(Relationships(edges, view).values(), other.values(), strict=True)
+            mask &= [
+                key_of(edge) not in map(key_of, walked if type(walked) is list else [walked])
+                for edge, walked in pairs
+            ]
+    return mask
+
+
+@dataclass
+class HopStage(BatchStage):
+    """A stage that follows ``way`` from the nodes of each batch."""
+
+    way: HopSpec
+
+    async def prepared(self, batch: Batch) -> tuple[ColumnBatch, Array, Traversal]:
+        """Drop the rows with a null end. Return the others, their near ends, and the traversal."""
+        view, way, rows = self.run.graph, self.way, batch.columnar()
+        for slot in (way.near, way.far) if way.closes else (way.near,):
+            if len(rows):
+                numbers = _node_numbers(view, column := rows.column(slot))
+                if type(column) is not Nodes:
+                    rows.set(slot, Nodes(numbers, view))
+                    await self.run.spend(len(rows))
+                rows = rows if numbers.all() else rows.take(numbers.nonzero()[0])
+        traversal = await Traversal.of(view, way.direction, way.types)
+        return rows, self.numbers(rows, way.near), traversal
+
+    def numbers(self, rows: ColumnBatch, slot: int) -> Array:
+        return _node_numbers(self.run.graph, rows.column(slot)) if len(rows) else EMPTY
+
+    def followed(self, rows: ColumnBatch, hops: Hops) -> Batch:
+        """Return one row for each hop that repeats no relationship of its row."""
+        view, way, output = self.run.graph, self.way, rows.take(hops.owners)
+        if not way.closes:
+            output.set(way.far, Nodes(hops.fars, view))
+        if way.slot is not None:
+            output.set(way.slot, Relationships(hops.edges, view))
+        if not way.others or not len(output):
+            return output
+        return output.where(is_untraversed(view, output, way.others, hops.edges))
+
+
+@dataclass
+class CachedExpand(HopStage):
+    first: int | None
+    """The size of the first batch, if the consumer may stop early."""
+    in_order: bool
+    """The order of the input rows is kept."""
+
+    def __post_init__(self) -> None:
+        self.sizes = self.run.graph.sizes(self.first)
+
+    async def accept(self, batch: Batch) -> Batches:
+        rows, nears, traversal = await self.prepared(batch)
+        with_edges = self.way.slot is not None or bool(self.way.others)
+        for hops in traversal.expand(
+            nears, self.sizes, with_edges=with_edges, in_order=self.in_order
+        ):
+            yield self.followed(rows, hops)
+
+
+@dataclass
+class CachedConnect(HopStage):
+    """Expand-into: finds the relationships between two bound nodes."""
+
+    async def accept(self, batch: Batch) -> Batches:
+        rows, nears, traversal = await self.prepared(batch)
+        fars = self.numbers(rows, self.way.far)
+        await self.run.spend(len(rows) // 50)
+        for hops in await traversal.between(nears, fars, self.run.graph.sizes()):
+            yield self.followed(rows, hops)
+
+
+@dataclass
+class CachedDegree(HopStage):
+    """The last hop of a count: sets each row's multiplicity instead of listing its relationships.
+
+    ``condition`` reads only the relationship and its far end, so a node's count is computed once,
+    however many rows reach the node. A row's own relationships are then subtracted from it.
+    """
+
+    times: int
+    condition: Evaluator | None
+    counts: Array | None = None
+    """By node number: 1 + the count, or 0 if it is not known yet."""
+
+    async def accept(self, batch: Batch) -> Batches:
+        rows, nears, traversal = await self.prepared(batch)
+        if not len(rows):
+            return
+        others = list(map(rows.column, self.way.others))
+        if not all(type(it) in (Relationships, RelationshipLists) for it in others):
+            counts = await self._listed(rows, nears, traversal)
+        else:
+            counts = await self._counts(nears, traversal)
+            for edges in _edge_columns(others):
+                await self._subtract(counts, nears, edges)
+        rows.set(self.times, Numbers(counts))
+        yield rows.where(counts > 0)
+
+    async def _counts(self, nears: Array, traversal: Traversal) -> Array:
+        if self.condition is None:
+            return await traversal.degrees(nears)
+        if self.counts is None:
+            self.counts = np.zeros(self.run.graph.vertices.capacity, np.int32)
+        if len(unknown := nears[self.counts.take(nears) == 0]):
+            self.counts[unknown] = places = np.arange(len(unknown), dtype=np.int32)
+            unknown = unknown[self.counts.take(unknown) == places]  # one of each
+            self.counts[unknown] = 1 + await self._listed(None, unknown, traversal)
+        return self.counts.take(nears).astype(np.int64) - 1
+
+    async def _listed(self, rows: ColumnBatch | None, nears: Array, traversal: Traversal) -> Array:
+        """Count by expanding. With ``rows``, their own relationships are left out."""
+        view, counts = self.run.graph, np.zeros(len(nears), np.int64)
+        with_edges = rows is not None or self.way.slot is not None
+        for hops in traversal.expand(nears, view.sizes(), with_edges=with_edges):
+            passing = await self._passing(hops.fars, hops.edges)
+            if rows is not None and len(passing):
+                passing = passing & is_untraversed(
+                    view, rows.take(hops.owners), self.way.others, hops.edges
+                )
+            owners = hops.owners if passing.all() else hops.owners[passing]
+            counts += np.bincount(owners, minlength=len(nears))
+            await self.run.spend(len(hops.owners) // 30)
+        return counts
+
+    async def _subtract(self, counts: Array, nears: Array, edges: Array) -> None:
+        view, way = self.run.graph, self.way
+        sources, targets = view.generation.source.take(edges), view.generation.target.take(edges)
+        is_out, is_in = sources == nears, targets == nears
+        is_counted = {"out": is_out, "in": is_in, "both": is_out | is_in}[way.direction]
+        chosen = is_counted.nonzero()[0]
+        if way.types is not None and len(chosen):
+            kinds = [view.edges.kinds.codes.get((it,), 0) for it in way.types]
+            chosen = chosen[np.isin(view.edges.kind.take(edges.take(chosen)), kinds)]
+        fars = np.where(is_out.take(chosen), targets.take(chosen), sources.take(chosen))
+        counts[chosen] -= await self._passing(fars.astype(np.int64), edges.take(chosen))
+
+    async def _passing(self, fars: Array, edges: Array) -> Array:
+        if self.condition is None or not len(fars):
+            return np.ones(len(fars), np.bool_)
+        view, way = self.run.graph, self.way
+        hops = ColumnBatch(len(fars), len(self.seed), {way.far: Nodes(fars, view)})
+        if way.slot is not None:
+            hops.set(way.slot, Relationships(edges, view))
+        return truths(await self.condition.vector(self.run, hops))[0]
+
+
+def _edge_columns(vectors: list[Vector]) -> Iterator[Array]:
+    for vector in vectors:
+        if isinstance(vector, RelationshipLists):
+            yield from vector.numbers.T
+        elif isinstance(vector, Relationships):
+            yield vector.codes
+
+
+@dataclass
+class CachedEnds(HopStage):
+    """Binds both ends of the relationships that a scan of the cache has found."""
+
+    async def accept(self, batch: Batch) -> Batches:
+        view, way, rows = self.run.graph, self.way, batch.columnar()
+        assert way.slot is not None
+        found = rows.column(way.slot)
+        assert isinstance(found, Relationships)
+        for outward in SIDES[way.direction]:
+            nears, fars = found.ends(sources=outward), found.ends(sources=not outward)
+            output = rows.copy()
+            output.set(way.near, nears)
+            output.set(way.far, fars)
+            mask = is_untraversed(view, output, way.others, found.codes)
+            if way.near == way.far:
+                mask &= nears.codes == fars.codes
+            if way.direction == "both" and not outward:  # a self-loop matches once
+                mask &= nears.codes != fars.codes
+            yield output.where(mask)

@@ -1,0 +1,286 @@
+"""Scans, index lookups and joins by value on the column cache.
+
+Like the store's, a lookup finds a superset of the matches, and the filter after it narrows them. A
+value index is built on first use. Until then a declared index of the store answers small lookups,
+so that a point read never waits for a whole column to be decoded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from types import NoneType
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.columns.properties import STRING_CHARACTERS_MAX
+from cluster_core.columns.table import Table
+from cluster_core.columns.value_index import ValueIndex
+from cluster_core.columns.view import GraphView
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
+from cluster_core.cypher.runtime.scans import ScanSpec, Seek, paired
+from cluster_core.cypher.runtime.vectors import Nodes, Relationships, Scalar
+from cluster_core.cypher.store import Of, Search
+from cluster_core.cypher.values import Datum, Element
+from cluster_core.scan.plan import AllOf, Comparison, OrderBy
+
+__all__ = ["CachedCount", "CachedScan", "CachedSeek", "OrderedCachedScan"]
+
+_NUMBERS: Final = frozenset((int, float))
+_KEYED: Final = frozenset((int, float, str, NoneType))
+_BOUNDS: Final = {"ge": 0, "gt": 0, "le": 1, "lt": 1}
+_RANGE_SHARE: Final = 8
+"""A range of more than one in so many rows is scanned instead, which reads memory in order."""
+
+
+def _table(view: GraphView, of: Of) -> Table:
+    return view.vertices if of == "nodes" else view.edges
+
+
+def _equal_to(
+    view: GraphView, index: ValueIndex, values: Sequence[Datum], sizes: Iterator[int]
+) -> Iterator[tuple[Array, Array]]:
+    """Yield the index of a value and the number of a node that may have it."""
+    kinds, parts = set(map(type, values)), (index.base, index.tail)
+    if not _NUMBERS.isdisjoint(kinds):
+        keys = np.array([it if type(it) in _NUMBERS else np.nan for it in values], np.float64)
+        yield from view.lookup([it.numbers for it in parts], keys, keys, sizes)
+    if str in kinds:
+        codes = index.column.codes
+        keys = np.array([codes.get(it, -1) if type(it) is str else -1 for it in values])
+        yield from view.lookup([it.strings for it in parts], keys, keys, sizes)
+
+
+def _are_keys(values: Sequence[Datum]) -> bool:
+    """Return True if a value index lists all nodes that have one of these values."""
+    lengths = map(len, filter(str.__instancecheck__, values))
+    return _KEYED.issuperset(map(type, values)) and max(lengths, default=0) <= STRING_CHARACTERS_MAX
+
+
+def _keys_of(comparison: Comparison) -> list[Datum] | None:
+    """Return the distinct index keys of an ``=`` or ``IN`` that a value index can look up."""
+    value = comparison.value
+    values = value if comparison.op == "in" and isinstance(value, list) else [value]
+    if comparison.op not in ("eq", "in") or not _are_keys(values):
+        return None
+    return list(dict.fromkeys(float(it) if type(it) is int else it for it in values))
+
+
+def _range_of(comparisons: Sequence[Comparison], name: str) -> tuple[float, float] | None:
+    """Return inclusive bounds for a property, if it is compared with numbers."""
+    bounds: tuple[list[float], list[float]] = ([], [])
+    for it in comparisons:
+        if it.property == name and it.op in _BOUNDS and type(it.value) in _NUMBERS:
+            bounds[_BOUNDS[it.op]].append(float(it.value))  # type: ignore[arg-type]
+    return (
+        (max(bounds[0], default=-np.inf), min(bounds[1], default=np.inf)) if any(bounds) else None
+    )
+
+
+@dataclass
+class CachedScan(BatchStage):
+    slot: int
+    spec: ScanSpec
+    first: int | None
+    """The size of the first batch, if the consumer may stop early."""
+    row_by_row: bool
+    indexed: tuple[str, ...]
+    """The properties that have a declared index or constraint."""
+    store_rows_max: int
+    """The most matches that are read through the store's index; 0 if it has none that applies."""
+
+    def __post_init__(self) -> None:
+        self.sizes = self.run.graph.sizes(self.first)
+
+    async def accept(self, batch: Batch) -> Batches:
+        for part in batch.slices(1 if self.row_by_row else len(batch)):
+            search, _ = await self.spec.search(self.run, part.slice(0, 2).rows())
+            if search is None:
+                continue
+            where = search.where
+            given = where.conditions if isinstance(where, AllOf) else (where,)
+            comparisons = [it for it in given if isinstance(it, Comparison)]
+            if (stored := await self._from_store(search, comparisons)) is not None:
+                for row in part.slices(1):
+                    for rows in paired(self.slot, [(row.rows()[0], stored)]):
+                        yield rows
+                continue
+            self.run.graph.reads.search(search.of == "nodes", search.labels, where)
+            async with aclosing(self.found(part.columnar(), search, comparisons)) as outputs:
+                async for output in outputs:
+                    yield output
+
+    def _lookup(self, comparisons: list[Comparison]) -> tuple[str, list[Datum]] | None:
+        keyed = [(it.property, keys) for it in comparisons if (keys := _keys_of(it)) is not None]
+        if self.spec.of != "nodes":
+            return None
+        return min(keyed, key=lambda it: it[0] not in self.indexed, default=None)
+
+    async def _from_store(
+        self, search: Search, comparisons: list[Comparison]
+    ) -> list[Element] | None:
+        """Return the matches if the store's index is the better way to them, and they are few."""
+        if not self.store_rows_max or not comparisons:
+            return None
+        if (lookup := self._lookup(comparisons)) is not None:
+            name, keys = lookup
+            if self.run.graph.has_index(search.labels, name) or len(keys) > self.store_rows_max:
+                return None
+        elif search.of == "nodes" and any(_range_of(comparisons, it) for it in self.indexed):
+            return None
+        found: list[Element] = []
+        async with aclosing(self.run.store.scan(search, first=self.store_rows_max + 1)) as pages:
+            async for page in pages:
+                found += page
+                if len(found) > self.store_rows_max:
+                    return None
+        return found
+
+    async def found(
+        self, rows: ColumnBatch, search: Search, comparisons: list[Comparison]
+    ) -> AsyncGenerator[Batch, None]:
+        for numbers in await self._candidates(search, comparisons):
+            for output in self.product(rows, numbers):
+                yield output
+
+    async def _candidates(self, search: Search, comparisons: list[Comparison]) -> Iterator[Array]:
+        view = self.run.graph
+        if (lookup := self._lookup(comparisons)) is not None:
+            index = await view.index(search.labels, lookup[0])
+            return (numbers for _, numbers in _equal_to(view, index, lookup[1], self.sizes))
+        for name in self.indexed if search.of == "nodes" else ():
+            if (bounds := _range_of(comparisons, name)) is not None:
+                index = await view.index(search.labels, name)
+                parts = [index.base.numbers, index.tail.numbers]
+                low, high = np.array(bounds[:1]), np.array(bounds[1:])
+                count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
+                if _RANGE_SHARE * count <= sum(len(it.keys) for it in parts):
+                    return (numbers for _, numbers in view.lookup(parts, low, high, self.sizes))
+        return view.scan(_table(view, search.of), search.labels, self.sizes)
+
+    def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:
+        """Pair each row with each of ``numbers``."""
+        kind = Nodes if self.spec.of == "nodes" else Relationships
+        step = max(self.run.graph.batch_rows // max(len(numbers), 1), 1)
+        for begin in range(0, len(rows), step):
+            owners = np.arange(begin, min(begin + step, len(rows)))
+            output = rows.take(owners.repeat(len(numbers)))
+            paired_with = numbers if len(owners) == 1 else np.tile(numbers, len(owners))
+            output.set(self.slot, kind(paired_with, self.run.graph))
+            yield output
+
+
+@dataclass
+class OrderedCachedScan(CachedScan):
+    """A scan in the order of a numeric property, which lets a top-k sort stop early.
+
+    The nodes that the sorted base does not cover come first, in any order.
+    """
+
+    by_row = False
+
+    wanted: OrderBy
+    presorted: int
+
+    async def found(
+        self, rows: ColumnBatch, search: Search, comparisons: list[Comparison]
+    ) -> AsyncGenerator[Batch, None]:
+        view, name = self.run.graph, self.wanted.property
+        index = await view.index(search.labels, name)
+        unordered = [index.tail.numbers.items]
+        keys, items = index.base.numbers
+        if (bounds := _range_of(comparisons, name)) is None:
+            unordered += [index.base.others, index.tail.others]
+        else:
+            chosen = slice(keys.searchsorted(bounds[0]), keys.searchsorted(bounds[1], "right"))
+            keys, items = keys[chosen], items[chosen]
+        for some in unordered:
+            for output in self._visible(rows, some, is_ordered=False):
+                yield output
+        while len(keys):  # each run ends with all rows of its last key, since keys may be rounded
+            size = min(next(self.sizes), len(keys))
+            if self.wanted.descending:
+                cut = keys.searchsorted(keys[-size])
+                some, keys, items = items[cut:][::-1], keys[:cut], items[:cut]
+            else:
+                cut = keys.searchsorted(keys[size - 1], "right")
+                some, keys, items = items[:cut], keys[cut:], items[cut:]
+            for output in self._visible(rows, some, is_ordered=len(rows) == 1):
+                yield output
+
+    def _visible(self, rows: ColumnBatch, found: Array, *, is_ordered: bool) -> Iterator[Batch]:
+        view = self.run.graph
+        for begin in range(0, len(found), size := view.batch_rows):
+            numbers, is_visible = view.current(found[begin : begin + size])
+            for output in self.product(rows, numbers[is_visible]):
+                if is_ordered and begin + size >= len(found):
+                    output.set(self.presorted, Scalar(True, len(output)))
+                yield output
+
+
+@dataclass
+class CachedCount(BatchStage):
+    """Sets each row's multiplicity to the number of nodes with some labels, or edges of a type."""
+
+    of: Of
+    labels: tuple[str, ...]
+    times: int
+
+    async def accept(self, batch: Batch) -> Batches:
+        view = self.run.graph
+        view.reads.search(self.of == "nodes", self.labels, None)
+        if count := view.count(_table(view, self.of), self.labels):
+            batch.set(self.times, Scalar(count, len(batch)))
+            yield batch
+
+
+@dataclass
+class CachedSeek(Seek):
+    """An index join on the first of the values. It leaves other types of values to the store."""
+
+    store_rows_max: int
+    """The input rows that are looked up in the store's index; 0 if it has none."""
+
+    async def accept(self, batch: Batch) -> Batches:
+        view = self.run.graph
+        self.store_rows_max -= len(batch)
+        keyed = None
+        if self.store_rows_max < 0 or view.has_index(self.labels, self.names[0]):
+            keyed = await self._keys(batch)
+        if keyed is None:
+            async with aclosing(self.feed(batch.rows())) as outputs:
+                async for output in outputs:
+                    yield output
+            return
+        view.reads.search(True, self.labels, None)
+        (owners, keys), rows = keyed, batch.columnar()
+        index = await view.index(self.labels, self.names[0])
+        for places, numbers in _equal_to(view, index, keys, view.sizes()):
+            found = rows.take(owners.take(places))
+            found.set(self.slot, Nodes(numbers, view))
+            yield found
+
+    async def _keys(self, batch: Batch) -> tuple[Array, list[Datum]] | None:
+        """Return the keys to look up, and the row of each."""
+        try:
+            values = (await self.values[0].vector(self.run, batch)).values()
+        except CypherError:
+            return None
+        await self.run.spend(len(values))
+        if not self.lists[0]:
+            return (np.arange(len(values)), values) if _are_keys(values) else None
+        lists: list[list[Datum]] = []
+        for items in values:
+            keys = _keys_of(Comparison("", "in", items)) if type(items) is list else None
+            if keys is None:
+                return None
+            lists.append(keys)
+            self.run.take(passing=self.run.handle(keys))
+            await self.run.spend(len(items))
+        owners = np.arange(len(lists)).repeat(list(map(len, lists)))
+        return owners, [key for keys in lists for key in keys]

@@ -1,0 +1,75 @@
+"""Cached store: serves adjacency and node records from the cache to the operators on objects."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable
+from typing import Any, Final
+
+import numpy as np
+
+from cluster_core.columns.traversal import SIDES, Traversal
+from cluster_core.columns.view import GraphView
+from cluster_core.common.types import EntityId
+from cluster_core.cypher.runtime.pipeline import batched
+from cluster_core.cypher.runtime.vectors import Relationships
+from cluster_core.cypher.store import Links, Store
+from cluster_core.cypher.values import Element, Node
+from cluster_core.scan.plan import Direction
+
+__all__ = ["CachedStore"]
+
+_NODES_AT_A_TIME: Final = 8_192
+_RECORDS_AT_A_TIME: Final = 500
+_RECORD_WORK: Final = 4
+_LOADED_BYTES_MAX: Final = 1 << 20
+"""More is loaded by the store, which bounds the size of what one statement loads at a time."""
+
+
+class CachedStore:
+    """A :class:`Store` without changes. All methods but these two are those of ``store``."""
+
+    def __init__(self, store: Store, view: GraphView) -> None:
+        self._store = store
+        self._view = view
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._store, name)
+
+    async def expand(
+        self,
+        nodes: Iterable[EntityId],
+        direction: Direction,
+        types: tuple[str, ...] | None,
+        *,
+        typed: bool = False,
+        first: int = 8_192,
+    ) -> AsyncGenerator[Links, None]:
+        view = self._view
+        traversal = await Traversal.of(view, direction, types)
+        sizes = (min(size, _NODES_AT_A_TIME) for size in view.sizes(first))
+        for ids in batched(list(nodes), _NODES_AT_A_TIME):
+            numbers = view.generation.numbers_of(ids)
+            for outward in SIDES[direction]:
+                side = traversal.side(outward)
+                for hops in side.expand(numbers, sizes, with_edges=True, in_order=True):
+                    if len(hops.edges):
+                        low = int(hops.owners[0])
+                        counts = np.bincount(hops.owners - low).tolist()
+                        fars, edges = view.vertices.ids(hops.fars), view.edges.ids(hops.edges)
+                        names = Relationships(hops.edges, view).types() if typed else ()
+                        yield Links(
+                            ids[low : low + len(counts)], counts, outward, fars, edges, names
+                        )
+
+    async def load(self, elements: Iterable[Element]) -> None:
+        view, table = self._view, self._view.vertices
+        unloaded = [it for it in elements if it.properties is None]
+        for nodes in batched([it for it in unloaded if type(it) is Node], _RECORDS_AT_A_TIME):
+            numbers = view.generation.numbers_of(it.id for it in nodes)
+            size = table.length.take(view.rows(table, numbers)).sum()
+            if size <= _LOADED_BYTES_MAX and view.exist(table, numbers).all():
+                for node, record in zip(nodes, view.records(numbers), strict=True):
+                    node.read(record)
+                await view.spend(_RECORD_WORK * len(nodes))
+        if rest := [it for it in unloaded if it.properties is None]:
+            await self._store.load(rest)
