@@ -32,6 +32,7 @@ from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, Request, Unreachable
 from kotoba_server.private_files import close_to_others
 from kotoba_server.settings import child_environment, option_of
+from kotoba_server.settings.memory import default_column_cache_bytes
 
 __all__ = [
     "ClusterFailed",
@@ -155,9 +156,12 @@ class LocalCluster:
         self.folder = folder or Path(tempfile.mkdtemp(prefix="kotoba-"))
         _check_folders(self.folder / f"node{number}" for number in range(1, nodes + 1))
         self._options = dict(options or {})
+        servers = nodes * (processes or 1)
         self._environment = {
             **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
+            # A variable, so that ``options`` override it and an older release ignores it.
+            "KOTOBA_COLUMN_CACHE_BYTES_MAX": str(default_column_cache_bytes(servers)),
         }
         self._certs = certs
         self._processes = processes

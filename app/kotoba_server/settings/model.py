@@ -14,6 +14,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, key_in, variable_of
 from kotoba_server.settings.core import CORE_SETTINGS, DEFAULTS, CoreSettings, config_with
+from kotoba_server.settings.memory import default_column_cache_bytes
 from kotoba_server.settings.values import (
     check_address,
     check_addresses,
@@ -44,7 +45,7 @@ TextList = Annotated[tuple[str, ...], NoDecode]
 
 
 class _ProcessSettings(BaseSettings):
-    """Settings that are not fields of ``ClusterConfig``: identity, network, security and logs."""
+    """Settings of the process itself: identity, network, memory, security and logs."""
 
     node_id: str = Field(
         "node1", description="Name of this server, unique in the cluster: letters, digits, . _ -"
@@ -104,6 +105,13 @@ class _ProcessSettings(BaseSettings):
         description="Run this many servers on this machine, to use its cores. They are named "
         "<node id>-1, -2 and so on, and form one zone. Every address, also in --peers, is then "
         "the first of this many ports. In --tls-cert and --tls-key, {node} stands for each name.",
+    )
+    column_cache_bytes_max: int | None = Field(
+        None,
+        ge=0,
+        description="Memory of each server for the column cache, which speeds up Cypher reads if "
+        "the whole graph fits. 0 turns it off. Default: a quarter of physical memory or of the "
+        "cgroup's limit, whichever is less, divided by --processes.",
     )
     tls_cert: Path | None = Field(
         None,
@@ -298,6 +306,13 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         """The folder of this server's data."""
         return self.data_dir if self.data_dir is not None else Path("data") / self.node_id
 
+    @property
+    def column_cache_bytes(self) -> int:
+        """The budget of one server's column cache."""
+        if self.column_cache_bytes_max is not None:
+            return self.column_cache_bytes_max
+        return default_column_cache_bytes(self.processes or 1)
+
     def given(self) -> dict[str, Any]:
         """Return the explicitly set values, from which equal settings can be loaded."""
         read = {name for name in _SECRETS if getattr(self, f"{name}_file")}
@@ -306,6 +321,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     def cluster_config(self) -> ClusterConfig:
         """Build the configuration of the database core."""
         values = {setting.path: getattr(self, setting.name) for setting in CORE_SETTINGS}
+        values["storage.column_cache_bytes_max"] = self.column_cache_bytes
         values["replication.dedupe_retention_ms"] = min(
             DEFAULTS.replication.dedupe_retention_ms, self.history_retention_ms
         )

@@ -1,0 +1,75 @@
+"""Tests of the usable memory, and of the column cache budget that is derived from it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import closing
+
+import pytest
+
+from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.daemon.multi_process import nodes_of
+from kotoba_server.settings import NodeSettings, SettingError, load_settings, memory
+
+PHYSICAL = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+V1, V2 = "memory.limit_in_bytes", "memory.max"
+
+
+@pytest.mark.parametrize(
+    ("groups", "kind", "root", "limits", "expected"),
+    [
+        ("0::/a/b", "cgroup2", "/", {f"a/b/{V2}": 500, f"a/{V2}": 900, f"a/c/{V2}": 1}, 500),
+        ("0::/a/b", "cgroup2", "/", {f"a/b/{V2}": "max", f"a/{V2}": 900}, 900),
+        ("0::/", "cgroup2", "/", {V2: 700}, 700),
+        ("0::/a", "cgroup2", "/", {f"a/{V2}": "max"}, PHYSICAL),
+        ("0::/a", "cgroup2", "/other", {V2: 1}, PHYSICAL),
+        ("4:memory:/a\n3:cpu:/b\n0::/", "cgroup", "/", {f"a/{V1}": 600, f"b/{V1}": 1}, 600),
+        ("4:cpu,memory:/docker/a", "cgroup", "/docker/a", {V1: 800}, 800),
+        ("4:memory:/", "cgroup", "/", {V1: 2**63 - 4096}, PHYSICAL),
+    ],
+)
+def test_the_lowest_limit_applies(tmp_path, groups, kind, root, limits, expected) -> None:
+    mount = tmp_path / "mount"
+    (tmp_path / "cgroup").write_text(f"{groups}\n")
+    (tmp_path / "mountinfo").write_text(
+        "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
+        f"30 20 0:26 {root} {mount} rw shared:4 - {kind} cgroup rw\n"
+    )
+    for name, limit in limits.items():
+        (mount / name).parent.mkdir(parents=True, exist_ok=True)
+        (mount / name).write_text(f"{limit}\n")
+    assert memory.usable_memory_bytes(tmp_path) == expected
+
+
+def test_without_cgroups_all_physical_memory_is_usable(tmp_path) -> None:
+    assert memory.usable_memory_bytes(tmp_path) == PHYSICAL
+
+
+def budget_of(settings: NodeSettings) -> int:
+    return settings.cluster_config().storage.column_cache_bytes_max
+
+
+@pytest.mark.parametrize(("given", "alone", "shared"), [(None, 1200, 400), (0, 0, 0), (7, 7, 7)])
+def test_only_the_default_is_divided_among_processes(monkeypatch, given, alone, shared) -> None:
+    monkeypatch.setattr(memory, "usable_memory_bytes", lambda: 4800)
+    settings = {"column_cache_bytes_max": given}
+    assert budget_of(load_settings(NodeSettings, settings)) == alone
+    machine = load_settings(NodeSettings, {**settings, "processes": 3})
+    assert [server.column_cache_bytes_max for server in nodes_of(machine)] == [shared] * 3
+
+
+def test_a_negative_budget_is_refused() -> None:
+    with pytest.raises(SettingError, match="--column-cache-bytes-max"):
+        load_settings(NodeSettings, {"column_cache_bytes_max": -1})
+
+
+def test_the_servers_of_a_local_cluster_share_the_default(monkeypatch) -> None:
+    monkeypatch.setattr(memory, "usable_memory_bytes", lambda: 4800)
+    program = "import os; print(os.environ['KOTOBA_COLUMN_CACHE_BYTES_MAX'])"
+    with closing(LocalCluster(3, processes=2)) as cluster:
+        node = cluster.nodes["node1"]
+        node.command = [sys.executable, "-c", program]
+        cluster.start("node1")
+        node.process.wait(10)
+        assert node.log_tail() == "200"
