@@ -73,9 +73,9 @@ _EQUAL_EVERYWHERE: Final = (
     (re.compile(r"\b[0-9.]+ [KMG]iB"), "<SIZE>"),
 )
 _COUNTED: Final = re.compile(
-    r'("(?:partition|partitions|cluster_nodes|scanned|elapsed_ms|term|leads|replicas|disk_bytes'
-    r"|disk_free_bytes|operations_processed|operations_failed|commit_index|applied_index"
-    r'|scrubbed_bytes|match_index|leads_variance|node[0-9])":)[0-9.]+'
+    r'("(?:partition|partitions|cluster_nodes|scanned|elapsed_ms|time_ms|term|leads|replicas'
+    r"|disk_bytes|disk_free_bytes|operations_processed|operations_failed|commit_index"
+    r'|applied_index|scrubbed_bytes|match_index|leads_variance|node[0-9])":)[0-9.]+'
 )
 _NUMBER: Final = re.compile(r"[0-9]+([.,][0-9]+)*")
 _STYLE: Final = re.compile(r"\x1b\[[0-9;]*m|\x1b\].*?\x1b\\")

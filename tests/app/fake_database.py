@@ -11,7 +11,7 @@ import msgspec
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, Role
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.metrics import Durations, ServerMetrics
+from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.status import (
     BackupJobStatus,
     BackupStatus,
@@ -569,6 +569,7 @@ class FakeDatabase:
             cache_hits=90,
             cache_misses=10,
             cache_bytes=7_000,
+            columns=ColumnCacheMetrics(size_bytes=9_000, hits=40, misses=3, builds=2),
         )
 
     async def partitions(self) -> list[PartitionStatus]:

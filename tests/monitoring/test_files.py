@@ -65,6 +65,13 @@ async def test_only_what_is_counted_is_asked_for(metrics: str) -> None:
         assert set(METRIC.findall(query)) <= counted, query
 
 
+async def test_the_column_cache_metrics_are_exported_and_documented(metrics: str) -> None:
+    values = dict(re.findall(r"(?m)^kotoba_column_cache_(\w+) (\S+)", metrics))
+    expected = {"bytes": 9_000, "hits_total": 40, "misses_total": 3, "builds_total": 2}
+    assert {name: float(value) for name, value in values.items()} == expected | {"too_small": 0}
+    assert set(re.findall(r"`kotoba_column_cache_(\w+)`", PAGE.read_text())) == set(values)
+
+
 def test_each_alert_has_a_paragraph_that_says_what_to_do() -> None:
     alerts = [rule["alert"] for rule in RULES]
     assert sorted(re.findall(r"^### (\w+)$", PAGE.read_text(), re.MULTILINE)) == sorted(alerts)

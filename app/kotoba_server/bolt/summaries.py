@@ -119,4 +119,5 @@ def _operator(step: PlanStep) -> dict[str, Any]:
     }
     if step.rows is None:
         return operator
-    return {**operator, "rows": step.rows, "dbHits": step.scanned or 0}
+    time_ns = round((step.time_ms or 0) * 1e6)
+    return {**operator, "rows": step.rows, "dbHits": step.scanned or 0, "time": time_ns}

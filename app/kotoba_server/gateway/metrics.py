@@ -22,7 +22,7 @@ from prometheus_client.core import (
     Metric,
 )
 
-from cluster_core.common.metrics import BUCKETS_S, Durations, ServerMetrics
+from cluster_core.common.metrics import BUCKETS_S, ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.status import (
     BackupJobStatus,
     ClusterStatus,
@@ -301,8 +301,31 @@ def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
     yield _gauge(
         "kotoba_cache_bytes", "Size of the record cache; see cache_bytes_max.", measures.cache_bytes
     )
+    yield from _column_cache_metrics(measures.columns)
     yield from _backup_metrics(measures.backups)
     yield from _task_metrics(measures.tasks)
+
+
+def _column_cache_metrics(cache: ColumnCacheMetrics) -> Iterator[Metric]:
+    yield _gauge(
+        "kotoba_column_cache_bytes",
+        "Size of the column cache; see column_cache_bytes_max.",
+        cache.size_bytes,
+    )
+    yield _counter("kotoba_column_cache_hits", "Statements that read the column cache.", cache.hits)
+    yield _counter(
+        "kotoba_column_cache_misses",
+        "Statements that read the store because the column cache could not serve them.",
+        cache.misses,
+    )
+    yield _counter(
+        "kotoba_column_cache_builds", "Completed builds of the column cache.", cache.builds
+    )
+    yield _gauge(
+        "kotoba_column_cache_too_small",
+        "1 if the graph did not fit column_cache_bytes_max at the last build; else 0.",
+        cache.is_too_large,
+    )
 
 
 def _task_metrics(tasks: Sequence[TaskStatus]) -> Iterator[Metric]:

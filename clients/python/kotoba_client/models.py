@@ -491,6 +491,8 @@ class PlanStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """With ``PROFILE``: rows produced."""
     scanned: int | None
     """With ``PROFILE``: entries read."""
+    time_ms: float | None = None
+    """With ``PROFILE``: time in this operator, without its children."""
     children: list[PlanStep]
 
 

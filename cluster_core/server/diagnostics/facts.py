@@ -56,6 +56,7 @@ Code = Literal[
     "timestamps_ahead",
     "disk_nearly_full",
     "disk_slow",
+    "column_cache_too_small",
     "removal_waits",
     "rebalancing_paused",
     "index_conflicted",
@@ -134,6 +135,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     surroundings: Surroundings
     failing_tasks: list[TaskStatus] = []
     damage: DamageStatus | None = None
+    is_column_cache_too_small: bool = False
 
 
 class PartitionFacts(NamedTuple):

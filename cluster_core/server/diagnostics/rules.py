@@ -8,6 +8,7 @@ from typing import Final, get_args
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.server.diagnostics import (
     backups,
+    caches,
     damage,
     hardware,
     host,
@@ -40,6 +41,7 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     hardware.timestamps_ahead,
     hardware.disk_nearly_full,
     hardware.disk_slow,
+    caches.column_cache_too_small,
     replicas.index_conflicted,
     backups.restore,
     standby.standby_state,

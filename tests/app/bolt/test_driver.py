@@ -149,6 +149,8 @@ async def test_plans_are_in_the_summary(driver: AsyncDriver) -> None:
     assert explained.plan["operatorType"]
     assert profiled.profile is not None
     assert profiled.profile["rows"] == 2
+    assert "time" not in explained.plan
+    assert isinstance(profiled.profile["children"][0]["time"], int)
 
 
 @pytest.fixture

@@ -56,6 +56,15 @@ def test_a_plan_is_a_tree_whose_first_input_stands_below() -> None:
     ]
 
 
+def test_a_profile_shows_the_time_of_each_operator() -> None:
+    plan = step("Result", step("Scan", rows=5) | {"time_ms": 1234.567}, rows=5) | {"time_ms": None}
+    assert [line.split() for line in shown(plan=plan)[:3]] == [
+        ["operator", "details", "rows", "ms"],
+        ["Result", "result", "5"],
+        ["Scan", "scan", "5", "1,234.57"],
+    ]
+
+
 def test_a_mistake_is_pointed_at_also_behind_wide_letters_and_in_long_lines() -> None:
     assert pointer("WITH 1\n'言葉' + m", 2, 8) == "  '言葉' + m\n           ^"
     text, mark = pointer("a" * 500 + "m" + "a" * 500, 1, 501).splitlines()

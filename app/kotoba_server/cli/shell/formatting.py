@@ -20,7 +20,12 @@ _PLAIN_NAME: Final = re.compile(r"[^\W\d]\w*")
 _LINE_WIDTH: Final = 100
 """A longer line is cut to the part around the error."""
 _COSTS: Final = ("scanned", "elapsed_ms", "consistency")
-_MEASURES: Final = {"estimated_rows": "estimated", "rows": "rows", "scanned": "scanned"}
+_MEASURES: Final = {
+    "estimated_rows": "estimated",
+    "rows": "rows",
+    "scanned": "scanned",
+    "time_ms": "ms",
+}
 
 
 def print_answer(console: Console, answer: dict[str, Any]) -> None:
@@ -56,14 +61,18 @@ def _summary(answer: dict[str, Any]) -> Iterator[str]:
 
 def _print_plan(console: Console, plan: dict[str, Any]) -> None:
     steps = list(_steps(plan, "", ""))
-    measures = [name for name in _MEASURES if any(step[name] is not None for _, step in steps)]
+    measures = [name for name in _MEASURES if any(step.get(name) is not None for _, step in steps)]
     titles = [_MEASURES[name] for name in measures]
     drawn = table("operator", "details", *titles, right=titles)
     drawn.columns[0].no_wrap = True
     for lines, step in steps:
-        numbers = ("" if step[name] is None else f"{step[name]:,.0f}" for name in measures)
+        numbers = (_measure(name, step.get(name)) for name in measures)
         drawn.add_row(Text.assemble((lines, "dim"), step["name"]), step["details"], *numbers)
     console.print(drawn)
+
+
+def _measure(name: str, value: float | None) -> str:
+    return "" if value is None else f"{value:,.{2 if name == 'time_ms' else 0}f}"
 
 
 def _steps(step: dict[str, Any], own: str, below: str) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -136,6 +136,10 @@ class PlanStep(ResponseModel):
     estimated_rows: float | None
     rows: Annotated[int | None, Field(description="With `PROFILE`: rows produced.")]
     scanned: Annotated[int | None, Field(description="With `PROFILE`: entries read.")]
+    time_ms: Annotated[
+        float | None,
+        Field(description="With `PROFILE`: time in this operator, without its children."),
+    ] = None
     children: list[PlanStep]
 
 

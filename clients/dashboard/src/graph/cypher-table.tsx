@@ -136,11 +136,12 @@ function Step({ step }: { step: PlanStep }) {
   );
 }
 
-function measuresOf({ rows, estimated_rows, scanned }: PlanStep): string {
+function measuresOf({ rows, estimated_rows, scanned, time_ms }: PlanStep): string {
   return [
     rows !== null && `${number(rows)} ${rows === 1 ? "row" : "rows"}`,
     estimated_rows !== null && `${number(Math.round(estimated_rows))} estimated`,
     scanned && `${number(scanned)} read`,
+    typeof time_ms === "number" && `${time_ms.toFixed(2)} ms`,
   ]
     .filter(Boolean)
     .join(" · ");
