@@ -58,7 +58,7 @@ CACHED_COST_MIN: Final = 60
 """A cheaper statement, such as one lookup by key, reads the store. It then waits only for the
 partitions and the intents that it touches, while the cache waits for all.
 """
-TRACKED_COST_MIN: Final = 2_000
+TRACKED_COST_MIN: Final = 1_000
 """The same in a transaction that may write, where the cache's read set is the wider one."""
 PATIENCE_S_MIN: Final = 0.01
 """A statement waits for the cache as long as it would take without it, but at least this long."""

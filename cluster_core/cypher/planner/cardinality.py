@@ -89,7 +89,7 @@ class Estimates:
         self, link: Link, is_left: bool, labels: Iterable[str]
     ) -> tuple[float, int] | None:
         """Return the share of a link's ends that have ``labels``, and the nodes they are among."""
-        if (cached := self._graph_stats.cached) is None or link.length is not None:
+        if (cached := self._graph_stats.cached) is None:
             return None
         sources = (
             (True, False) if link.direction == "both" else ((link.direction == "out") == is_left,)
@@ -123,7 +123,8 @@ class Estimates:
         if link.length is None:
             return first
         least, most = link.length
-        further = self.relationships(link) / self.count("nodes")
+        among = self._counted_ends(link, is_left, ())
+        further = self.relationships(link) / (self.count("nodes") if among is None else among[1])
         lengths = range(
             min(least, _HOPS_MAX), min(_HOPS_MAX if most is None else most, _HOPS_MAX) + 1
         )

@@ -101,6 +101,7 @@ class _GraphPlanner:
             if isinstance(move.what, Find):
                 self._find(move.what)
             else:
+                builder.statement.count_hop(move.what.link)
                 self._follow(move.what, last=move is moves[-1])
             self.unbound -= move.binds
             self._settle(move.rows)

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, cast
+from typing import Any, Final, cast
 
-from cluster_core.cypher.binder.bound_tree import Nested
+from cluster_core.cypher.binder.bound_tree import Link, Nested
 from cluster_core.cypher.planner.cardinality import Estimates
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.runtime.evaluators import Evaluator
@@ -16,6 +16,11 @@ from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Stage, Subp
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["Demand", "PlanBuilder", "Statement"]
+
+
+_FIRST_HOP_COST: Final = 100
+_HOP_GROWTH: Final = 10
+_HOPS_COUNTED: Final = 3
 
 
 @dataclass(slots=True)
@@ -34,6 +39,7 @@ class Statement:
     """The names of the properties that expressions read."""
     cost: float = 0.0
     """The estimated cost of all patterns, in the optimizer's unit."""
+    hops: int = 0
     has_order: bool = False
     """An operator planned so far produces its rows in an order that the client may rely on."""
 
@@ -41,6 +47,12 @@ class Statement:
     def is_cached(self) -> bool:
         """The plan reads the column cache."""
         return self.estimates.is_cached
+
+    def count_hop(self, link: Link) -> None:
+        """Add a least cost for an expansion. Estimates are averages, and far too low at hubs."""
+        for _ in range(1 if link.length is None else 2):
+            self.cost += _FIRST_HOP_COST * _HOP_GROWTH ** min(self.hops, _HOPS_COUNTED - 1)
+            self.hops += 1
 
     def slot(self) -> int:
         self.width += 1

@@ -15,11 +15,18 @@ from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import EMPTY, Array, hashed
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext
-from cluster_core.cypher.runtime.vectors import Coded, Numbers, Scalar, Vector
+from cluster_core.cypher.runtime.vectors import (
+    REPEATED_ROWS_MIN,
+    Coded,
+    Numbers,
+    Repeated,
+    Scalar,
+    Vector,
+)
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.values import INT_MIN
 
-__all__ = ["DenseIds", "Grouper"]
+__all__ = ["DenseIds", "Grouper", "repeats_in"]
 
 _DIRECT_SPAN_MIN: Final = 1 << 16
 _DIRECT_SPAN_PER_KEY: Final = 8
@@ -104,6 +111,17 @@ class DenseIds:
         return slots
 
 
+def repeats_in(vector: Vector) -> tuple[Array, Array] | None:
+    """Group identical values, if the vector's form tells them, as :meth:`DenseIds.assign` does."""
+    if len(vector) < REPEATED_ROWS_MIN:
+        return None
+    if type(vector) is Repeated:
+        return DenseIds().assign(vector.indexes)
+    if type(vector) is Numbers and vector.mask is None and vector.data.dtype.kind == "i":
+        return DenseIds().assign(vector.data)
+    return DenseIds().assign(vector.codes) if isinstance(vector, Coded) else None
+
+
 class _ColumnIds:
     """Ids for the values of one key column. It stays in numpy while the vectors have one type."""
 
@@ -128,6 +146,8 @@ class _ColumnIds:
                 await self._of_values(run, self._firsts.pop(0))
         if type(vector) is Scalar:
             keys = np.zeros(len(vector), np.int64)
+        elif type(vector) is Repeated:
+            keys = vector.indexes
         if keys is None:
             return await self._of_values(run, vector)
         local, distinct = DenseIds().assign(keys)

@@ -33,7 +33,13 @@ from cluster_core.cypher.runtime.context import (
     row_bytes,
 )
 from cluster_core.cypher.runtime.grouping import Grouper
-from cluster_core.cypher.runtime.vectors import Numbers, Objects, RelationshipLists, Scalar, Vector
+from cluster_core.cypher.runtime.vectors import (
+    Numbers,
+    RelationshipLists,
+    Scalar,
+    Vector,
+    objects_in,
+)
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum
 
@@ -135,12 +141,9 @@ class BlockingStage(Stage):
             await self.count(batch.rows())
             return
         for vector in map(batch.column, batch.slots):
-            if type(vector) is Scalar:
-                self.keep(self._size_of([vector.value]))
-                continue
             width = vector.numbers.shape[1] if type(vector) is RelationshipLists else 1
-            self.keep(_VECTOR_ROW_BYTES * width * len(vector))
-            for value in vector.items if type(vector) is Objects else ():
+            self.keep(0 if type(vector) is Scalar else _VECTOR_ROW_BYTES * width * len(vector))
+            for value in objects_in(vector):
                 self.keep(self._size_of([value]))
                 await self.run.spend(1)
 

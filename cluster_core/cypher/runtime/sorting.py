@@ -20,18 +20,17 @@ from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext
 from cluster_core.cypher.runtime.evaluators import Evaluator
-from cluster_core.cypher.runtime.grouping import DenseIds
+from cluster_core.cypher.runtime.grouping import repeats_in
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, BlockingStage
 from cluster_core.cypher.runtime.rows import Amount, bounds_of
 from cluster_core.cypher.runtime.vectors import (
-    Coded,
     Numbers,
-    Objects,
     Scalar,
     Strings,
     Vector,
     concatenated,
     narrowed,
+    objects_in,
 )
 
 __all__ = ["Sort"]
@@ -96,7 +95,7 @@ class Sort(BatchStage, BlockingStage):
         run = self.run
         for key in keys:
             self.keep((_TYPED_KEY_BYTES if type(key) is Numbers else _KEY_BYTES) * len(key))
-            for value in key.items if type(key) is Objects else ():
+            for value in objects_in(key):
                 if type(value) in BULKY:
                     self.keep(run.examine(value) * (1 if type(value) is str else 3))
                     await run.spend(0)
@@ -151,8 +150,12 @@ async def _order_arrays(run: ExecutionContext, key: Vector) -> list[Array]:
     """Return arrays, the most significant first, that sort as ``key`` does in ascending order."""
     if type(key) is Scalar:
         return []
-    if isinstance(key, Coded) and len(key) <= VECTOR_ROWS:
-        ids, distinct = DenseIds().assign(key.codes)
+    if (
+        type(key) is not Numbers
+        and len(key) <= VECTOR_ROWS
+        and (repeats := repeats_in(key)) is not None
+    ):
+        ids, distinct = repeats
         return [(await _ranks(run, key.take(distinct))).take(ids)]
     if type(typed := narrowed(key)) is not Numbers:
         return [await _ranks(run, key)]

@@ -15,6 +15,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.evaluators import BatchEvaluator, Evaluator, Plain
+from cluster_core.cypher.runtime.grouping import repeats_in
 from cluster_core.cypher.runtime.kernels import Kernel
 from cluster_core.cypher.runtime.vectors import (
     Entities,
@@ -24,6 +25,7 @@ from cluster_core.cypher.runtime.vectors import (
     Strings,
     Vector,
     concatenated,
+    narrowed,
     truths,
 )
 from cluster_core.cypher.sizes import weight
@@ -54,7 +56,10 @@ class SlotRead(BatchEvaluator):
 
 @dataclass(frozen=True, slots=True)
 class Operation(BatchEvaluator):
-    """Evaluates all operands, and applies a kernel or else the closure to them."""
+    """Evaluates all operands, and applies a kernel or else the closure to them.
+
+    The closure runs once for each distinct value if only one operand varies.
+    """
 
     operands: list[Evaluator]
     kernel: Kernel | None
@@ -71,7 +76,15 @@ class Operation(BatchEvaluator):
             is_text = any(type(it) in (Strings, Objects) for it in operands)
             await run.spend(2 + len(batch) // (_STRINGS_PER_WORK if is_text else _ROWS_PER_WORK))
             return result
-        rows = list(zip(*(it.values() for it in operands), strict=True)) or [()] * len(batch)
+        varying = [it for it in operands if type(it) is not Scalar]
+        if len(varying) == 1 and not self.is_random and (repeats := repeats_in(varying[0])):
+            ids, distinct = repeats
+            once = await self._by_value(run, [it.take(distinct) for it in operands], len(distinct))
+            return narrowed(once).take(ids)
+        return await self._by_value(run, operands, len(batch))
+
+    async def _by_value(self, run: ExecutionContext, operands: list[Vector], count: int) -> Vector:
+        rows = list(zip(*(it.values() for it in operands), strict=True)) or [()] * count
         return Objects(await self.by_value.column(run, rows))  # type: ignore[arg-type]
 
     async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:

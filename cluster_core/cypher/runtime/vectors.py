@@ -21,6 +21,7 @@ from cluster_core.cypher.operators import truth
 from cluster_core.cypher.values import Datum, Node, Relationship
 
 __all__ = [
+    "REPEATED_ROWS_MIN",
     "Coded",
     "Entities",
     "Nodes",
@@ -28,14 +29,19 @@ __all__ = [
     "Objects",
     "RelationshipLists",
     "Relationships",
+    "Repeated",
     "Scalar",
     "Strings",
     "Vector",
     "concatenated",
     "integers",
     "narrowed",
+    "objects_in",
     "truths",
 ]
+
+REPEATED_ROWS_MIN: Final = 64
+"""Fewer rows are not searched for repeated values."""
 
 _DTYPES: Final = {int: np.int64, float: np.float64, bool: np.bool_}
 
@@ -92,7 +98,9 @@ class Objects(Vector):
     def __len__(self) -> int:
         return len(self.items)
 
-    def take(self, indexes: Array) -> Objects:
+    def take(self, indexes: Array) -> Objects | Repeated:
+        if len(indexes) >= max(REPEATED_ROWS_MIN, 2 * len(self.items)):
+            return Repeated(self, indexes)
         return Objects(list(map(self.items.__getitem__, indexes.tolist())))
 
     def values(self) -> list[Datum]:
@@ -100,6 +108,28 @@ class Objects(Vector):
 
     def nulls(self) -> Array:
         return np.array([it is None for it in self.items], np.bool_)
+
+
+class Repeated(Vector):
+    """A few Python objects that many rows share, as after a join: ``base[indexes]``."""
+
+    __slots__ = ("base", "indexes")
+
+    def __init__(self, base: Objects, indexes: Array) -> None:
+        self.base: Final = base
+        self.indexes: Final = indexes
+
+    def __len__(self) -> int:
+        return len(self.indexes)
+
+    def take(self, indexes: Array) -> Objects | Repeated:
+        return self.base.take(self.indexes.take(indexes))
+
+    def values(self) -> list[Datum]:
+        return list(map(self.base.items.__getitem__, self.indexes.tolist()))
+
+    def nulls(self) -> Array:
+        return self.base.nulls().take(self.indexes)
 
 
 class Numbers(Vector):
@@ -269,11 +299,21 @@ def narrowed(vector: Vector) -> Vector:
     """Return :class:`Numbers` instead if all values are numbers or booleans of one type."""
     if type(vector) is Scalar and (dtype := _DTYPES.get(type(vector.value))):
         return Numbers(np.full(vector.length, vector.value, dtype))
+    if type(vector) is Repeated and type(base := narrowed(vector.base)) is Numbers:
+        return base.take(vector.indexes)
     if type(vector) is Objects:
         kinds = set(map(type, vector.items))
         if len(kinds) == 1 and (dtype := _DTYPES.get(kinds.pop())):
             return Numbers(np.array(vector.items, dtype))
     return vector
+
+
+def objects_in(vector: Vector) -> list[Datum]:
+    """Return the Python objects that ``vector`` keeps alive."""
+    if type(vector) is Scalar:
+        return [vector.value]
+    base = vector.base if type(vector) is Repeated else vector
+    return base.items if type(base) is Objects else []
 
 
 def integers(vector: Vector) -> Array:
@@ -285,6 +325,7 @@ def integers(vector: Vector) -> Array:
 
 def truths(vector: Vector) -> tuple[Array, Array | None]:
     """Return masks of the true and the null values. Raises a type error for a non-boolean."""
+    vector = narrowed(vector) if type(vector) is Repeated else vector
     if type(vector) is Numbers and vector.data.dtype == np.bool_:
         return (vector.data if vector.mask is None else vector.data & ~vector.mask), vector.mask
     if type(vector) is Scalar:

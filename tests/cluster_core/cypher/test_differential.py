@@ -16,6 +16,7 @@ from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements import store
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime import grouping, vectors
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.cluster_core.cypher.brute_force import (
     LABELS,
@@ -118,6 +119,8 @@ async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch)
         monkeypatch.setattr(Generation, "shrink", lambda self, _: shrink(self, 0))
         monkeypatch.setattr(builder, "_batch_rows", lambda _: 3)
         monkeypatch.setattr(builder, "TAIL_ROWS_MIN", 40)
+        for module in (vectors, grouping):
+            monkeypatch.setattr(module, "REPEATED_ROWS_MIN", 2)
     random = Random(f"{seed} {mode}")
     storage = StorageConfig(column_cache_bytes_max=0 if mode == "store" else 1 << 30)
     async with single_node(ClusterConfig(partition_count=3, storage=storage)) as node:
