@@ -15,6 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 FAST_TESTS := $(addprefix tests/cluster_core/,common cypher graph raft replication storage topology txn)
 
+CACHE ?= on
 SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
@@ -34,7 +35,7 @@ help:
 	@echo "make sim-ci           simulate fresh seeds for a minute, and all regression seeds"
 	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
-	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match"
+	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
@@ -118,7 +119,7 @@ fuzz: $(READY)
 	  $(BIN)/python -m pytest -q -s --timeout 0 tests/fuzz
 
 tck: $(READY)
-	@$(BIN)/python -m tests.tck "$(or $(TCK),$(error set TCK to the folder of the openCypher TCK))" '$(value ONLY)'
+	@$(BIN)/python -m tests.tck "$(or $(TCK),$(error set TCK to the folder of the openCypher TCK))" '$(value ONLY)' --cache $(CACHE)
 
 soak: $(READY)
 	KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process

@@ -54,6 +54,7 @@ nav:
       - internals/transactions.md
       - internals/reads.md
       - internals/query-engine.md
+      - internals/column-cache.md
       - internals/membership.md
       - internals/jobs.md
       - internals/formats.md

@@ -103,7 +103,8 @@ class PairIndex:
 
 
 def _repeats(numbers: Array) -> int:
-    return int(np.count_nonzero(numbers[1:_FILTERED_MIN] == numbers[: _FILTERED_MIN - 1]))
+    sample = numbers[:_FILTERED_MIN]
+    return int(np.count_nonzero(sample[1:] == sample[:-1]))
 
 
 def _filter_places(repeating: Array, other: Array, size: int) -> Array:

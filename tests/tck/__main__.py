@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import logging
 import random
 import sys
 import traceback
@@ -19,7 +20,7 @@ from typing import Final
 from unittest.mock import patch
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.cypher import engine
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import SimLoop
@@ -29,21 +30,24 @@ from tests.tck.trial import Trial
 __all__ = ["main"]
 
 FAILING: Final = Path(__file__).with_name("failing.txt")
-CONFIG: Final = ClusterConfig(partition_count=4)
+CACHE_BYTES: Final = {"on": 1 << 30, "off": 0, "evicting": 1_500}
+"""The last holds the tables of a small graph, and little that is derived from them."""
 
 
-async def _started() -> KotobaCluster:
+async def _started(config: ClusterConfig) -> KotobaCluster:
     clock = SimClock(asyncio.get_running_loop())
-    node = KotobaCluster("node1", CONFIG, clock=clock, random=random.Random(0))
+    node = KotobaCluster("node1", config, clock=clock, random=random.Random(0))
     await node.start("node1:1")
     await node.ready()
     return node
 
 
-async def _failures(folder: Path, scenarios: list[Scenario]) -> dict[str, str]:
+async def _failures(
+    folder: Path, scenarios: list[Scenario], config: ClusterConfig
+) -> dict[str, str]:
     """Run the scenarios and return the reason for each failure, by name."""
     failures = {}
-    node = await _started()
+    node = await _started(config)
     for scenario in scenarios:
         trial = Trial(node, folder)
         try:
@@ -53,7 +57,7 @@ async def _failures(folder: Path, scenarios: list[Scenario]) -> dict[str, str]:
             failures[scenario.name] = str(error) if is_told else traceback.format_exc(limit=-2)
         if not trial.left_empty:
             await node.stop()
-            node = await _started()
+            node = await _started(config)
     await node.stop()
     return failures
 
@@ -71,13 +75,17 @@ def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser("python -m tests.tck", description=__doc__)
     parser.add_argument("folder", type=Path, help="has features/ and graphs/")
     parser.add_argument("only", nargs="?", default="", help="like clauses/set, or 'Match1:7$'")
+    parser.add_argument("--cache", choices=CACHE_BYTES, default="on", help="the column cache")
     asked = parser.parse_args(arguments)
+    logging.getLogger("kotoba.columns").setLevel(logging.ERROR)  # a small cache warns
+    storage = StorageConfig(column_cache_bytes_max=CACHE_BYTES[asked.cache])
+    config = ClusterConfig(partition_count=4, storage=storage)
     scenarios = list(scenarios_in(asked.folder, asked.only))
     if not scenarios:
         parser.error(f"there is no such scenario in {asked.folder / 'features'}")
     no_thread = patch.object(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
     with no_thread, asyncio.Runner(loop_factory=SimLoop) as runner:
-        failures = runner.run(_failures(asked.folder, scenarios))
+        failures = runner.run(_failures(asked.folder, scenarios, config))
     known = {line.partition("#")[0].strip() for line in FAILING.read_text().splitlines()}
     surprises = [one for one in scenarios if (one.name in failures) != (one.name in known)]
     for one in surprises:

@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from cluster_core.columns import builder
+from cluster_core.columns import adjacency, builder
 from cluster_core.columns.generation import Generation
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements import store
@@ -119,6 +119,7 @@ async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch)
         monkeypatch.setattr(Generation, "shrink", lambda self, _: shrink(self, 0))
         monkeypatch.setattr(builder, "_batch_rows", lambda _: 3)
         monkeypatch.setattr(builder, "TAIL_ROWS_MIN", 40)
+        monkeypatch.setattr(adjacency, "_FILTERED_MIN", 1)
         for module in (vectors, grouping):
             monkeypatch.setattr(module, "REPEATED_ROWS_MIN", 2)
     random = Random(f"{seed} {mode}")

@@ -1,0 +1,74 @@
+"""Tests that each array kernel gives exactly the result of the scalar operator, or declines."""
+
+from __future__ import annotations
+
+import math
+from itertools import product
+
+import numpy as np
+import pytest
+
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.runtime import closures, kernels
+from cluster_core.cypher.runtime.grouping import DenseIds
+from cluster_core.cypher.runtime.vectors import Numbers, Scalar
+from cluster_core.graph.values import INT_MAX, INT_MIN
+
+BIG = 1 << 53
+VALUES = [
+    *(0, 1, -1, 7, -7, 2, -2, BIG, BIG + 1, -BIG - 1, 1 << 32, 1 << 62, INT_MAX, INT_MIN),
+    *(0.0, -0.0, 1.0, -0.5, 2.5, -7.5, float(BIG), 2.0**63, 1e308, math.inf, -math.inf, math.nan),
+    *(True, False),
+]
+
+
+def with_a_null(value):
+    return Numbers(np.array([value, value]), np.array([False, True]))
+
+
+def require_same(vector, scalar, *arguments):
+    """Return True if the kernel has computed the result."""
+    if vector is None:
+        return False
+    try:
+        expected = scalar(*arguments)
+    except CypherError as error:
+        pytest.fail(f"{arguments} gave {vector.values()} instead of {error}")
+    assert repr(vector.values()) == repr([expected, None]), arguments
+    return True
+
+
+@pytest.mark.parametrize("symbol", ["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%"])
+def test_a_binary_kernel_is_exact_or_declines(symbol):
+    kernel, scalar, computed = kernels.BINARY[symbol], closures._BINARY[symbol], 0
+    for left, right in product(VALUES, repeat=2):
+        forms = [(with_a_null(left), Scalar(right, 2)), (Scalar(left, 2), with_a_null(right))]
+        for operands in (*forms, (with_a_null(left), with_a_null(right))):
+            computed += require_same(kernel(*operands), scalar, left, right)
+    assert computed > len(VALUES) ** 2
+
+
+@pytest.mark.parametrize("name", ["-", "abs", "sqrt", "floor", "ceil", "tofloat", "tointeger"])
+def test_a_unary_kernel_is_exact_or_declines(name):
+    kernel = (kernels.UNARY | kernels.FUNCTIONS)[name]
+    scalar = FUNCTIONS[name].call if name in FUNCTIONS else closures._UNARY[name]
+    assert sum(require_same(kernel(with_a_null(it)), scalar, it) for it in VALUES) > 10
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_dense_ids_number_keys_by_first_occurrence(seed):
+    """The ranges grow from batch to batch, so the table moves, starts to hash, and is resized."""
+    random, table, known = np.random.default_rng(seed), DenseIds(), {}
+    low = (0, INT_MIN, INT_MAX - (1 << 62), -500)[seed % 4]
+    for span in (5, 300, 300, 40_000, 1 << 20, 50, 1 << 62, 300):
+        keys = low + random.integers(0, span, random.integers(1, 3_000))
+        before = len(known)
+        expected = [known.setdefault(key, len(known)) for key in keys.tolist()]
+        ids, firsts = table.assign(keys)
+        assert ids.tolist() == expected
+        assert ids[firsts].tolist() == list(range(before, len(known)))
+        assert (
+            firsts.tolist()
+            == np.unique(ids, return_index=True)[1][np.unique(ids) >= before].tolist()
+        )
