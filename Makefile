@@ -20,7 +20,7 @@ SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph bench-cypher clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
@@ -39,6 +39,7 @@ help:
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
+	@echo "make bench-cypher     measure Cypher reads, beside Ladybug and ArcadeDB if they are installed"
 	@echo "make clients          regenerate the OpenAPI document and the Python and TypeScript clients"
 	@echo "make dashboard        rebuild the dashboard"
 	@echo "make docs             build the manual as a site with search, in site/"
@@ -129,6 +130,9 @@ bench: $(READY)
 
 bench-graph: $(READY)
 	@$(BIN)/python -m benchmarks.graph
+
+bench-cypher: $(READY)
+	@$(BIN)/python -m benchmarks.cypher
 
 clients: $(CLIENTS_READY)
 	@$(BIN)/python -m kotoba_server.gateway.openapi_export

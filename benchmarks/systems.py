@@ -19,7 +19,16 @@ from kotoba_client import Client, CreateNode, ProblemError
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports
 
-__all__ = ["DYING_WITH_US", "READ_NAMES", "Etcd", "Kotoba", "Loaded", "System", "etcd_version"]
+__all__ = [
+    "DYING_WITH_US",
+    "READ_NAMES",
+    "Etcd",
+    "Kotoba",
+    "Loaded",
+    "System",
+    "etcd_version",
+    "wait_balanced",
+]
 
 READ_NAMES: Final = 5_000
 """How many entities the reads are spread over."""
@@ -153,14 +162,18 @@ class Kotoba:
         return Client(url or self._cluster.urls[0], tls=self._cluster.tls or None)
 
     def _wait_settled(self) -> None:
-        """Wait up to ten seconds for leaders to be balanced across the servers."""
-        deadline = time.monotonic() + 10.0
         with self._client() as db:
-            while time.monotonic() < deadline:
-                leads = sorted(member.leads for member in db.status().membership.nodes)
-                if leads[0] and leads[-1] <= 2 * leads[0]:
-                    return
-                time.sleep(0.1)
+            wait_balanced(db)
+
+
+def wait_balanced(db: Client) -> None:
+    """Wait up to ten seconds for leaders to be balanced across the servers."""
+    deadline = time.monotonic() + 10.0
+    while time.monotonic() < deadline:
+        leads = sorted(member.leads for member in db.status().membership.nodes)
+        if leads[0] and leads[-1] <= 2 * leads[0]:
+            return
+        time.sleep(0.1)
 
 
 def etcd_version() -> str | None:

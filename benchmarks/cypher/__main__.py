@@ -1,0 +1,50 @@
+"""Command line of the Cypher benchmark: ``make bench-cypher``."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from benchmarks.command import say, start
+from benchmarks.cypher.peers import installed_peers
+from benchmarks.cypher.report import report
+from benchmarks.cypher.run import Plan, run
+from benchmarks.cypher.statements import STATEMENTS
+
+
+def main(
+    *,
+    scale: Annotated[
+        float, typer.Option(min=0, help="1 is 200,000 nodes and a million relationships.")
+    ] = 1.0,
+    seconds: Annotated[float, typer.Option(min=0, help="For each statement and database.")] = 2.0,
+    dirty: Annotated[bool, typer.Option(help="Commit a write before each read.")] = False,
+    writes_per_s: Annotated[int, typer.Option(min=0, help="Write in the background.")] = 0,
+    servers: Annotated[int, typer.Option(min=3, help="Servers for the three replicas.")] = 3,
+    cache_bytes: Annotated[
+        int | None, typer.Option(min=0, help="Each server's --column-cache-bytes-max.")
+    ] = None,
+    only: Annotated[str, typer.Option(help="Comma-separated classes or statement names.")] = "",
+    peers: Annotated[bool, typer.Option(help="Measure the peers that are installed.")] = True,
+    keep: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", help="Keep the data, and load it only once.")
+    ] = None,
+) -> None:
+    """Time Cypher statements in a local cluster, and in Ladybug and ArcadeDB if installed."""
+    wanted = {name.strip() for name in only.split(",")} - {""}
+    if unknown := wanted - {name for one in STATEMENTS for name in (one.kind, one.name)}:
+        raise typer.BadParameter(f"no class or statement is named {min(unknown)!r}")
+    chosen = [one for one in STATEMENTS if not wanted or wanted & {one.kind, one.name}]
+    plan = Plan(scale, seconds, dirty, writes_per_s, servers, cache_bytes, chosen)
+    with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as temporary:
+        results = run(plan, keep or Path(temporary), installed_peers() if peers else {}, say)
+    print(*report(results), sep="\n")
+    if not results.is_correct:
+        raise typer.Exit(1)
+
+
+if __name__ == "__main__":
+    start(main)

@@ -1,0 +1,157 @@
+"""Kotoba under test: a local cluster with three replicas, and strong reads over HTTP."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from itertools import chain
+from pathlib import Path
+from threading import Event
+from typing import Final
+
+from benchmarks.cypher.database import TIMEOUT_MS, Http, Refused, Rows
+from benchmarks.cypher.shop import Table, write_csv
+from benchmarks.cypher.statements import WRITE
+from benchmarks.systems import wait_balanced
+from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
+
+__all__ = ["Kotoba"]
+
+_WAIT_S: Final = 600.0
+_POLL_S: Final = 0.1
+_WRITERS: Final = 16
+_TYPES: Final = {int: "int", float: "float", str: "string"}
+
+
+class Kotoba:
+    """Statements go to the first server. ``cache_bytes`` is each server's column cache budget."""
+
+    def __init__(self, folder: Path, servers: int, cache_bytes: int | None) -> None:
+        options = {} if cache_bytes is None else {"column_cache_bytes_max": cache_bytes}
+        self._cluster = LocalCluster(servers, folder=folder, options=options)
+        self._servers = [Http(node.address) for node in self._cluster.nodes.values()]
+        self._has_cache = cache_bytes != 0
+
+    def load(self, tables: Sequence[Table]) -> None:
+        self._cluster.start()
+        self._cluster.wait_ready(_WAIT_S)
+        command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
+        command += ["--url", self._cluster.urls[0], "import", "--initial"]
+        for table in tables:
+            file = write_csv(self._cluster.folder / f"{table.name}.csv", _import_rows(table))
+            command += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
+        subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
+        self.execute("CREATE CONSTRAINT FOR (c:Customer) REQUIRE c.id IS UNIQUE", {})
+        for _ in _polls("the uniqueness constraint"):
+            if self.execute("SHOW INDEXES YIELD state", {}) == [["ONLINE"]]:
+                return
+
+    def restart(self) -> float | None:
+        """Restart all servers; return the seconds until all have built their cache, if they do."""
+        self._cluster.stop()
+        began = time.monotonic()
+        self._cluster.start()
+        self._cluster.wait_ready(_WAIT_S)
+        is_built = self._has_cache and all(map(_wait_for_cache, self._servers))
+        seconds = time.monotonic() - began
+        with Client(self._cluster.urls[0]) as client:
+            wait_balanced(client)
+        return seconds if is_built else None
+
+    def execute(self, text: str, parameters: Mapping[str, int]) -> Rows:
+        return _execute(self._servers[0], text, parameters)
+
+    def write(self) -> None:
+        """Commit one write, so that the next read needs a new snapshot."""
+        _write(self._servers[0], customer=0)
+
+    @contextmanager
+    def writing(self, per_s: int, customers: int) -> Iterator[list[bool]]:
+        """Write through all servers in the background. Yields whether each write succeeded."""
+        addresses = [node.address for node in self._cluster.nodes.values()]
+        outcomes: list[bool] = []
+        stopped, began = Event(), time.monotonic()
+
+        def write(writer: int) -> None:
+            own = range(1 + writer, customers, _WRITERS)  # disjoint, so writers never conflict
+            with closing(Http(addresses[writer % len(addresses)])) as server:
+                turn = 0
+                while not stopped.wait(
+                    began + (turn * _WRITERS + writer) / per_s - time.monotonic()
+                ):
+                    try:
+                        _write(server, own[turn % len(own)])
+                        outcomes.append(True)
+                    except Refused:
+                        outcomes.append(False)
+                    turn += 1
+
+        with ThreadPoolExecutor(_WRITERS) as pool:
+            writers = [pool.submit(write, n) for n in range(_WRITERS if per_s else 0)]
+            try:
+                yield outcomes
+            finally:
+                stopped.set()
+        for writer in writers:
+            writer.result()
+
+    def cache_metrics(self) -> dict[str, float]:
+        """Return the first server's ``kotoba_column_cache_*`` metrics, without that prefix."""
+        return _cache_metrics(self._servers[0])
+
+    def close(self) -> None:
+        for server in self._servers:
+            server.close()
+        self._cluster.close()
+
+
+def _import_rows(table: Table) -> Iterator[Sequence[object]]:
+    header = [f"{name}:{_TYPES[kind]}" for name, kind in table.properties.items()]
+    if table.ends:
+        source, target = table.ends
+        return chain([[f":START_ID({source})", f":END_ID({target})", *header]], table.rows)
+    return chain([[f":ID({table.name})", *header]], ((row[0], *row) for row in table.rows))
+
+
+def _execute(server: Http, text: str, parameters: Mapping[str, int]) -> Rows:
+    request = {"statement": text, "parameters": parameters, "timeout_ms": TIMEOUT_MS}
+    response = server.post("/v1/cypher", request)
+    if response["truncated"]:
+        raise Refused(f"the result was truncated by the bound {response['bound']}")
+    rows: Rows = response["rows"]
+    return rows
+
+
+def _write(server: Http, customer: int) -> None:
+    _execute(server, WRITE, {"customer": customer, "now": time.time_ns() // 1_000})
+
+
+def _cache_metrics(server: Http) -> dict[str, float]:
+    text = server.request("GET", "/metrics").decode()
+    found = re.findall(r"(?m)^kotoba_column_cache_(\w+) (\S+)", text)
+    return {name: float(value) for name, value in found}
+
+
+def _wait_for_cache(server: Http) -> bool:
+    """Return True once the cache is built, or False if the graph does not fit."""
+    for _ in _polls("the column cache"):
+        metrics = _cache_metrics(server)
+        if metrics["builds_total"] or metrics["too_small"]:
+            break
+        with suppress(Refused):  # A small graph is cached only when a statement needs it.
+            _execute(server, "MATCH (k:Category) RETURN max(k.id)", {})
+    return not metrics["too_small"]
+
+
+def _polls(subject: str) -> Iterator[None]:
+    deadline = time.monotonic() + _WAIT_S
+    while time.monotonic() < deadline:
+        yield
+        time.sleep(_POLL_S)
+    raise TimeoutError(f"{subject} was not built within {_WAIT_S:.0f} s")

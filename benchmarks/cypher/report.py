@@ -1,0 +1,71 @@
+"""The Cypher benchmark's results as Markdown."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from statistics import geometric_mean, median
+
+from benchmarks.cypher.run import OURS, Results, Series
+
+__all__ = ["report"]
+
+
+def report(results: Results) -> Iterator[str]:
+    """Yield the lines: median times, ratios by class, the cache, and what went wrong."""
+    names = list(next(iter(results.series.values())))
+    yield from _head("class", "statement", *(f"{name}, ms" for name in names))
+    for statement, row in results.series.items():
+        times = ("failed" if one.error else f"{median(one.times_ms):,.2f}" for one in row.values())
+        yield _row(statement.kind, statement.name, *times)
+    if peers := names[1:]:
+        yield "\nKotoba's time over the peer's, as the geometric mean of a class:\n"
+        yield from _head("class", *peers)
+        for kind in dict.fromkeys(statement.kind for statement in results.series):
+            rows = [row for statement, row in results.series.items() if statement.kind == kind]
+            yield _row(kind, *(_ratio(rows, peer) for peer in peers))
+    yield ""
+    yield from _notes(results, peers)
+
+
+def _ratio(rows: Sequence[dict[str, Series]], peer: str) -> str:
+    ratios = [
+        median(row[OURS].times_ms) / median(row[peer].times_ms)
+        for row in rows
+        if not (row[OURS].error or row[peer].error)
+    ]
+    mean = f"{geometric_mean(ratios):.2f}" if ratios else "none"
+    return mean if len(ratios) == len(rows) else f"{mean} ({len(ratios)} of {len(rows)})"
+
+
+def _notes(results: Results, peers: Sequence[str]) -> Iterator[str]:
+    cache = results.cache
+    if results.build_s is None:
+        yield f"Column cache: {'too small for the graph' if cache['too_small'] else 'off'}."
+    else:
+        yield (
+            f"Column cache: {cache['bytes'] / (1 << 20):,.1f} MiB, built {results.build_s:.1f} s "
+            f"after a restart; hits {cache['hits_total']:,.0f}, "
+            f"misses {cache['misses_total']:,.0f}, builds {cache['builds_total']:,.0f}."
+        )
+    if writes := results.writes:
+        rate = sum(writes) / results.writing_s
+        yield f"Background writes: {rate:,.0f} a second; {writes.count(False):,} failed."
+    problems = [
+        f"{statement.name}, {name}: {one.error or 'THE ANSWER DIFFERS'}"
+        for statement, row in results.series.items()
+        for name, one in row.items()
+        if one.error or one.differs
+    ]
+    yield from problems
+    if not peers:
+        yield "No answers were compared. For peers: pip install ladybug arcadedb-embedded"
+    elif not problems:
+        yield "The answers are equal."
+
+
+def _head(*titles: str) -> list[str]:
+    return [_row(*titles), _row(*["---"] * len(titles))]
+
+
+def _row(*cells: str) -> str:
+    return f"| {' | '.join(cells)} |"
