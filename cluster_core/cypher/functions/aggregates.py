@@ -6,12 +6,13 @@ import math
 import operator
 from collections.abc import Callable
 from functools import partial
+from itertools import filterfalse
 from typing import Any, Final
 
 from cluster_core.cypher.arithmetic import add, divide, integer
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.functions.signatures import Aggregate
+from cluster_core.cypher.functions.signatures import Accumulator, Aggregate
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.graph.temporal import Duration
@@ -25,7 +26,7 @@ def _number(value: Datum) -> float:
     return value
 
 
-class _Count:
+class _Count(Accumulator):
     __slots__ = ("_count",)
 
     def __init__(self) -> None:
@@ -39,7 +40,7 @@ class _Count:
         return self._count
 
 
-class _Sum:
+class _Sum(Accumulator):
     """Sums numbers or durations. Only the total must fit 64 bits, since row order is arbitrary."""
 
     __slots__ = ("_count", "_total")
@@ -77,7 +78,7 @@ class _Mean(_Sum):
         return self._total / self._count if self._count else None
 
 
-class _Extreme:
+class _Extreme(Accumulator):
     __slots__ = ("_beats", "_key", "_value")
 
     def __init__(self, beats: Callable[[Any, Any], bool]) -> None:
@@ -91,11 +92,16 @@ class _Extreme:
             if self._value is None or self._beats(key, self._key):
                 self._key, self._value = key, value
 
+    def add_all(self, values: list[Datum], /, *_: Datum) -> None:
+        if type(values[0]) is str:
+            values = [(min if self._beats is operator.lt else max)(values)]
+        super().add_all(values)
+
     def result(self) -> Datum:
         return self._value
 
 
-class _Collect:
+class _Collect(Accumulator):
     __slots__ = ("_items", "_nests", "_weight")
 
     def __init__(self) -> None:
@@ -110,11 +116,16 @@ class _Collect:
             self._items.append(value)
             self._nests |= type(value) is list or type(value) is dict
 
+    def add_all(self, values: list[Datum], /, *_: Datum) -> None:
+        self._weight += weight(values) - ITEM_BYTES
+        require_room(self._weight)
+        self._items += values
+
     def result(self) -> list[Datum]:
         return bounded(self._items) if self._nests else self._items  # adds a nesting level
 
 
-class _Deviation:
+class _Deviation(Accumulator):
     """Standard deviation by Welford's method, which is numerically stable for large means."""
 
     __slots__ = ("_count", "_lost_degrees", "_mean", "_squares")
@@ -130,13 +141,22 @@ class _Deviation:
             self._mean += distance / self._count
             self._squares += distance * (value - self._mean)
 
+    def add_all(self, values: list[Datum], /, *_: Datum) -> None:
+        """Merge the mean and the squared distances of ``values`` (Chan et al., 1979)."""
+        _number(values[0])
+        count, total = len(values), self._count + len(values)
+        mean = sum(values) / count
+        spread, distance = math.dist(values, [mean] * count), mean - self._mean
+        self._squares += spread * spread + distance * distance * self._count * count / total
+        self._count, self._mean = total, self._mean + distance * count / total
+
     def result(self) -> float:
         if self._count < 2:
             return 0.0
         return math.sqrt(abs(self._squares) / (self._count - self._lost_degrees))
 
 
-class _Percentile:
+class _Percentile(Accumulator):
     __slots__ = ("_numbers", "_pick", "_share")
 
     def __init__(self, pick: Callable[[list[float], float], float]) -> None:
@@ -153,8 +173,12 @@ class _Percentile:
         self._numbers.append(_number(value))
         require_room(ITEM_BYTES * len(self._numbers))
 
+    def add_all(self, values: list[Datum], /, *others: Datum) -> None:
+        self._numbers += values[:-1]
+        self.add(values[-1], *others)
+
     def result(self) -> float | None:
-        ordered = sorted(each for each in self._numbers if not math.isnan(each))
+        ordered = sorted(filterfalse(math.isnan, self._numbers))
         ordered += [math.nan] * (len(self._numbers) - len(ordered))
         return self._pick(ordered, self._share) if ordered else None
 

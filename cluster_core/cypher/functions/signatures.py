@@ -94,9 +94,16 @@ class Function(Signature):
 class Accumulator(Protocol):
     """The state of one aggregate for one group."""
 
+    __slots__ = ()
+
     def add(self, value: Datum, /, *others: Datum) -> None:
         """Add the arguments of one row. The row is ignored if ``value`` is null."""
         ...
+
+    def add_all(self, values: list[Datum], /, *others: Datum) -> None:
+        """Add rows whose values have one type, and are not null, lists or maps."""
+        for value in values:
+            self.add(value, *others)
 
     def result(self) -> Datum: ...
 

@@ -140,7 +140,7 @@ def _kernel_of(expression: Expression) -> kernels.Kernel | None:
             return kernels.BINARY.get(operator)
         case expressions.Unary(operator):
             return kernels.UNARY.get(operator)
-        case expressions.Call(name, [_]):
+        case expressions.Call(name):
             return kernels.FUNCTIONS.get(name)
     return None
 

@@ -461,8 +461,8 @@ class _CachedGraphPlanner(_GraphPlanner):
 
     def _search(self, find: Find) -> partial[Any]:
         if find.how == "seek":
-            arguments = super()._search(find).args
-            return partial(CachedSeek, *arguments, store_rows_max=self._store_rows_max(find))
+            arguments = (*super()._search(find).args, self._store_rows_max(find))
+            return partial(CachedSeek, *arguments)
         index = self._index_of(find)
         row_by_row = index is not None and any(
             it.needs and it.property in index.properties for it in find.compared

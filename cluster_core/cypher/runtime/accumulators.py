@@ -10,6 +10,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Callable
+from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
@@ -18,13 +19,23 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Aggregate
-from cluster_core.cypher.runtime.context import BULKY, PAUSE_AFTER, ExecutionContext
+from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext
 from cluster_core.cypher.runtime.kernels import EXACT_MAX, magnitude
-from cluster_core.cypher.runtime.vectors import Numbers, Objects, Vector, integers, narrowed
+from cluster_core.cypher.runtime.vectors import (
+    Coded,
+    Numbers,
+    Objects,
+    Scalar,
+    Vector,
+    integers,
+    narrowed,
+)
+from cluster_core.cypher.values import Datum
 from cluster_core.graph.values import INT_MAX
 
 __all__ = ["Counts", "IdSets", "State", "state_of"]
 
+RUN_ROWS_MIN: Final = 64
 _ACCUMULATOR_BYTES: Final = 300
 _MEMBER_BYTES: Final = 100
 _ARRAY_BYTES: Final = 32
@@ -121,6 +132,36 @@ class _Accumulators(State):
         return self._function.start()
 
     async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        first, *others = arguments
+        is_simple = isinstance(first, Numbers | Coded) and all(type(it) is Scalar for it in others)
+        try:
+            if is_simple and len(groups) >= RUN_ROWS_MIN:
+                await self._add_runs(
+                    groups, first, [it.value for it in others if type(it) is Scalar]
+                )
+            else:
+                await self._add_each(groups, arguments)
+        except CypherError as error:
+            raise error.at(self._start) from None
+
+    async def _add_runs(self, groups: Array, vector: Vector, others: list[Datum]) -> None:
+        """Sort the rows by group, and give each accumulator its values in long runs."""
+        order = groups.argsort(kind="stable")
+        if (nulls := vector.nulls()) is not None:
+            order = order[~nulls.take(order)]
+        for begin in range(0, len(order), BATCH):
+            some = order[begin : begin + BATCH]
+            owners, values = groups.take(some), vector.take(some).values()
+            if self._function.holds_values:
+                self._keep(self._run.held(values))
+            starts = np.diff(owners, prepend=-1).nonzero()[0].tolist()
+            for group, (start, end) in zip(
+                owners[starts].tolist(), pairwise([*starts, None]), strict=True
+            ):
+                self._each[group].add_all(values[start:end], *others)
+            await self._run.spend(20 + len(some) // 4 + 4 * len(starts))
+
+    async def _add_each(self, groups: Array, arguments: list[Vector]) -> None:
         run, function, each = self._run, self._function, self._each
         columns = zip(*(it.values() for it in arguments), strict=True)
         for group, values in zip(groups.tolist(), columns, strict=True):
@@ -133,10 +174,7 @@ class _Accumulators(State):
                 (run.examine if function.by_item else run.handle)(value)
             if function.holds_values:
                 self._keep(run.held(value))
-            try:
-                each[group].add(*values)
-            except CypherError as error:
-                raise error.at(self._start) from None
+            each[group].add(*values)
 
     async def results(self, count: int) -> Vector:
         results, empty = [], self._function.start()

@@ -16,6 +16,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.cypher import functions
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import (
     Coded,
     Nodes,
@@ -23,12 +26,14 @@ from cluster_core.cypher.runtime.vectors import (
     Objects,
     RelationshipLists,
     Relationships,
+    Repeated,
     Scalar,
     Strings,
     Vector,
     narrowed,
 )
 from cluster_core.cypher.values import Node
+from cluster_core.graph.temporal import Date, DateTime, LocalDateTime
 from cluster_core.graph.values import INT_MAX
 
 __all__ = ["BINARY", "EXACT_MAX", "FUNCTIONS", "UNARY", "Kernel", "magnitude"]
@@ -39,6 +44,7 @@ EXACT_MAX: Final = 1 << 53
 """Integers up to this magnitude convert to floats exactly."""
 
 _KINDS: Final = {int: "i", float: "f", bool: "b"}
+_INSTANTS: Final = (Date, DateTime, LocalDateTime)
 
 
 class _Operand(NamedTuple):
@@ -77,13 +83,30 @@ def _compare(holds: Callable[[Any, Any], Any], left: Vector, right: Vector) -> V
         return _compare_coded(holds, left, right)
     one, other = _operand(left), _operand(right)
     if one is None or other is None:
-        return None
+        return _compare_instants(holds, left, right)
     if one.kind != other.kind:
         if "b" in (one.kind, other.kind):
             return None
         if magnitude((one if one.kind == "i" else other).data) > EXACT_MAX:
             return None
     return Numbers(holds(one.data, other.data), _either(one.nulls, other.nulls))
+
+
+def _compare_instants(
+    holds: Callable[[Any, Any], Any], left: Vector, right: Vector
+) -> Vector | None:
+    """Order dates or times against one constant of the same type, on either side."""
+    values, constant = (left, right) if type(right) is Scalar else (right, left)
+    if type(constant) is not Scalar or holds in (operator.eq, operator.ne):
+        return None
+    if (kind := type(constant.value)) not in _INSTANTS or set(
+        map(type, items := values.values())
+    ) != {kind}:
+        return None
+    sides = map(kind.order, items), repeat(constant.value.order())
+    return Numbers(
+        np.frombuffer(bytes(map(holds, *sides[:: 1 if values is left else -1])), np.bool_)
+    )
 
 
 def _compare_coded(holds: Callable[[Any, Any], Any], left: Vector, right: Vector) -> Vector | None:
@@ -180,14 +203,14 @@ def _quotient(one: Any, other: Any) -> Array | None:
 
 
 def _numeric(
-    integral: Callable[[Array], Array] | None, real: Callable[[Array], Array] | None, vector: Vector
+    integral: Callable[[Array], Array] | None, real: Callable[[Array], Array], vector: Vector
 ) -> Vector | None:
     """Apply a function of one number. Without ``integral``, integers are converted to floats."""
     if (one := _operand(vector)) is None or one.kind == "b":
         return None
     if one.kind == "i" and integral is not None:
         return Numbers(integral(one.data), one.nulls) if magnitude(one.data) <= INT_MAX else None
-    if real is None or (one.kind == "i" and magnitude(one.data) > EXACT_MAX):
+    if one.kind == "i" and magnitude(one.data) > EXACT_MAX:
         return None
     with np.errstate(all="ignore"):
         return Numbers(real(one.data.astype(np.float64)), one.nulls)
@@ -218,9 +241,44 @@ def _size(vector: Vector) -> Vector | None:
 def _labels(vector: Vector) -> Vector | None:
     if type(vector) is not Nodes:
         return None
-    kinds = vector.table.kind.take(vector.rows()).tolist()
-    lists = {kind: list(vector.table.kinds.names[kind]) if kind else None for kind in set(kinds)}
-    return Objects(list(map(lists.__getitem__, kinds)))
+    kinds = vector.table.kind.take(vector.rows()).astype(np.int64)
+    ids, distinct = DenseIds().assign(kinds)
+    names = vector.table.kinds.names
+    return Repeated(
+        Objects([list(names[it]) if it else None for it in kinds[distinct].tolist()]), ids
+    )
+
+
+def _text(name: str, vector: Vector, *others: Vector) -> Vector | None:
+    """Apply a function whose results are about as long as its input, to each distinct string."""
+    constants = [repeat(it.value) for it in others if type(it) is Scalar]
+    if type(vector) is not Strings or len(constants) < len(others):
+        return None
+    ids, distinct = DenseIds().assign(vector.codes)
+    try:
+        texts = list(
+            map(functions.FUNCTIONS[name].call, vector.take(distinct).values(), *constants)
+        )
+    except CypherError:
+        return None
+    return Strings.of(texts).take(ids)
+
+
+def _round(vector: Vector, *others: Vector) -> Vector | None:
+    """Round to a whole number, with ties upwards."""
+    return (
+        None
+        if others
+        else _numeric(None, lambda it: (low := np.floor(it)) + (it - low >= 0.5), vector)
+    )
+
+
+def _to_integer(vector: Vector) -> Vector | None:
+    if (one := _operand(vector)) is None or one.kind == "b":
+        return None
+    if one.kind == "f" and not (np.abs(one.data) < 2.0**63).all():
+        return None
+    return Numbers(one.data.astype(np.int64), one.nulls)
 
 
 def _type(vector: Vector) -> Vector | None:
@@ -265,11 +323,16 @@ FUNCTIONS: Final[dict[str, Kernel]] = {
     "floor": partial(_numeric, None, lambda data: np.floor(data) + 0.0),
     "ceil": partial(_numeric, None, lambda data: np.ceil(data) + 0.0),
     "tofloat": partial(_numeric, None, np.positive),
-    "tointeger": partial(_numeric, np.positive, None),
+    "tointeger": _to_integer,
+    "round": _round,
     "size": _size,
     "labels": _labels,
     "type": _type,
     "startnode": partial(_end, True),
     "endnode": partial(_end, False),
+    **{
+        name: partial(_text, name)
+        for name in ("tolower", "toupper", "trim", "ltrim", "rtrim", "substring", "left", "right")
+    },
 }
-"""By lower-case name. Each takes one argument."""
+"""By lower-case name."""

@@ -105,6 +105,8 @@ class PropertyRead(Operation):
 
     async def _mixed(self, run: ExecutionContext, subject: Entities, gathered: Gathered) -> Objects:
         column, tags, rows = gathered
+        if (tags == properties.OBJECT).all():
+            return Objects(column.values(properties.OBJECT, column.data.take(rows)))
         values: list[Datum] = [None] * len(rows)
         for tag in np.bincount(tags).nonzero()[0].tolist():
             chosen = (tags == tag).nonzero()[0]

@@ -10,6 +10,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from itertools import chain
+from types import NoneType
 from typing import Final
 
 import numpy as np
@@ -194,6 +195,14 @@ class Strings(Coded):
         self.dictionary: Final = dictionary
         self.lookup: Final = lookup
 
+    @classmethod
+    def of(cls, texts: Sequence[str | None]) -> Strings:
+        """Encode computed strings with a dictionary of their own."""
+        dictionary = list(dict.fromkeys(chain([None], texts)))
+        lookup: dict[Datum, int] = dict(zip(dictionary, range(len(dictionary)), strict=True))
+        codes = np.fromiter(map(lookup.__getitem__, texts), np.int64, len(texts))
+        return cls(codes, dictionary, lookup)
+
     def with_codes(self, codes: Array) -> Strings:
         return Strings(codes, self.dictionary, self.lookup)
 
@@ -341,6 +350,9 @@ def concatenated(vectors: Sequence[Vector]) -> Vector:
     first = next((it for it in vectors if not _is_null(it)), vectors[0])
     if all(type(it) is type(first) is Scalar and it.value is first.value for it in vectors):
         return Scalar(first.values()[0] if len(first) else None, sum(map(len, vectors)))
+    if all(type(it) is Scalar and type(it.value) in (str, NoneType) for it in vectors):
+        texts = Strings.of([it.value for it in vectors if type(it) is Scalar])
+        return texts.with_codes(texts.codes.repeat(list(map(len, vectors))))
     if isinstance(first, Coded):
         if all(_is_null(it) or _shares_domain(it, first) for it in vectors):
             codes = [it.codes if isinstance(it, Coded) else _zeros(it) for it in vectors]

@@ -6,6 +6,7 @@ plan, no batches and no arrays.
 
 from __future__ import annotations
 
+import statistics
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from random import Random
@@ -24,6 +25,7 @@ VALUES = {
     "f": [0.0, -0.0, 1.0, 2.5, -1.25, float(BIG)],
     "s": ["", "a", "ab", "b", "é", "\uffee", "😀"],
     "b": [True, False],
+    "d": [Date(-3), Date(18_000), Date(18_001)],
     "w": [BIG, BIG + 1, -BIG - 1, INT_MAX, INT_MIN, 1 << 62, 2],
     "m": [1, 1.0, 2, "a", True, [1, 2], Date(18_000), 2.5, "x" * 1_100],
 }
@@ -238,7 +240,7 @@ class Statement:
 
         return _binary("OR" if deciding else "AND", connected, left, right)
 
-    def _value(self, depth: int, names: str = "iifsbwm") -> Term:
+    def _value(self, depth: int, names: str = "iifsbwmd") -> Term:
         random = self.random
         name, kind = random.choice(names), random.randrange(12 if depth else 1)
         if kind < 4:
@@ -250,8 +252,25 @@ class Statement:
             )
             return _binary(symbol, ARITHMETIC[symbol], self._value(depth - 1, "iifw"), right)
         if kind == 7:
-            function = random.choice(["abs", "sqrt", "floor", "ceil", "tofloat", "sign"])
-            it = self._property(random.choice("ifw"))
+            function = random.choice(
+                [
+                    "abs",
+                    "sqrt",
+                    "floor",
+                    "ceil",
+                    "tofloat",
+                    "sign",
+                    "round",
+                    "toupper",
+                    "trim",
+                    "size",
+                ]
+            )
+            it = self._property(
+                "s" if function in ("toupper", "trim", "size") else random.choice("ifw")
+            )
+            if "s" not in names and function in ("toupper", "trim"):
+                function = "size"
             return Term(
                 f"{function}({it.text})", lambda row: FUNCTIONS[function].call(it.value(row))
             )
@@ -313,6 +332,8 @@ class Statement:
         if kind == "count":
             node = random.choice(self.nodes[-2:])
             return f"count(DISTINCT {node})", lambda rows: len({row[node] for row in rows} - {None})
+        if random.random() < 0.2:
+            return self._holistic()
         name, distinct = random.choice(["count", "sum", "avg", "min", "max"]), random.random() < 0.3
         is_summed = name in ("sum", "avg")  # of values whose sum does not depend on their order
         it = self._property(random.choice("iiw")) if is_summed else self._value(1)
@@ -325,6 +346,28 @@ class Statement:
             return state.result()
 
         return f"{name}({'DISTINCT ' * distinct}{it.text})", result
+
+    def _holistic(self) -> tuple[str, Callable[[list[Row]], Any]]:
+        """Return an aggregate that needs all values, in a form that their order does not affect."""
+        it, listed = self._property("i"), self._property(self.random.choice("sm"))
+
+        def present(term: Term, rows: list[Row]) -> list[Any]:
+            return [value for value in map(term.value, rows) if value is not None]
+
+        def deviation(rows: list[Row]) -> int:
+            values = present(it, rows)
+            return int(statistics.stdev(values) * 1e6 + 0.5) if len(values) > 1 else 0
+
+        def median(rows: list[Row]) -> float | None:
+            return statistics.median(values) if (values := present(it, rows)) else None
+
+        return self.random.choice(
+            [
+                (f"toInteger(stDev({it.text}) * 1e6 + 0.5)", deviation),
+                (f"percentileCont({it.text}, 0.5)", median),
+                (f"size(collect({listed.text}))", lambda rows: len(present(listed, rows))),
+            ]
+        )
 
 
 def _binary(symbol: str, apply: Callable[[Any, Any], Any], left: Term, right: Term) -> Term:

@@ -18,7 +18,22 @@ from cluster_core.graph.values import INT_MAX, INT_MIN
 BIG = 1 << 53
 VALUES = [
     *(0, 1, -1, 7, -7, 2, -2, BIG, BIG + 1, -BIG - 1, 1 << 32, 1 << 62, INT_MAX, INT_MIN),
-    *(0.0, -0.0, 1.0, -0.5, 2.5, -7.5, float(BIG), 2.0**63, 1e308, math.inf, -math.inf, math.nan),
+    *(
+        0.0,
+        -0.0,
+        1.0,
+        -0.5,
+        2.5,
+        -7.5,
+        0.49999999999999994,
+        -0.5000000000000001,
+        float(BIG),
+        2.0**63,
+        1e308,
+        math.inf,
+        -math.inf,
+        math.nan,
+    ),
     *(True, False),
 ]
 
@@ -49,7 +64,9 @@ def test_a_binary_kernel_is_exact_or_declines(symbol):
     assert computed > len(VALUES) ** 2
 
 
-@pytest.mark.parametrize("name", ["-", "abs", "sqrt", "floor", "ceil", "tofloat", "tointeger"])
+@pytest.mark.parametrize(
+    "name", ["-", "abs", "sqrt", "floor", "ceil", "round", "tofloat", "tointeger"]
+)
 def test_a_unary_kernel_is_exact_or_declines(name):
     kernel = (kernels.UNARY | kernels.FUNCTIONS)[name]
     scalar = FUNCTIONS[name].call if name in FUNCTIONS else closures._UNARY[name]
