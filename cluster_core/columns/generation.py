@@ -15,6 +15,7 @@ from bisect import bisect_left, bisect_right
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Iterable
 from typing import Final, NamedTuple, Protocol, TypeVar, cast
+from weakref import WeakSet, WeakValueDictionary
 
 import numpy as np
 
@@ -29,6 +30,8 @@ __all__ = ["Generation", "Version"]
 _VERTEX_BYTES: Final = 20
 """A base vertex has a timestamp and an entry in the directory, besides its row."""
 _EDGE_BYTES: Final = 8
+DERIVED_MAX: Final = 2_000
+"""Statements choose the names of derived structures, and an empty one counts as no memory."""
 
 
 class Sized(Protocol):
@@ -68,13 +71,15 @@ class Generation:
         """By vertex number: True if an edge in the tail starts or ends there."""
         self.batch_rows = 0
         """The number of rows whose property values may be in memory at once."""
+        self.readers: Final[WeakSet[object]] = WeakSet()
+        """The views that are open on this generation."""
         self._new_vertices: dict[int, int] = {}
         self._new_edges: dict[tuple[int, int], int] = {}
         """By id and source: an edge id is unique only within its source's partition."""
         self._recent: dict[tuple[int | None, bool], tuple[int, Postings]] = {}
         self._statistics: tuple[int, CacheStatistics] | None = None
         self._derived: OrderedDict[Hashable, Sized] = OrderedDict()
-        self._deriving: dict[Hashable, asyncio.Lock] = {}
+        self._deriving: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
 
     # Size.
 
@@ -96,11 +101,12 @@ class Generation:
     def size_bytes(self) -> int:
         return self.table_bytes + sum(it.size_bytes for it in self._derived.values())
 
-    def shrink(self, size_bytes: int) -> None:
-        """Evict derived structures until the generation fits ``size_bytes``, or none is left."""
+    def shrink(self, size_bytes: int) -> int:
+        """Evict derived structures until the generation fits ``size_bytes``. Return its size."""
         excess = self.size_bytes - size_bytes
-        while excess > 0 and self._derived:
+        while len(self._derived) > (0 if excess > 0 else DERIVED_MAX):
             excess -= self._derived.popitem(last=False)[1].size_bytes
+        return size_bytes + excess
 
     def statistics(self) -> CacheStatistics:
         """Return the same object until the tables have grown by a tenth, so plans stay cached."""
@@ -127,7 +133,6 @@ class Generation:
             async with self._deriving.setdefault(key, asyncio.Lock()):
                 if key not in self._derived:
                     self._derived[key] = await make()
-            self._deriving.pop(key, None)
         self._derived.move_to_end(key)
         return cast("S", self._derived[key])
 

@@ -21,14 +21,19 @@ import numpy as np
 from cluster_core.columns.arrays import Array, gather
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 
-__all__ = ["Kind", "Kinds", "Table"]
+__all__ = ["TAIL_ROW_BYTES", "Kind", "Kinds", "Table", "as_ids"]
 
 Kind = tuple[str, ...]
 """The labels of a vertex, or the type of an edge."""
 
 _BASE_ROW_BYTES: Final = 24
-_TAIL_ROW_BYTES: Final = 200
+TAIL_ROW_BYTES: Final = 200
 """A tail row has all its fields, a dictionary entry, and entries in the indexes of the tail."""
+
+
+def as_ids(words: Array) -> list[EntityId]:
+    ids: list[EntityId] = words.astype(">u8").view(f"V{ID_BYTES}").tolist()
+    return ids
 
 
 class Kinds:
@@ -84,7 +89,7 @@ class Table:
 
     @property
     def size_bytes(self) -> int:
-        tail = _TAIL_ROW_BYTES * (self.end - self.base_end)
+        tail = TAIL_ROW_BYTES * (self.end - self.base_end)
         return _BASE_ROW_BYTES * self.base_end + tail + len(self._payloads)
 
     def append(self, number: int, id: int, begin: Timestamp, kind: int, payload: bytes) -> int:
@@ -153,8 +158,7 @@ class Table:
             yield begin, end
 
     def ids(self, numbers: Array) -> list[EntityId]:
-        ids: list[EntityId] = self.id.take(numbers).astype(">u8").view(f"V{ID_BYTES}").tolist()
-        return ids
+        return as_ids(self.id.take(numbers))
 
     def payloads(self, rows: Array) -> list[bytes]:
         """Return the records of vertices, or the encoded properties of edges."""

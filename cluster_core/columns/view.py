@@ -20,7 +20,7 @@ from cluster_core.columns.arrays import (
 )
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.properties import UNDECODED, PropertyColumn
-from cluster_core.columns.read_log import ReadLog
+from cluster_core.columns.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import IndexPart, ValueIndex
 from cluster_core.common.types import Timestamp
@@ -58,7 +58,7 @@ class GraphView:
         timestamp: Timestamp,
         names: Iterable[str],
         spend: Spend,
-        reads: ReadLog,
+        log: ReadLog | None,
     ) -> None:
         assert generation.floor <= timestamp <= generation.watermark
         self.generation: Final = generation
@@ -66,13 +66,22 @@ class GraphView:
         self.edges: Final = generation.edges
         self.timestamp: Final = timestamp
         self.spend: Final = spend
-        self.reads: Final = reads
+        self.reads: Final = ReadRecorder(generation, log)
         self.batch_rows = generation.batch_rows
         self.scanned = 0
         """The number of entities and adjacency entries read so far."""
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
         """Pinned, so that an eviction does not change dictionary codes during the statement."""
+        generation.readers.add(self)
+
+    def close(self) -> None:
+        """Release the generation. Only :attr:`scanned` can be read afterwards.
+
+        A finished statement is a reference cycle, which may not be collected for a long time.
+        """
+        self.generation.readers.discard(self)
+        self.__dict__ = {"scanned": self.scanned}
 
     def limit_batches(self, rows: int) -> None:
         self.batch_rows = min(self.batch_rows, max(rows, 1))

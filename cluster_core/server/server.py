@@ -592,7 +592,7 @@ class Server:
             self.supervisor.start("arrival", self.join_progress.run, may_return=True)
         )
         if self.config.storage.column_cache_bytes_max and self._versions.has_large_graph():
-            warm_up = partial(self.statements.columns.warm_up, self.reads)
+            warm_up = partial(self.statements.columns.warm_up, self.queries)
             self._tasks.append(self.supervisor.start("column cache", warm_up, may_return=True))
         if is_new or self.member_directory.members.present == [self.node_id]:
             loop.call_later(

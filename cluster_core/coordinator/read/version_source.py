@@ -30,6 +30,7 @@ from cluster_core.common.types import (
 )
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
+from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import decoded
 from cluster_core.scan.host import ReadAgain, ReadPoint
@@ -67,6 +68,8 @@ class VersionPage(msgspec.Struct, array_like=True):
     """The state of each partition that this page completes."""
     after: bytes = b""
     """The key at which the next partition resumes."""
+    turn: int = 0
+    """The turn of that partition's mode, which must last until the partition is finished."""
 
 
 class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -74,6 +77,7 @@ class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
     since: Timestamp | None
     partitions: list[Partition]
     after: bytes
+    turn: int
     timeout_ms: Milliseconds
 
 
@@ -109,10 +113,14 @@ class VersionSource:
     def by_server(
         self, partitions: Sequence[Partition], point: ReadPoint
     ) -> dict[NodeId, list[Partition]]:
+        """Group partitions by the server that serves them.
+
+        This server comes last, so that a build does no local work in vain if a peer refuses.
+        """
         servers: dict[NodeId, list[Partition]] = {}
         for partition in partitions:
             servers.setdefault(self._reads.serving_node(partition, point), []).append(partition)
-        return servers
+        return dict(sorted(servers.items(), key=lambda it: it[0] == self._reads.node_id))
 
     async def pages(
         self,
@@ -127,9 +135,11 @@ class VersionSource:
         Finished partitions are entered in ``states``. Raises a KotobaError, also if ``server`` runs
         a release that does not know the request.
         """
-        after = b""
+        page = VersionPage()
         while partitions:
-            request = _PageRequest(point, since, partitions, after, self._timeout_ms)
+            request = _PageRequest(
+                point, since, partitions, page.after, page.turn, self._timeout_ms
+            )
             if server == self._reads.node_id:
                 page = await self._page(request)
             else:
@@ -137,7 +147,7 @@ class VersionSource:
                 body = await self._router.rpc.request(server, "versions", body, deadline=deadline)
                 page = decoded(body, _decode_page)
             states.update(zip(partitions, page.finished, strict=False))
-            partitions, after = partitions[len(page.finished) :], page.after
+            partitions = partitions[len(page.finished) :]
             yield page
 
     async def _serve(self, peer: NodeId, body: bytes) -> bytes:
@@ -161,6 +171,7 @@ class VersionSource:
             await self._settle(partition, point)
             group = group_of(partition)
             state = self._state(group, point.timestamp)
+            turn = request.turn if after else state.turn
             if since is None:
                 batches = self._snapshot(group, point.timestamp, after)
             else:
@@ -178,8 +189,10 @@ class VersionSource:
                 after = b""
             if replica is not self._require_history(partition, request):
                 raise NoLeader("a replica was replaced while it was read")
+            if self._replica(group).mode.turn != turn:
+                raise NoLeader("the mode of a partition changed while it was read")
             if after:
-                page.after = after
+                page.after, page.turn = after, turn
                 break
             page.finished.append(state)
         return page
@@ -200,10 +213,14 @@ class VersionSource:
             with suppress(ReadAgain):
                 return await self._reads.settle(partition, point.timestamp, None)
 
-    def _state(self, group: GroupId, timestamp: Timestamp) -> PartitionState:
+    def _replica(self, group: GroupId) -> Replica:
         replica = self._router.host.replicas.get(group)
         if replica is None:
             raise NoLeader("a replica was removed while it was read")
+        return replica
+
+    def _state(self, group: GroupId, timestamp: Timestamp) -> PartitionState:
+        replica = self._replica(group)
         end = keys.after(keys.table_prefix(group, keys.CHANGE))
         later = self._reads.engine.first(DATA, keys.change(group, timestamp + 1, b""), end)
         is_quiet = later is None and not replica.intents

@@ -1,43 +1,47 @@
-"""Read set of cached reads: turns the read log of a view into entries of the read tracker."""
+"""Read set of cached reads: turns a transaction's read log into entries of the read tracker."""
 
 from __future__ import annotations
 
 import numpy as np
 
 from cluster_core.columns.arrays import Array
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.read_log import ReadLog
+from cluster_core.columns.table import as_ids
 from cluster_core.common.types import partition_of
 from cluster_core.coordinator.statements.read_tracker import LISTED_MAX, ReadTracker
 from cluster_core.graph.records import EDGE, VERTEX
 
-__all__ = ["track_view"]
+__all__ = ["track_log"]
 
 
-def track_view(view: GraphView, tracker: ReadTracker, partition_count: int) -> None:
-    for of_vertices, labels, where in view.reads.searches:
+def track_log(log: ReadLog, tracker: ReadTracker, partition_count: int) -> None:
+    for of_vertices, labels, where in log.searches:
         tracker.search(VERTEX if of_vertices else EDGE, labels, where)
-    for key, arrays in view.reads.numbers.items():
-        numbers = _distinct(arrays)
-        if not isinstance(key, Table):
+    for key, arrays in log.ids.items():
+        ids = _distinct(arrays)
+        if not isinstance(key, int):
             direction, types = key
-            if numbers is not None:
-                tracker.edges_of(view.vertices.ids(numbers), direction, types)
+            if ids is not None:
+                tracker.edges_of(as_ids(ids), direction, types)
                 continue
             for labels in [()] if types is None else [(it,) for it in types]:
                 tracker.search(EDGE, labels, None)
-        elif numbers is None:
-            tracker.search(VERTEX if key is view.vertices else EDGE, (), None)
+        elif ids is None:
+            tracker.search(key, (), None)
         else:
-            kind = VERTEX if key is view.vertices else EDGE
-            homes = numbers if kind == VERTEX else view.generation.source.take(numbers)
-            partitions = [partition_of(it, partition_count) for it in view.vertices.ids(homes)]
-            tracker.entities(kind, zip(key.ids(numbers), partitions, strict=True))
+            names, homes = (ids, ids) if key == VERTEX else ids.T
+            partitions = [partition_of(it, partition_count) for it in as_ids(homes)]
+            tracker.entities(key, zip(as_ids(names), partitions, strict=True))
 
 
 def _distinct(arrays: list[Array] | None) -> Array | None:
-    """Return the numbers other than null, or None if they are too many to list."""
+    """Return the distinct ids or rows of ids, or None if they are too many to list."""
     if arrays is None:
         return None
-    numbers = np.unique(np.concatenate(arrays))
-    return numbers[numbers != 0] if len(numbers) <= LISTED_MAX else None
+    ids = np.concatenate(arrays)
+    if ids.ndim == 1:
+        ids = np.unique(ids)
+    else:  # np.unique is slow for rows. This may leave duplicates among equal edge ids.
+        ids = ids.take(ids[:, 0].argsort(kind="stable"), axis=0)
+        ids = np.concatenate([ids[:1], ids[1:][(ids[1:] != ids[:-1]).any(axis=1)]])
+    return ids if len(ids) <= LISTED_MAX else None

@@ -28,11 +28,13 @@ import numpy as np
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.builder import Builder
 from cluster_core.columns.generation import Generation, Version
+from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.common.deadlines import within
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import META_GROUP, NodeId, Partition, partition_of_group
-from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
 from cluster_core.errors import HistoryCollected, KotobaError
 from cluster_core.graph.records import VERTEX, record_kind
@@ -46,7 +48,11 @@ __all__ = ["ColumnCache"]
 log = logging.getLogger("kotoba.columns")
 
 RETRY_S: Final = 1.0
-"""The pause after a failed build."""
+"""The least pause after a failed build."""
+FAILED_PAUSE: Final = 2
+"""The pause grows by this many times the duration of the failed build."""
+CRAMPED_PAUSE: Final = 10
+"""After a tail has outgrown the budget, builds are this many times their duration apart."""
 TOO_LARGE_PAUSE: Final = 100
 """After a build that did not fit, the pause is this many times its duration."""
 SMALL_BUILD_S: Final = 0.1
@@ -55,7 +61,11 @@ _CHANGES_PER_TURN: Final = 200
 
 
 class _Overflow(Exception):
-    """The versions do not fit the tail or the budget."""
+    """The versions do not fit the budget."""
+
+
+class _Superseded(Exception):
+    """A generation cannot be advanced, because its tail is full or a mode has changed."""
 
 
 class _Current:
@@ -92,9 +102,11 @@ class ColumnCache:
         self._bytes_max = bytes_max
         self._current: _Current | None = None
         self._retired: weakref.WeakSet[Generation] = weakref.WeakSet()
-        """Replaced generations that running statements still read."""
+        """Replaced generations. They count toward the budget while statements read them."""
         self._building: asyncio.Task[None] | None = None
         self._build_began = 0.0
+        self._build_s = 0.0
+        """The duration of the last build."""
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._is_closed = False
@@ -127,11 +139,18 @@ class ColumnCache:
         return generation
 
     def trim(self) -> None:
-        """Evict what statements have derived beyond the budget."""
-        retired = sum(generation.size_bytes for generation in self._retired)
-        if (generation := self.latest) is not None:
-            generation.shrink(self._bytes_max - retired)
-        self._metrics.size_bytes = retired + (generation.size_bytes if generation else 0)
+        """Evict what statements have derived beyond the budget, from old generations first."""
+        generations = self._still_read()
+        generations += [] if self.latest is None else [self.latest]
+        sizes = [generation.size_bytes for generation in generations]
+        size = sum(sizes)
+        for generation, own in zip(generations, sizes, strict=True):
+            others = size - own
+            size = others + generation.shrink(self._bytes_max - others)
+        self._metrics.size_bytes = size
+
+    def _still_read(self) -> list[Generation]:
+        return sorted((it for it in self._retired if it.readers), key=lambda it: it.floor)
 
     async def _reach(self, point: ReadPoint, patience_s: float) -> Generation | None:
         loop = asyncio.get_running_loop()
@@ -201,21 +220,26 @@ class ColumnCache:
     async def _advance(self, current: _Current, point: ReadPoint) -> bool:
         """Append the versions up to ``point``, and return True if that succeeded."""
         generation, states = current.generation, dict(current.states)
+        is_usable = False  # an unexpected error may leave a part of the versions in the tail
         try:
-            versions = await self._changes(current, point, states)
-            if any(state.turn != current.states[it].turn for it, state in states.items()):
-                raise _Overflow
-            await _apply(generation, versions)
-        except BaseException as error:
-            # After any other error than a failed read, the tail may hold a part of the versions.
-            is_intact = isinstance(error, KotobaError) and not isinstance(error, HistoryCollected)
-            if not is_intact and self._current is current:
-                self._replace(None)
-            if isinstance(error, KotobaError | _Overflow):
+            try:
+                vertices, edges = await self._changes(current, point, states)
+            except KotobaError as error:
+                is_usable = not isinstance(error, HistoryCollected)
                 return False
-            raise
+            await _apply(generation.change_vertex, vertices)
+            await _apply(generation.change_edge, edges)
+            is_usable = True
+        except _Superseded:
+            return False
+        except _Overflow:
+            resume = self._build_began + CRAMPED_PAUSE * self._build_s
+            self._paused_until = max(self._paused_until, resume)
+            return False
         finally:
             self._advancing = None
+            if not is_usable and self._current is current:
+                self._replace(None)
         generation.watermark, current.states = point.timestamp, states
         if 2 * generation.tail_rows > generation.tail_capacity and self._current is current:
             self.build(point)
@@ -223,8 +247,9 @@ class ColumnCache:
 
     async def _changes(
         self, current: _Current, point: ReadPoint, states: dict[Partition, PartitionState]
-    ) -> list[Version]:
-        generation, versions = current.generation, list[Version]()
+    ) -> tuple[list[Version], list[Version]]:
+        """Return the new versions of vertices and those of edges, and update ``states``."""
+        generation, vertices, edges = current.generation, list[Version](), list[Version]()
         rows_left = generation.tail_capacity - generation.tail_rows
         bytes_left = self._bytes_max - generation.table_bytes
 
@@ -233,31 +258,41 @@ class ColumnCache:
             pages = self._source.pages(server, partitions, point, generation.watermark, states)
             async with aclosing(pages):
                 async for page in pages:
-                    versions.extend(_versions_of(page))
-                    bytes_left -= sum(map(len, page.records))
-                    if len(versions) > rows_left or bytes_left < 0:
+                    for version in _versions_of(page):
+                        is_vertex = record_kind(version.record) == VERTEX
+                        (vertices if is_vertex else edges).append(version)
+                    bytes_left -= TAIL_ROW_BYTES * len(page.records) + sum(map(len, page.records))
+                    if len(vertices) + len(edges) > rows_left:
+                        raise _Superseded
+                    if bytes_left < 0:
                         raise _Overflow
 
         servers = self._source.by_server(self._stale(current, point), point)
         await together([read(server, partitions) for server, partitions in servers.items()])
-        return versions
+        if any(state.turn != current.states[it].turn for it, state in states.items()):
+            raise _Superseded
+        return vertices, edges
 
     # Building.
 
-    async def warm_up(self, reads: Reads) -> None:
-        """Build the first generation as soon as the cluster can be read."""
+    async def warm_up(self, queries: Queries) -> None:
+        """Build the first generation as soon as the cluster, or the standby, can be read."""
         while not self._metrics.builds and not self._metrics.is_too_large:
             with suppress(KotobaError):
-                snapshot = await reads.snapshot(within(RETRY_S))
+                snapshot, _ = await queries.lasting(Freshness(), None, within(RETRY_S))
                 if not self._metrics.builds and (building := self.build(snapshot.point)):
                     await asyncio.wait([building])
             await asyncio.sleep(RETRY_S / 4)
 
     def build(self, point: ReadPoint) -> asyncio.Task[None] | None:
-        """Return the running build, starting one at ``point`` unless builds are paused."""
+        """Return the running build, starting one at ``point`` unless builds are paused.
+
+        They also pause while running statements hold old generations that exceed the budget.
+        """
         now = asyncio.get_running_loop().time()
         is_allowed = self._bytes_max and not self._is_closed and now >= self._paused_until
-        if self._building is None and is_allowed:
+        has_room = sum(it.table_bytes for it in self._still_read()) <= self._bytes_max
+        if self._building is None and is_allowed and has_room:
             self._build_began = now
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
@@ -269,7 +304,8 @@ class ColumnCache:
             self._replace(await self._built(point))
             metrics.builds += 1
             metrics.is_too_large, pause_s = False, 0.0
-            log.debug("built the column cache in %.2f s", loop.time() - self._build_began)
+            self._build_s = loop.time() - self._build_began
+            log.debug("built the column cache in %.2f s", self._build_s)
         except _Overflow:
             if not metrics.is_too_large:
                 log.warning("the graph does not fit column_cache_bytes_max; Cypher reads the store")
@@ -277,6 +313,7 @@ class ColumnCache:
             pause_s += TOO_LARGE_PAUSE * (loop.time() - self._build_began)
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
+            pause_s += FAILED_PAUSE * (loop.time() - self._build_began)
         finally:
             self._building, self._paused_until = None, loop.time() + pause_s
 
@@ -318,13 +355,10 @@ def _versions_of(page: VersionPage) -> list[Version]:
     return list(map(Version, ids.tolist(), timestamps.tolist(), page.records, deletions))
 
 
-async def _apply(generation: Generation, versions: list[Version]) -> None:
+async def _apply(change: Callable[[Version], None], versions: list[Version]) -> None:
     """Append versions. Readers ignore them until the watermark moves, so this may yield."""
-    vertices = [it for it in versions if record_kind(it.record) == VERTEX]
-    edges = [it for it in versions if record_kind(it.record) != VERTEX]
-    for change, changed in ((generation.change_vertex, vertices), (generation.change_edge, edges)):
-        for number, some in enumerate(in_chunks(changed, _CHANGES_PER_TURN)):
-            if number:
-                await asyncio.sleep(0)
-            for version in some:
-                change(version)
+    for number, some in enumerate(in_chunks(versions, _CHANGES_PER_TURN)):
+        if number:
+            await asyncio.sleep(0)
+        for version in some:
+            change(version)

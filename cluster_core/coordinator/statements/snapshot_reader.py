@@ -12,12 +12,13 @@ from functools import partial
 from typing import Final, TypeVar, cast
 
 from cluster_core.catalog.indexes import IndexTable
+from cluster_core.columns.read_log import ReadLog
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, NodeId, Timestamp
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
-from cluster_core.coordinator.statements.cached_reads import track_view
+from cluster_core.coordinator.statements.cached_reads import track_log
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
 from cluster_core.cypher.sizes import property_text_bytes
@@ -121,6 +122,7 @@ class SnapshotReader:
         self._lasting = lasting
         self._taking = asyncio.Lock()
         self._gather: _StatementGather | None = None
+        self._read_log: ReadLog | None = None
 
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
@@ -144,8 +146,13 @@ class SnapshotReader:
         """Count the reads of ``view`` as those of the current statement."""
         assert self._gather is not None
         self._gather.view = view
-        if (tracker := self.read_tracker) is not None:
-            tracker.defer(partial(track_view, view, tracker, self._reads.partition_count))
+
+    def read_log(self) -> ReadLog | None:
+        """Return the log of cached reads, if reads are tracked. All statements share it."""
+        if self._read_log is None and (tracker := self.read_tracker) is not None:
+            self._read_log = ReadLog()
+            tracker.defer(partial(track_log, self._read_log, tracker, self._reads.partition_count))
+        return self._read_log
 
     async def stands(self) -> bool:
         """Confirm the snapshot, so that what was read from it may be returned."""

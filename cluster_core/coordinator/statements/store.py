@@ -16,7 +16,6 @@ from contextlib import aclosing, contextmanager
 from typing import Any, Final, TypeVar, cast
 
 from cluster_core.columns.arrays import Spend
-from cluster_core.columns.read_log import ReadLog
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.deadlines import left_ms
@@ -131,8 +130,8 @@ class SnapshotStore:
         patience_s = min(max(cost / 1e6, PATIENCE_S_MIN), left_ms(reader.deadline) / 2_000)
         if (generation := await self._context.columns.at(point, patience_s)) is None:
             return None
-        reads = ReadLog(kept=reader.read_tracker is not None)
-        reader.read_through(view := GraphView(generation, point.timestamp, names, spend, reads))
+        log = reader.read_log()
+        reader.read_through(view := GraphView(generation, point.timestamp, names, spend, log))
         return view
 
     # Reading.

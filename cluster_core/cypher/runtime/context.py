@@ -154,6 +154,8 @@ class ExecutionContext:
 
     def close(self) -> None:
         self._governor.release(self._claimed_bytes)
+        if self.view is not None:
+            self.view.close()
 
     async def load(self, values: Iterable[Datum]) -> None:
         """Load the unloaded elements among ``values``."""
