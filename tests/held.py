@@ -15,9 +15,9 @@ def hold_back(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> asynci
     go_on = asyncio.Event()
     held = getattr(owner, name)
 
-    async def wait(*args: Any) -> Any:
+    async def wait(*args: Any, **named: Any) -> Any:
         await go_on.wait()
-        return await held(*args)
+        return await held(*args, **named)
 
     monkeypatch.setattr(owner, name, wait)
     return go_on

@@ -67,6 +67,12 @@ def parser() -> argparse.ArgumentParser:
         default=usual.cypher_clients,
         help="statements of Cypher (cypher.py)",
     )
+    add(
+        "--cached-readers",
+        type=int,
+        default=usual.cached_readers,
+        help="Cypher reads; with any, all reads use the column cache (eager_cache.py)",
+    )
     add("--impatient", action="store_true", help="decide at once for silent coordinators")
     add("--turnover", action="store_true", help="members come and go")
     add("--backups", action="store_true", help="backups are made all the while")
@@ -85,6 +91,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         unique_key_clients=options.unique_key_clients,
         edge_batch_clients=options.edge_batch_clients,
         cypher_clients=options.cypher_clients,
+        cached_readers=options.cached_readers,
         pace=options.pace,
         impatient=options.impatient,
         ids=options.ids,

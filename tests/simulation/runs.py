@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import traceback
 from collections.abc import Collection, Coroutine, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from cluster_core.common.config import ClusterConfig
+from tests.simulation.checks.invariants.column_coherence import ColumnCoherence
 from tests.simulation.checks.linearizability import check
 from tests.simulation.checks.models import EntityModel
 from tests.simulation.checks.past import compare_past
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.backups import BackupClient
 from tests.simulation.clients.bank import Bank, BankClient
-from tests.simulation.clients.cypher import CypherClient, CypherHistory
+from tests.simulation.clients.cypher import CachedReader, CypherClient, CypherHistory
 from tests.simulation.clients.detach import HUB_LIMITS, DetachClient, Hubs
 from tests.simulation.clients.edge_batches import EdgeBatchClient, EdgeBatchHistory
 from tests.simulation.clients.feed_reader import FeedReader
@@ -23,6 +25,7 @@ from tests.simulation.clients.indexes import IndexClient
 from tests.simulation.clients.unique_keys import OwnerModel, UniqueKeyClient
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
+from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
 
@@ -53,6 +56,7 @@ class Plan:
     unique_key_clients: int = 0
     edge_batch_clients: int = 0
     cypher_clients: int = 0
+    cached_readers: int = 0
     chaos: bool = True
     pace: float = 1.0
     impatient: bool = False
@@ -75,7 +79,7 @@ class Plan:
                     "detach_clients",
                     "unique_key_clients",
                 ),
-                *("edge_batch_clients", "cypher_clients", "pace", "ids"),
+                *("edge_batch_clients", "cypher_clients", "cached_readers", "pace", "ids"),
             )
             if getattr(self, name) != getattr(usual, name)
         ]
@@ -98,6 +102,7 @@ class Run:
     hubs: Hubs
     edge_history: EdgeBatchHistory
     cypher_history: CypherHistory
+    columns: ColumnCoherence
 
     @property
     def summary(self) -> str:
@@ -124,6 +129,7 @@ def run(
     unique_key_clients: int = 0,
     edge_batch_clients: int = 0,
     cypher_clients: int = 0,
+    cached_readers: int = 0,
     chaos: bool = True,
     pace: float = 1.0,
     impatient: bool = False,
@@ -146,6 +152,8 @@ def run(
     - ``unique_key_clients`` address vertices by unique key (``unique_keys.py``).
     - ``edge_batch_clients`` send batches of edges (``edge_batches.py``).
     - ``cypher_clients`` send Cypher statements (``cypher.py``).
+    - ``cached_readers`` send Cypher reads. With any, all reads use the column cache
+      (``eager_cache.py``).
     """
     plan = Plan(
         nodes=nodes,
@@ -156,6 +164,7 @@ def run(
         unique_key_clients=unique_key_clients,
         edge_batch_clients=edge_batch_clients,
         cypher_clients=cypher_clients,
+        cached_readers=cached_readers,
         chaos=chaos,
         pace=pace,
         impatient=impatient,
@@ -199,13 +208,21 @@ def run(
             CypherClient(cypher_history, world, f"scribe{number}", home=world.nodes[number % nodes])
             for number in range(1, cypher_clients + 1)
         ]
+        workers += [
+            CachedReader(
+                cypher_history, world, f"viewer{number}", home=world.nodes[-number % nodes]
+            )
+            for number in range(1, cached_readers + 1)
+        ]
         await _live(
             banks[0],
             watches[0],
             trouble,
             workers,
             registering,
-            CypherClient(cypher_history, world, "notary") if cypher_clients else None,
+            CypherClient(cypher_history, world, "notary")
+            if cypher_clients or cached_readers
+            else None,
             seconds=seconds,
             clients=clients,
             bank_clients=bank_clients,
@@ -216,7 +233,7 @@ def run(
             await BackupClient(world, history, "examiner").audit(watches[0].closed.versions)
 
     try:
-        with few_ids(ids):
+        with few_ids(ids), eager_cache() if cached_readers else nullcontext():
             world = simulate(seed, scenario, nodes=nodes, config=config)
         assert not world.failures, "\n".join(world.failures)
         result = check(history.with_cascades(), EntityModel())
@@ -232,9 +249,8 @@ def run(
             f"replay: {plan.command(seed)}\n"
             f"the end of its trace:\n{tail}"
         ) from error
-    return Run(
-        world, history, banks[0], watches[0].chain.changes, hubs, edge_history, cypher_history
-    )
+    chain, columns = watches[0].chain, watches[0].columns
+    return Run(world, history, banks[0], chain.changes, hubs, edge_history, cypher_history, columns)
 
 
 def _config(seed: int, *, impatient: bool) -> ClusterConfig:

@@ -13,6 +13,7 @@ from tests.simulation.checks.invariants.clock_bounds import ClockBounds
 from tests.simulation.checks.invariants.clock_monotonicity import ClockMonotonicity
 from tests.simulation.checks.invariants.closed_timestamps import ClosedTimestampsHold
 from tests.simulation.checks.invariants.cluster_versions import ClusterVersions
+from tests.simulation.checks.invariants.column_coherence import ColumnCoherence
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain
 from tests.simulation.checks.invariants.election_safety import ElectionSafety
 from tests.simulation.checks.invariants.index_consistency import IndexConsistency
@@ -56,6 +57,7 @@ class Watch:
         self.closed = ClosedTimestampsHold()
         safety = StateMachineSafety()
         self.chain = ConfigurationChain()
+        self.columns = ColumnCoherence(world)
         self._logs: list[Invariant] = [
             LogMatching(),
             LeaderAppendOnly(),
@@ -70,6 +72,7 @@ class Watch:
             ClusterVersions(world),
             OwnTables(),
             CacheCoherence(),
+            self.columns,
         ]
         self._next = 0.0
         self._sizes: dict[Life, int] = {}

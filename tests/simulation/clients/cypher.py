@@ -28,7 +28,7 @@ from tests.simulation.checks.replay import Happened, replay
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
 from tests.simulation.harness.world import SimNode, World
 
-__all__ = ["CypherClient", "CypherHistory"]
+__all__ = ["CachedReader", "CypherClient", "CypherHistory"]
 
 CELLS: Final = 3
 NAMES: Final = ("red", "green")
@@ -97,6 +97,8 @@ class CypherHistory:
     """Per request: whether its receipt must exist or, for an unknown outcome, the transaction to
     replay if it does.
     """
+    cached: int = 0
+    """The statements of :class:`CachedReader` during which their server's cache had a hit."""
 
 
 class CypherClient(Client):
@@ -307,3 +309,53 @@ class CypherClient(Client):
         )
         await self._state("audit", everything, is_keyed=True)
         replay(cypher_history.happened, _Graph())
+
+
+class CachedReader(CypherClient):
+    """Reads with the operators of the column cache, also in transactions that go on to write."""
+
+    async def _do_something(self) -> None:
+        self._requests += 1
+        name, kind = f"{self.name}-{self._requests}", self.random.random()
+        if kind < 0.2:
+            await self._transact(name, [self._some_read(), self._some_step()])
+        elif kind < 0.4:
+            await self._transact(name, [self._some_read(), self._some_read()])
+        else:
+            await self._look(name, self._some_read())
+
+    def _some_read(self) -> _Step:
+        one, other = self.random.randrange(CELLS), self.random.randrange(CELLS)
+        label, name = named = self.random.choice(LABELS), self.random.choice(NAMES)
+        a, b = f"(a:Cell {{name: {one}}})", f"(b:Cell {{name: {other}}})"
+
+        def edges(graph: _Graph, source: int, target: int) -> list[int]:
+            return sorted(graph.things.get((source, target), []))
+
+        def positive_neighbours(graph: _Graph) -> list[int]:
+            found = [n for far, n in enumerate(graph.cells) for _ in edges(graph, one, far)]
+            return sorted(n for n in found if n > 0)
+
+        reads: list[tuple[str, str, Callable[[_Graph], list[int]]]] = [
+            ("MATCH (t:Cell)", "t.n", lambda g: sorted(g.cells)),
+            (f"MATCH (t:{label}) WITH count(t) AS c", "c", lambda g: [len(g.all_of(0, label))]),
+            (
+                f"MATCH (t:{label} {{name: '{name}'}})",
+                "t.n",
+                lambda g: sorted(g.things.get(named, [])),
+            ),
+            (f"MATCH {a}<-[t:NEAR]-()", "t.n", lambda g: g.all_of(1, one)),
+            (f"MATCH {a}-[t:NEAR]->{b}", "t.n", lambda g: edges(g, one, other)),
+            (f"MATCH {a}-[:NEAR]->(t) WHERE t.n > 0", "t.n", positive_neighbours),
+        ]
+        text, column, means = self.random.choice(reads)
+        return _Step(text, column, {}, means, writes=False)
+
+    async def _look(self, name: str, step: _Step) -> None:
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+            hits = (metrics := cluster.node.column_metrics).hits
+            result = await cluster.execute_cypher(*step.asked(None), timeout_ms=timeout_ms)
+            self.cypher_history.cached += metrics.hits > hits
+            return [sorted(result.rows[0][0])], result.timestamp, False
+
+        await self._record(self._begun(name, [step]), request, is_keyed=False, has_receipt=False)

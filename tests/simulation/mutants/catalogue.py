@@ -8,6 +8,7 @@ from typing import Final
 from tests.simulation.mutants import (
     of_backups,
     of_cache,
+    of_column_cache,
     of_damage,
     of_disaster_recovery,
     of_edge_batches,
@@ -50,6 +51,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_members.MUTANTS,
     *of_upgrades.MUTANTS,
     *of_cache.MUTANTS,
+    *of_column_cache.MUTANTS,
     *of_moves.MUTANTS,
     *of_disaster_recovery.MUTANTS,
     *of_damage.MUTANTS,

@@ -1,0 +1,298 @@
+"""Mutants of the column cache: completeness, visibility, invalidation, identity and read sets."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import pytest
+
+from cluster_core.columns.generation import Generation
+from cluster_core.columns.read_log import ReadRecorder
+from cluster_core.columns.table import Table
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.version_source import PartitionState, VersionSource
+from cluster_core.coordinator.statements.column_cache import ColumnCache
+from cluster_core.storage import keys
+from tests.simulation.mutants.hunt import Break, Mutant, Whole
+from tests.simulation.runs import Plan
+from tests.simulation.schedules import column_cache as schedules
+
+__all__ = ["MUTANTS"]
+
+AREA = "Column cache"
+
+
+def _nothing(*_: object) -> None:
+    return None
+
+
+def _with_reads(patch: pytest.MonkeyPatch, **replaced: Any) -> None:
+    """Replace methods of ``Reads``, but only for the version source."""
+    create = VersionSource.__init__
+
+    class Careless:
+        def __init__(self, reads: Reads) -> None:
+            self._reads = reads
+
+        def __getattr__(self, name: str) -> Any:
+            if name in replaced:
+                return partial(replaced[name], self._reads)
+            return getattr(self._reads, name)
+
+    def created(self: VersionSource, router: Any, reads: Reads, timeout_ms: int) -> None:
+        create(self, router, Careless(reads), timeout_ms)  # type: ignore[arg-type]
+
+    patch.setattr(VersionSource, "__init__", created)
+
+
+async def _no_wait(*_: object) -> None:
+    return None
+
+
+def caches_a_lagging_replica(patch: pytest.MonkeyPatch) -> None:
+    """A partition is read before its replica has applied the read point's index."""
+    _with_reads(patch, wait_applied=_no_wait)
+
+
+def caches_past_intents(patch: pytest.MonkeyPatch) -> None:
+    """A partition is read while it has intents at or below the timestamp."""
+    _with_reads(patch, settle=_no_wait)
+
+
+def caches_past_detach_locks(patch: pytest.MonkeyPatch) -> None:
+    """A partition is read while a chunked deletion locks some of its edges."""
+    _with_reads(patch, settle=partial(Reads.settle, skip_detach_locks=True))
+
+
+def is_quiet_with_intents(patch: pytest.MonkeyPatch) -> None:
+    """A partition counts as quiet although it has intents above the watermark."""
+    state = VersionSource._state
+
+    def careless(self: VersionSource, group: int, timestamp: int) -> PartitionState:
+        with pytest.MonkeyPatch.context() as meanwhile:
+            meanwhile.setattr(self._replica(group).intents, "_intents", {})
+            return state(self, group, timestamp)
+
+    patch.setattr(VersionSource, "_state", careless)
+
+
+def is_quiet_with_later_versions(patch: pytest.MonkeyPatch) -> None:
+    """A partition counts as quiet although it has versions above the watermark."""
+    state = VersionSource._state
+    patch.setattr(
+        VersionSource, "_state", lambda self, group, _: state(self, group, keys.TIMESTAMP_MAX - 1)
+    )
+
+
+def caches_without_a_snapshot(patch: pytest.MonkeyPatch) -> None:
+    """The cache serves a read that skips intents."""
+    reach = ColumnCache._reach
+
+    async def counted(self: ColumnCache, *asked: Any) -> Generation | None:
+        self._metrics.hits += 1
+        return await reach(self, *asked)
+
+    patch.setattr(ColumnCache, "at", counted)
+
+
+def serves_below_the_floor(patch: pytest.MonkeyPatch) -> None:
+    """A generation serves timestamps before that of its base."""
+    create = Generation.__init__
+
+    def bottomless(self: Generation, *given: Any) -> None:
+        create(self, *given)
+        self.floor = 0  # type: ignore[misc]
+
+    patch.setattr(Generation, "__init__", bottomless)
+
+
+def sees_later_versions(patch: pytest.MonkeyPatch) -> None:
+    """A reader sees the newest version of an entity, whatever its timestamp."""
+    rows_at = Table.rows_at
+    patch.setattr(Table, "rows_at", lambda self, numbers, _: rows_at(self, numbers, 2**63 - 1))
+
+
+def sees_later_entities(patch: pytest.MonkeyPatch) -> None:
+    """A reader sees entities that were created after its timestamp."""
+    append = Table.append
+
+    def backdated(self: Table, number: int, id: int, begin: int, *rest: Any) -> int:
+        return append(self, number, id, begin if number else 0, *rest)
+
+    patch.setattr(Table, "append", backdated)
+
+
+def reads_collected_changes(patch: pytest.MonkeyPatch) -> None:
+    """The change log is read from below the GC threshold."""
+    patch.setattr(
+        VersionSource,
+        "_require_history",
+        lambda self, partition, asked: self._reads.require_history(
+            partition, asked.point.timestamp
+        ),
+    )
+
+
+def outlives_a_mode(patch: pytest.MonkeyPatch) -> None:
+    """A generation is kept when the mode changes."""
+    changes = ColumnCache._changes
+
+    async def careless(self: ColumnCache, current: Any, point: Any, states: Any) -> Any:
+        current.states = states  # so that no turn differs
+        return await changes(self, current, point, states)
+
+    patch.setattr(ColumnCache, "_valid", lambda self: self._current)
+    patch.setattr(ColumnCache, "_changes", careless)
+
+
+def outlives_a_replica(patch: pytest.MonkeyPatch) -> None:
+    """A generation is kept when a local replica is replaced."""
+    valid = ColumnCache._valid
+
+    def forgetful(self: ColumnCache) -> Any:
+        if self._current is not None:
+            self._current.replicas.clear()
+        return valid(self)
+
+    patch.setattr(ColumnCache, "_valid", forgetful)
+
+
+def knows_edges_by_id(patch: pytest.MonkeyPatch) -> None:
+    """An edge is identified by its id alone, without its source."""
+    edge = Generation._edge
+
+    def by_id(self: Generation, id: int, kind: int, source: int, target: int) -> int:
+        source = next((known for it, known in self._new_edges if it == id), source)
+        return edge(self, id, kind, source, target)
+
+    patch.setattr(Generation, "_edge", by_id)
+
+
+def revives_an_edge(patch: pytest.MonkeyPatch) -> None:
+    """An edge with the id of a deleted one becomes its next version."""
+    patch.setattr(Table, "is_deleted", lambda *_: False)
+
+
+def logs_no_entities(patch: pytest.MonkeyPatch) -> None:
+    """The entities whose labels or properties a cached read filters are not in the read set."""
+    patch.setattr(ReadRecorder, "entities", _nothing)
+
+
+def logs_no_lists(patch: pytest.MonkeyPatch) -> None:
+    """The adjacency lists of a cached read are not in the read set."""
+    patch.setattr(ReadRecorder, "lists", _nothing)
+
+
+def logs_no_searches(patch: pytest.MonkeyPatch) -> None:
+    """The scans of a cached read are not in the read set."""
+    patch.setattr(ReadRecorder, "search", _nothing)
+
+
+def caches_no_deleted_edges(patch: pytest.MonkeyPatch) -> None:
+    """The deletion of an edge does not reach the cache."""
+    change = Generation.change_edge
+    patch.setattr(Generation, "change_edge", lambda self, it: it.is_deletion or change(self, it))
+
+
+def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule) -> Mutant:
+    scenario = partial(schedules.play_cached, schedule)
+    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=2)
+
+
+MUTANTS = [
+    _seen_by(
+        caches_a_lagging_replica,
+        "a partition is cached only after its replica has applied the read point",
+        schedules.read_at_a_lagging_replica,
+    ),
+    _seen_by(
+        caches_past_intents,
+        "a partition is cached only after its intents are resolved",
+        schedules.read_beside_intents,
+    ),
+    _seen_by(
+        caches_past_detach_locks,
+        "a partition is cached only after its chunked deletions have finished",
+        schedules.read_during_a_chunked_deletion,
+    ),
+    _seen_by(
+        is_quiet_with_intents,
+        "a partition with intents is read again, even if its log has not grown",
+        schedules.read_the_past_before_an_intent,
+    ),
+    _seen_by(
+        is_quiet_with_later_versions,
+        "so is a partition with versions above the watermark",
+        schedules.read_the_past_before_a_version,
+    ),
+    _seen_by(
+        caches_without_a_snapshot,
+        "a read that skips intents does not use the column cache",
+        schedules.read_without_a_snapshot,
+    ),
+    _seen_by(
+        serves_below_the_floor,
+        "a generation serves no timestamp below its base",
+        schedules.read_below_the_floor,
+    ),
+    _seen_by(
+        sees_later_versions,
+        "a cached read sees no version above its timestamp",
+        schedules.read_below_the_watermark,
+    ),
+    _seen_by(
+        sees_later_entities,
+        "a cached read sees no entity that was created above its timestamp",
+        schedules.read_below_the_watermark,
+    ),
+    _seen_by(
+        reads_collected_changes,
+        "a generation is rebuilt once the GC threshold has passed its watermark",
+        schedules.read_after_collection,
+    ),
+    _seen_by(
+        outlives_a_mode,
+        "a generation is dropped when the mode changes",
+        schedules.read_an_emptied_primary,
+    ),
+    _seen_by(
+        outlives_a_replica,
+        "a generation is dropped when a local replica is replaced",
+        schedules.read_a_repaired_replica,
+    ),
+    _seen_by(
+        knows_edges_by_id,
+        "a cached edge is identified by its id and its source",
+        schedules.change_edges_with_one_id,
+    ),
+    _seen_by(
+        revives_an_edge,
+        "an edge that reuses an id gets a new number",
+        schedules.reuse_the_id_of_an_edge,
+    ),
+    _seen_by(
+        logs_no_entities,
+        "the read set of a cached read has the entities that a filter rejected",
+        schedules.write_after_a_cached_read,
+    ),
+    _seen_by(
+        logs_no_lists,
+        "the read set of a cached read has its adjacency lists",
+        schedules.write_after_a_cached_read,
+    ),
+    _seen_by(
+        logs_no_searches,
+        "the read set of a cached read has its scans",
+        schedules.write_after_a_cached_read,
+    ),
+    Mutant(
+        broken=caches_no_deleted_edges,
+        area=AREA,
+        rule="the column cache agrees with the store",
+        scenario=Whole(
+            Plan(seconds=1, clients=3, bank_clients=0, cached_readers=1, only=("pause",))
+        ),
+        within=3,
+    ),
+]

@@ -1,0 +1,223 @@
+"""Tests of the column cache under random faults, and of its failures and limits.
+
+The schedules for its rules run with their mutants (``mutants/of_column_cache.py``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+from contextlib import suppress
+from dataclasses import replace
+
+import pytest
+
+from cluster_core.columns import generation
+from cluster_core.columns.view import GraphView
+from cluster_core.coordinator.read import version_source
+from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.errors import KotobaError, NoLeader
+from cluster_core.graph.operations import CreateNode
+from tests.held import hold_back
+from tests.simulation.harness.pair import Pair
+from tests.simulation.runs import run
+from tests.simulation.schedules.column_cache import cached, play_cached, populated, stored_or_cached
+from tests.simulation.schedules.standby import caught_up, insist
+from tests.simulation.schedules.steps import (
+    CLOSED_S,
+    IDLE,
+    execute,
+    replica_of,
+    settle,
+    transact,
+    update,
+)
+
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
+
+WORKLOAD = {"clients": 1, "bank_clients": 0, "cypher_clients": 2, "cached_readers": 2}
+
+
+def metrics_of(node):
+    return node.cluster.node.column_metrics
+
+
+def with_budget(size):
+    return replace(IDLE, storage=replace(IDLE.storage, column_cache_bytes_max=size))
+
+
+@pytest.mark.parametrize(("seed", "nodes"), [(2, 3), (1, 5)])
+def test_cached_reads_are_strictly_serializable_whatever_fails(seed, nodes):
+    done = run(seed, nodes=nodes, seconds=2, detach_clients=1, **WORKLOAD)
+    assert done.cypher_history.cached > 10
+    assert done.columns.compared > 20
+    assert done.columns.generations > nodes
+
+
+def test_a_seed_determines_a_run_with_the_cache():
+    first, second = (run(3, seconds=0.3, **WORKLOAD) for _ in range(2))
+    assert first.cypher_history.cached > 0
+    assert first.world.fingerprint() == second.world.fingerprint()
+
+
+def test_peers_of_an_older_release_leave_the_reads_to_the_store(monkeypatch):
+    async def scenario(world):
+        await populated(world)
+        node = next(it for it in world.nodes if len(it.cluster.node.host.replicas) in (2, 3, 4))
+        handlers = [it.cluster.node.rpc._handlers for it in world.nodes]
+        with monkeypatch.context() as patch:
+            for known in handlers:
+                patch.delitem(known, "versions")
+            patch.setattr(VersionSource, "_snapshot", None)  # no local work is done in vain
+            assert await stored_or_cached(node) == [0] * 4
+        assert (metrics_of(node).hits, metrics_of(node).misses) == (0, 1)
+        await asyncio.sleep(1.5)
+        assert await cached(node) == [0] * 4
+
+    play_cached(scenario, 0, nodes=5)
+
+
+def test_a_partition_whose_mode_changes_between_pages_is_refused():
+    async def scenario(world):
+        await settle(world)
+        node = world.nodes[0]
+        await transact(node, *(CreateNode((), {"n": n}) for n in range(5)))
+
+        async def read(cluster):
+            point = (await cluster.node.reads.snapshot(world.loop.time() + 5)).point
+            pages = cluster.node._versions.pages(node.name, [0], point, None, {})
+            assert (await anext(pages)).after
+            replica = replica_of(node, 1)
+            replica.mode = replica.mode.next("open")
+            await anext(pages)
+
+        with pytest.raises(NoLeader, match="mode"):
+            await node.ask(read)
+
+    play_cached(scenario, 0, nodes=1, config=replace(IDLE, partition_count=1))
+
+
+def test_a_restarted_standby_builds_its_cache_unasked(monkeypatch):
+    monkeypatch.setattr(version_source, "LARGE_GRAPH_VERSIONS", 0)
+
+    async def scenario(world):
+        pair = Pair(world)
+        standby, node = pair.second, pair.second.nodes[0]
+        await settle(standby)
+        await populated(world)
+        await insist(standby, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
+        await caught_up(world, standby)
+        await node.crash()
+        await settle(standby)
+        await world.until(lambda: metrics_of(node).builds == 1, 5, "a build")
+        assert await cached(node) == [0]
+
+    play_cached(scenario, 0, nodes=1, config=replace(IDLE, partition_count=1))
+
+
+def test_a_growing_graph_stays_within_the_budget_and_is_then_read_from_the_store():
+    async def scenario(world):
+        await settle(world)
+        node = world.nodes[0]
+        for n in range(40):
+            await execute(node, CreateNode((), {"n": n}))
+            assert await stored_or_cached(node) == list(range(n + 1))
+            latest = node.cluster.node.statements.columns.latest
+            assert latest is None or latest.table_bytes <= 3_100  # with the two null rows
+        assert metrics_of(node).hits > 10
+        assert metrics_of(node).is_too_large
+
+    play_cached(scenario, 0, nodes=1, config=with_budget(3_000))
+
+
+def test_no_generation_is_built_while_running_statements_hold_old_ones_beyond_the_budget():
+    async def scenario(world):
+        await populated(world)
+        node, views = world.nodes[0], []
+        columns = node.cluster.node.statements.columns
+        while metrics_of(node).size_bytes <= 1_000:
+            await cached(node)
+            views.append(GraphView(columns.latest, columns.latest.floor, (), None, None))
+            columns._replace(None)
+        assert await stored_or_cached(node) == [0] * 4
+        assert metrics_of(node).builds == len(views)
+        views[0].close()
+        assert await cached(node) == [0] * 4
+
+    play_cached(scenario, 0, nodes=1, config=with_budget(1_000))
+
+
+def test_property_names_do_not_accumulate(monkeypatch):
+    monkeypatch.setattr(generation, "DERIVED_MAX", 4)
+
+    async def scenario(world):
+        await populated(world)
+        node = world.nodes[0]
+        for number in range(10):
+            assert await cached(node, f"MATCH (v) RETURN count(v.p{number})") == [0]
+        assert len(node.cluster.node.statements.columns.latest._derived) <= 5
+
+    play_cached(scenario, 0, nodes=1)
+
+
+def test_the_statements_of_a_transaction_share_one_read_log():
+    async def scenario(world):
+        await populated(world)
+
+        async def transaction(cluster):
+            opened = cluster.begin_cypher()
+            for _ in range(5):
+                await opened.run("MATCH (v) RETURN sum(v.n)")
+            assert cluster.node.column_metrics.hits == 5
+            assert len(opened._store.snapshot_reader.read_tracker._deferred) == 1
+
+        await world.nodes[0].ask(transaction)
+
+    play_cached(scenario, 0, nodes=1)
+
+
+def test_finished_statements_release_their_generation_without_the_garbage_collector():
+    async def scenario(world):
+        await populated(world)
+
+        async def statements(cluster):
+            await cluster.execute_cypher("MATCH (v) RETURN v.n, count(*) ORDER BY v.n LIMIT 1")
+            with suppress(KotobaError):
+                await cluster.execute_cypher("MATCH (v) RETURN 1 / v.n")
+            opened = cluster.begin_cypher()
+            await opened.run("MATCH (v) OPTIONAL MATCH (v)-->(w) RETURN sum(v.n), count(w)")
+            assert cluster.node.column_metrics.hits == 3
+            columns = cluster.node.statements.columns
+            released = [weakref.ref(it) for it in (columns.latest, columns.latest.vertices)]
+            columns._replace(None)
+            assert [it() for it in released] == [None, None]
+            assert cluster.node.column_metrics.size_bytes == 0
+
+        gc.disable()
+        try:
+            await world.nodes[0].ask(statements)
+        finally:
+            gc.enable()
+
+    play_cached(scenario, 0, nodes=1)
+
+
+def test_a_stalled_update_delays_neither_an_answer_for_good_nor_a_stop(monkeypatch):
+    async def scenario(world):
+        node, vertex = world.nodes[0], next(iter((await populated(world)).values()))
+        await cached(node)
+        await update(node, vertex, n=1)
+        with monkeypatch.context() as patch:
+            go_on = hold_back(patch, VersionSource, "_settle")
+            assert await stored_or_cached(node, timeout_ms=200) == [0, 0, 0, 1]
+            go_on.set()
+        assert await cached(node) == [0, 0, 0, 1]
+        await update(node, vertex, n=2)
+        hold_back(monkeypatch, VersionSource, "_settle")
+        assert await stored_or_cached(node, timeout_ms=200) == [0, 0, 0, 2]
+        began = world.loop.time()
+        await node.stop()
+        assert world.loop.time() < began + CLOSED_S
+
+    play_cached(scenario, 0, nodes=1)
