@@ -140,6 +140,8 @@ class ConsistencyChecker:
         self._tasks: set[asyncio.Task[None]] = set()
         self.compared = 0
         """The number of checkpoints hashed since startup."""
+        self.quarantine_changes = 0
+        """How often a replica on any server has entered or left quarantine, as far as known."""
         host.on_checkpoint = self._open
         host.on_difference = self._distrust
         rpc.handle("compare.report", self._serve_report)
@@ -449,6 +451,7 @@ class ConsistencyChecker:
         before = self._known.get(node, frozenset())
         self._known[node] = groups
         for group in sorted(before ^ groups):
+            self.quarantine_changes += 1
             differs = group in groups
             type_ = EventType.REPLICA_DIVERGED if differs else EventType.REPLICA_REBUILT
             self._publish(type_, node, group)

@@ -546,7 +546,7 @@ class Server:
             ColumnCache(
                 self._versions,
                 self.host,
-                lambda: self.mode().turn,
+                lambda: self.mode().turn + self.comparison.quarantine_changes,
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
             ),

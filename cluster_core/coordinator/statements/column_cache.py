@@ -8,7 +8,7 @@ filled by pulling (``coordinator/read/version_source.py``), under these rules:
    no read, so an unchanged cluster costs a statement one comparison per partition.
 2. It serves no timestamp below its base, and no read that skips intents.
 3. It is dropped when history may have changed outside the change log: when a mode has changed
-   (restore, standby), or a local replica has been replaced.
+   (restore, standby), a local replica has been replaced, or any replica has diverged.
 
 The cache is an optimization. Whenever it cannot serve a statement, in time or at all, the statement
 reads the store.
@@ -75,29 +75,32 @@ class _Current:
         self,
         generation: Generation,
         states: dict[Partition, PartitionState],
-        turn: int,
+        epoch: int,
         replicas: dict[int, weakref.ref[Replica]],
     ) -> None:
         self.generation = generation
         self.states = states
-        self.turn = turn
+        self.epoch = epoch
         self.replicas = replicas
 
 
 class ColumnCache:
-    """The column cache of one server. ``mode_turn`` returns the turn of the cluster's mode."""
+    """The column cache of one server.
+
+    ``epoch`` grows when the cluster's mode changes, and when a replica enters or leaves quarantine.
+    """
 
     def __init__(
         self,
         source: VersionSource,
         host: ReplicationHost,
-        mode_turn: Callable[[], int],
+        epoch: Callable[[], int],
         metrics: ColumnCacheMetrics,
         bytes_max: int,
     ) -> None:
         self._source = source
         self._host = host
-        self._mode_turn = mode_turn
+        self._epoch = epoch
         self._metrics = metrics
         self._bytes_max = bytes_max
         self._current: _Current | None = None
@@ -185,7 +188,7 @@ class ColumnCache:
         current = self._current
         if current is None:
             return None
-        is_valid = current.turn == self._mode_turn()
+        is_valid = current.epoch == self._epoch()
         for group, replica in self._host.replicas.items():
             known = current.replicas.get(group)
             if known is None and replica.has_joined:
@@ -318,7 +321,7 @@ class ColumnCache:
             self._building, self._paused_until = None, loop.time() + pause_s
 
     async def _built(self, point: ReadPoint) -> _Current:
-        builder, turn = Builder(point.timestamp), self._mode_turn()
+        builder, epoch = Builder(point.timestamp), self._epoch()
         local = self._host.replicas.items()
         replicas = {group: weakref.ref(it) for group, it in local if it.has_joined}
         states: dict[Partition, PartitionState] = {}
@@ -331,7 +334,7 @@ class ColumnCache:
                     self._make_room(builder.size_bytes)
                     if len(page.finished) < len(partitions):
                         await asyncio.sleep(0)
-        return _Current(await builder.finish(), states, turn, replicas)
+        return _Current(await builder.finish(), states, epoch, replicas)
 
     def _make_room(self, size_bytes: int) -> None:
         """Shrink or drop the current generation for a new one. Raises _Overflow."""

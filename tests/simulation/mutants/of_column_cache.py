@@ -146,8 +146,20 @@ def outlives_a_mode(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ColumnCache, "_changes", careless)
 
 
+def outlives_a_divergence(patch: pytest.MonkeyPatch) -> None:
+    """A generation is kept when a replica turns out to have diverged."""
+    create = ColumnCache.__init__
+
+    def timeless(self: ColumnCache, *given: Any) -> None:
+        create(self, *given)
+        self._epoch = lambda: 0
+
+    patch.setattr(ColumnCache, "__init__", timeless)
+
+
 def outlives_a_replica(patch: pytest.MonkeyPatch) -> None:
-    """A generation is kept when a local replica is replaced."""
+    """A generation is kept when a local replica is replaced, also after it has diverged."""
+    outlives_a_divergence(patch)
     valid = ColumnCache._valid
 
     def forgetful(self: ColumnCache) -> Any:
@@ -195,8 +207,8 @@ def caches_no_deleted_edges(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Generation, "change_edge", lambda self, it: it.is_deletion or change(self, it))
 
 
-def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule) -> Mutant:
-    scenario = partial(schedules.play_cached, schedule)
+def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule, nodes: int = 3) -> Mutant:
+    scenario = partial(schedules.play_cached, schedule, nodes=nodes)
     return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=2)
 
 
@@ -260,6 +272,12 @@ MUTANTS = [
         outlives_a_replica,
         "a generation is dropped when a local replica is replaced",
         schedules.read_a_repaired_replica,
+    ),
+    _seen_by(
+        outlives_a_divergence,
+        "a generation is dropped when a replica on another server has diverged",
+        schedules.read_a_repaired_peer,
+        nodes=4,
     ),
     _seen_by(
         knows_edges_by_id,

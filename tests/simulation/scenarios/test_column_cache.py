@@ -17,11 +17,12 @@ from cluster_core.columns import generation
 from cluster_core.columns.view import GraphView
 from cluster_core.coordinator.read import version_source
 from cluster_core.coordinator.read.version_source import VersionSource
-from cluster_core.errors import KotobaError, NoLeader
+from cluster_core.errors import KotobaError, NoLeader, Unavailable
 from cluster_core.graph.operations import CreateNode
 from tests.held import hold_back
 from tests.simulation.harness.pair import Pair
 from tests.simulation.runs import run
+from tests.simulation.schedules import restoring
 from tests.simulation.schedules.column_cache import cached, play_cached, populated, stored_or_cached
 from tests.simulation.schedules.standby import caught_up, insist
 from tests.simulation.schedules.steps import (
@@ -114,6 +115,25 @@ def test_a_restarted_standby_builds_its_cache_unasked(monkeypatch):
         assert await cached(node) == [0]
 
     play_cached(scenario, 0, nodes=1, config=replace(IDLE, partition_count=1))
+
+
+@pytest.mark.parametrize("nodes", [1, 5])
+def test_a_cache_of_the_empty_cluster_gives_way_to_a_restored_graph(nodes):
+    async def scenario(world):
+        past = await restoring.backed_up(world)
+        everything = "MATCH (v) OPTIONAL MATCH (v)-[e]->() RETURN count(DISTINCT v) + count(e)"
+        for node in world.nodes:
+            assert await cached(node, everything) == [0]
+        await restoring.begin(world.nodes[0])
+        await restoring.come_to(world, "loading", "checking")
+        with pytest.raises(Unavailable):
+            await stored_or_cached(world.nodes[0], everything)
+        await restoring.come_to(world, "done")
+        await asyncio.sleep(1.5)
+        for node in world.nodes:
+            assert await cached(node, everything) == [len(past.graph(past.times[-1]))]
+
+    play_cached(scenario, 0, nodes=nodes)
 
 
 def test_a_growing_graph_stays_within_the_budget_and_is_then_read_from_the_store():

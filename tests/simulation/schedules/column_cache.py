@@ -288,6 +288,19 @@ async def read_a_repaired_replica(world: World) -> None:
     world.failures[:] = [it for it in world.failures if divergence.ACCUSATION not in it]
 
 
+async def read_a_repaired_peer(world: World) -> None:
+    """The same on a server without a replica, whose cache is built from a damaged leader."""
+    await populated(world)
+    node = next(it for it in world.nodes if not divergence.serves(it))
+    divergence.damage(leading(world, divergence.GROUP)[0], divergence.a_changed_byte)
+    assert await cached(node) == [1], "the damage has no effect"
+    await world.until(lambda: bool(divergence.distrusted(world)), 30, "a verdict", every=0.005)
+    await world.until(lambda: not divergence.distrusted(world), 30, "repair")
+    await settle(world, CLOSED_S)
+    assert await cached(node) == [0], "the damage has outlived the peer's replica"
+    world.failures[:] = [it for it in world.failures if divergence.ACCUSATION not in it]
+
+
 # Identity.
 
 
@@ -369,6 +382,7 @@ SCHEDULES: Final[dict[Schedule, ClusterConfig]] = {
     read_after_collection: _FORGETFUL,
     read_an_emptied_primary: replace(IDLE, partition_count=2),
     read_a_repaired_replica: divergence.CONFIG,
+    read_a_repaired_peer: divergence.CONFIG,
     change_edges_with_one_id: IDLE,
     reuse_the_id_of_an_edge: _FORGETFUL,
     write_after_a_cached_read: IDLE,
