@@ -143,7 +143,8 @@ class Table:
 
     def created(self, since: int) -> Array:
         """Return the entities whose first row is at ``since`` or later in the tail."""
-        return (self.previous[since : self.end] == 0).nonzero()[0] + since
+        found: Array = (self.previous[since : self.end] == 0).nonzero()[0] + since
+        return found
 
     def base_ranges(self, wanted: Array) -> Iterator[tuple[int, int]]:
         """Yield the maximal ranges of base rows whose kinds the mask ``wanted`` selects."""
