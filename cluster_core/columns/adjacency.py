@@ -76,7 +76,7 @@ class PairIndex:
     """
 
     def __init__(self, sources: Array, targets: Array) -> None:
-        self._pairs = Postings(np.sort(pair_keys(sources, targets), kind="stable"))
+        self._pairs = Postings(np.sort(pair_keys(sources, targets)))
         size = 1 << min(len(sources).bit_length() + 3, _FILTER_BITS_MAX)
         self._filters = np.zeros(size, np.bool_), np.zeros(size, np.bool_)
         for bits, ends in zip(self._filters, ((sources, targets), (targets, sources)), strict=True):

@@ -37,6 +37,7 @@ _ROW_BYTES: Final = 44
 
 _SOURCE, _TARGET, _LABEL_LENGTH = list(accumulate(EDGE_RECORD_HEAD))[1:4]
 """Offsets in the record of an edge's first version."""
+_WORD: Final = ID_BYTES
 _TYPES_PER_PAGE: Final = 16
 """The edges of so many types of a page are split as arrays, and any others one by one."""
 
@@ -95,7 +96,7 @@ class Builder:
         return _ROW_BYTES * self.rows + len(self._vertices.payloads) + len(self._edges.payloads)
 
     def add(self, ids: Array, timestamps: Array, records: list[bytes]) -> None:
-        joined = np.frombuffer(b"".join(records), np.uint8)
+        joined = np.frombuffer(b"".join([*records, bytes(_WORD)]), np.uint8)
         lengths = np.fromiter(map(len, records), np.int64, len(records))
         starts = lengths.cumsum() - lengths
         forms = joined.take(starts)
@@ -127,13 +128,15 @@ class Builder:
         label, _, properties = split_edge(sample)
         head = len(sample) - len(properties)
         same = (lengths >= head).nonzero()[0]
-        for offset in range(_LABEL_LENGTH, head):
-            same = same[joined.take(starts.take(same) + offset) == sample[offset]]
+        words = np.ndarray(len(joined) - _WORD + 1, "<u8", joined, strides=(1,))
+        for offset in range(_LABEL_LENGTH, head, _WORD):
+            part = sample[offset : min(offset + _WORD, head)]
+            found = words[starts.take(same) + offset] & np.uint64((1 << 8 * len(part)) - 1)
+            same = same[found == int.from_bytes(part, "little")]
         starts, sizes = starts.take(same), lengths.take(same) - head
         kinds = np.full(len(same), self._edges.kinds.code_of((label,)))
         payloads = joined.take(spread(starts + head, sizes)[1]).tobytes()
         self._edges.add_joined(ids.take(same), kinds, sizes, payloads)
-        words = np.ndarray(len(joined) - ID_BYTES + 1, np.uint64, joined, strides=(1,))
         self._ends += words[np.add.outer(starts, (_SOURCE, _TARGET))].tobytes()
         return same
 
@@ -142,18 +145,22 @@ class Builder:
 
     def _generation(self) -> Generation:
         tail_rows = max(TAIL_ROWS_MIN, self.rows // TAIL_SHARE)
-        order = np.frombuffer(self._vertices.kind, np.int32).argsort(kind="stable")
+        order = _stable_order(np.frombuffer(self._vertices.kind, np.int32))
         vertices = self._vertices.table(order, tail_rows)
         vertices.begin[1 : vertices.base_end] = np.frombuffer(self._written, np.int64).take(order)
         ids = vertices.id[1 : vertices.base_end]
         directory = Postings().extended(ids, np.arange(1, vertices.base_end, dtype=np.int32))
 
-        ends = directory.lookup(np.frombuffer(self._ends, ">u8").astype(np.uint64))
+        ids = np.frombuffer(self._ends, ">u8").astype(np.uint64)
+        order, ends = ids.argsort(), np.zeros(len(ids), np.int32)
+        ends[order] = directory.lookup(
+            ids.take(order)
+        )  # in order, the searches hit the CPU's cache
         sources, targets = ends[0::2], ends[1::2]
         order = ((sources != 0) & (targets != 0)).nonzero()[0]  # see Generation.change_edge
-        order = order.take(pair_keys(sources, targets).take(order).argsort(kind="stable"))
+        order = order.take(pair_keys(sources, targets).take(order).argsort())
         kinds = np.frombuffer(self._edges.kind, np.int32)
-        order = order.take(kinds.take(order).argsort(kind="stable"))
+        order = order.take(_stable_order(kinds.take(order)))
 
         generation = Generation(self._timestamp, vertices, self._edges.table(order, tail_rows))
         generation.directory = directory
@@ -163,6 +170,12 @@ class Builder:
         generation.ends = EdgeEnds(vertices, generation.edges, generation.source, generation.target)
         generation.batch_rows = min(map(_batch_rows, (vertices, generation.edges)))
         return generation
+
+
+def _stable_order(kinds: Array) -> Array:
+    """Sort by kind. numpy uses a radix sort for 16 bits, which is five times as fast."""
+    is_short = kinds.max(initial=0) <= np.iinfo(np.uint16).max
+    return (kinds.astype(np.uint16) if is_short else kinds).argsort(kind="stable")
 
 
 def _batch_rows(table: Table) -> int:

@@ -258,7 +258,7 @@ async def _adjacency(generation: Generation, kind: int | None, outward: bool) ->
     def make() -> Adjacency:
         if outward and kind is not None:
             return Adjacency(nears[base], base.start, fars)
-        order = pair_keys(nears[base], fars[base]).argsort(kind="stable")
+        order = pair_keys(nears[base], fars[base]).argsort()
         return Adjacency(nears[base].take(order), (order + base.start).astype(np.int32), fars)
 
     return await compute(base.stop - base.start, make)

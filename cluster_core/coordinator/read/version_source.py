@@ -38,8 +38,8 @@ from cluster_core.storage import keys, mvcc
 
 __all__ = ["PartitionState", "VersionPage", "VersionSource"]
 
-PAGE_VERSIONS: Final = 5_000
-PAGE_BYTES: Final = 1 << 20
+PAGE_VERSIONS: Final = 2_000
+PAGE_BYTES: Final = 256 << 10
 LARGE_GRAPH_VERSIONS: Final = 20_000
 """For a graph with fewer versions, the cache is built in a tenth of a second."""
 _PAIRS_PER_SLICE: Final = 2_000
@@ -57,10 +57,13 @@ class PartitionState(NamedTuple):
 
 
 class VersionPage(msgspec.Struct, array_like=True):
-    """Versions of some partitions. Those of one entity are in timestamp order."""
+    """Versions of some partitions. An entity's changes are in timestamp order.
+
+    A page of a snapshot has the stored pairs as they are, so the reader applies MVCC visibility.
+    """
 
     keys: list[bytes] = []
-    """Each is an id and an inverted timestamp, as in the store."""
+    """Versioned ENTITY keys."""
     records: list[bytes] = []
     deletions: list[int] = []
     """The indexes of deletions, whose records are those of the versions before them."""
@@ -85,8 +88,8 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_request: Final = msgspec.msgpack.Decoder(_PageRequest).decode
 _decode_page: Final = msgspec.msgpack.Decoder(VersionPage).decode
 
-_Found = tuple[int, list[tuple[bytes, bytes]], bool, bytes]
-"""Pairs read, versions found, True if these are deletions, and the key at which to resume."""
+_Found = tuple[int, list[bytes], list[bytes], bool, bytes]
+"""Pairs read, keys, records, True if these are deletions, and the key at which to resume."""
 
 
 class VersionSource:
@@ -176,14 +179,14 @@ class VersionSource:
                 batches = self._snapshot(group, point.timestamp, after)
             else:
                 batches = self._changes(group, since, point.timestamp, after)
-            for read, versions, are_deletions, after in batches:  # noqa: B007 (kept for the page)
+            for read, found, records, are_deletions, after in batches:  # noqa: B007 (kept for the page)
                 if are_deletions:
-                    page.deletions += range(len(page.keys), len(page.keys) + len(versions))
-                page.keys += [key[keys.TABLE_PREFIX_BYTES :] for key, _ in versions]
-                page.records += (records := [record for _, record in versions])
+                    page.deletions += range(len(page.keys), len(page.keys) + len(found))
+                page.keys += found
+                page.records += records
                 size += sum(map(len, records))
                 await time_slice.spend(read)
-                if len(page.keys) >= PAGE_VERSIONS or size >= PAGE_BYTES:
+                if len(page.keys) >= PAGE_VERSIONS or 2 * size >= PAGE_BYTES:
                     break
             else:
                 after = b""
@@ -228,11 +231,17 @@ class VersionSource:
 
     def _snapshot(self, group: GroupId, timestamp: Timestamp, after: bytes) -> Iterator[_Found]:
         prefix = keys.table_prefix(group, keys.ENTITY)
-        scan = self._reads.engine.scan(DATA, after or prefix, keys.after(prefix))
-        for read, visible in mvcc.visible_batches(scan, timestamp):
-            if visible:
-                after = keys.split_version(visible[-1][0])[0] + keys.ALL_VERSIONS
-            yield read, visible, False, after or prefix
+        while True:
+            found, records = self._reads.engine.read(
+                DATA, after or prefix, keys.after(prefix), PAGE_BYTES
+            )
+            if not found:
+                return
+            # Resume past the last entity, or at its visible version: its history may be long.
+            entity, written = keys.split_version(found[-1])
+            is_done = written <= timestamp
+            after = entity + keys.ALL_VERSIONS if is_done else keys.versioned(entity, timestamp)
+            yield len(found), found, records, False, after
 
     def _changes(
         self, group: GroupId, since: Timestamp, upto: Timestamp, after: bytes
@@ -246,5 +255,7 @@ class VersionSource:
             record = engine.get(DATA, version)
             if is_deletion := not record:
                 _, record = mvcc.read_at(engine, entity, written - 1) or (0, b"")
-            # An entity that one transaction created and deleted was never visible.
-            yield _CHANGE_PAIRS, [(version, record)] if record else [], is_deletion, key + b"\0"
+            if record:  # an entity that one transaction created and deleted was never visible
+                yield _CHANGE_PAIRS, [version], [record], is_deletion, key + b"\0"
+            else:
+                yield _CHANGE_PAIRS, [], [], False, key + b"\0"

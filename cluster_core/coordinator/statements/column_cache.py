@@ -21,6 +21,7 @@ import logging
 import weakref
 from collections.abc import Callable
 from contextlib import aclosing, suppress
+from itertools import compress
 from typing import Final
 
 import numpy as np
@@ -32,7 +33,7 @@ from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.common.deadlines import within
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
-from cluster_core.common.types import META_GROUP, NodeId, Partition, partition_of_group
+from cluster_core.common.types import META_GROUP, NodeId, Partition, Timestamp, partition_of_group
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
@@ -42,6 +43,7 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.scatter_gather import in_chunks, together
+from cluster_core.storage import keys
 
 __all__ = ["ColumnCache"]
 
@@ -57,6 +59,11 @@ TOO_LARGE_PAUSE: Final = 100
 """After a build that did not fit, the pause is this many times its duration."""
 SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
+REST_SHARE: Final = 0.5
+REST_S_MAX: Final = 0.005
+_KEY: Final = np.dtype([("table", f"V{keys.TABLE_PREFIX_BYTES}"), ("id", ">u8"), ("time", ">u8")])
+_ENTITY: Final = np.dtype([("entity", f"V{keys.ADJACENCY_PREFIX}"), ("time", ">u8")])
+"""Two views of a versioned ENTITY key. An id is unique only together with its partition."""
 _CHANGES_PER_TURN: Final = 200
 
 
@@ -322,6 +329,7 @@ class ColumnCache:
 
     async def _built(self, point: ReadPoint) -> _Current:
         builder, epoch = Builder(point.timestamp), self._epoch()
+        began = asyncio.get_running_loop().time()
         local = self._host.replicas.items()
         replicas = {group: weakref.ref(it) for group, it in local if it.has_joined}
         states: dict[Partition, PartitionState] = {}
@@ -330,10 +338,10 @@ class ColumnCache:
                 self._source.pages(server, partitions, point, None, states)
             ) as pages:
                 async for page in pages:
-                    builder.add(*_columns_of(page), page.records)
+                    builder.add(*_visible(page, point.timestamp))
                     self._make_room(builder.size_bytes)
                     if len(page.finished) < len(partitions):
-                        await asyncio.sleep(0)
+                        began = await _rest(began)
         return _Current(await builder.finish(), states, epoch, replicas)
 
     def _make_room(self, size_bytes: int) -> None:
@@ -348,8 +356,32 @@ class ColumnCache:
 
 def _columns_of(page: VersionPage) -> tuple[Array, Array]:
     """Return the ids and the timestamps of a page's versions."""
-    words = np.frombuffer(b"".join(page.keys), ">u8").astype(np.uint64)
-    return words[0::2], (~words[1::2]).astype(np.int64)
+    found = np.frombuffer(b"".join(page.keys), _KEY)
+    return found["id"].astype(np.uint64), (~found["time"]).astype(np.int64)
+
+
+def _visible(page: VersionPage, timestamp: Timestamp) -> tuple[Array, Array, list[bytes]]:
+    """Return the id, timestamp and record of each entity's version at ``timestamp``, if live."""
+    ids, timestamps = _columns_of(page)
+    is_visible = timestamps <= timestamp
+    entities = np.frombuffer(b"".join(page.keys), _ENTITY)["entity"]
+    is_visible[1:] &= ~(is_visible[:-1] & (entities[1:] == entities[:-1]))  # the newest is first
+    if not all(page.records):
+        is_visible &= np.array(list(map(bool, page.records)))
+    if is_visible.all():
+        return ids, timestamps, page.records
+    return ids[is_visible], timestamps[is_visible], list(compress(page.records, is_visible))
+
+
+async def _rest(began: float) -> float:
+    """Idle for a share of the time since ``began``, and return the time at which that ends.
+
+    A request needs a dozen turns of the event loop, and would otherwise wait for a page in each.
+    """
+    loop = asyncio.get_running_loop()
+    await asyncio.sleep(0)  # the loop's clock advances only between turns
+    await asyncio.sleep(min(REST_SHARE * (loop.time() - began), REST_S_MAX))
+    return loop.time()
 
 
 def _versions_of(page: VersionPage) -> list[Version]:
