@@ -38,8 +38,10 @@ def configure_logs(level: str, format: Literal["text", "json"]) -> None:
         structlog.stdlib.ProcessorFormatter.remove_processors_meta
     ]
     if format == "json":
+        # Local variables may hold API keys and users' data.
+        frames = structlog.tracebacks.ExceptionDictTransformer(show_locals=False)
         renderers += [
-            structlog.processors.dict_tracebacks,
+            structlog.processors.ExceptionRenderer(frames),
             structlog.processors.JSONRenderer(),
         ]
     else:

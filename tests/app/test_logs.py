@@ -23,3 +23,19 @@ def test_nobody_forges_a_line_by_a_name(
     (line,) = capsys.readouterr().err.splitlines()
     assert "\\n2026" in line
     assert "\x1b[2J" not in line
+
+
+@pytest.mark.parametrize("format_", ["text", "json"])
+def test_a_traceback_omits_local_variables(format_, capsys, monkeypatch):
+    root = logging.getLogger()
+    monkeypatch.setattr(root, "handlers", [])
+    monkeypatch.setattr(root, "level", root.level)
+    configure_logs("info", format_)
+    api_key = "terces"[::-1]
+    try:
+        raise ValueError(len(api_key))
+    except ValueError:
+        logging.getLogger("kotoba").exception("a request failed")
+    logged = capsys.readouterr().err
+    assert "ValueError" in logged
+    assert api_key not in logged
