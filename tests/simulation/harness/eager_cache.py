@@ -27,5 +27,6 @@ def eager_cache(patience_s: float = 0.05) -> Iterator[None]:
         patch.setattr(store, "PATIENCE_S_MIN", patience_s)
         patch.setattr(builder, "TAIL_ROWS_MIN", 32)
         patch.setattr(version_source, "PAGE_VERSIONS", 3)
+        patch.setattr(version_source, "PAGE_BYTES", 300)
         patch.setattr(column_cache, "_CHANGES_PER_TURN", 2)
         yield

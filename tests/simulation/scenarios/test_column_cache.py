@@ -15,10 +15,13 @@ import pytest
 
 from cluster_core.columns import generation
 from cluster_core.columns.view import GraphView
+from cluster_core.common.ports import DATA
 from cluster_core.coordinator.read import version_source
 from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.statements import column_cache
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
 from cluster_core.graph.operations import CreateNode
+from cluster_core.storage import keys, mvcc
 from tests.held import hold_back
 from tests.simulation.harness.pair import Pair
 from tests.simulation.runs import run
@@ -95,6 +98,44 @@ def test_a_partition_whose_mode_changes_between_pages_is_refused():
 
         with pytest.raises(NoLeader, match="mode"):
             await node.ask(read)
+
+    play_cached(scenario, 0, nodes=1, config=replace(IDLE, partition_count=1))
+
+
+@pytest.mark.parametrize("page_bytes", [1, 300, 1 << 20])
+def test_a_build_takes_the_visible_version_wherever_pages_split_a_history(page_bytes):
+    async def scenario(world):
+        await settle(world)
+        node = world.nodes[0]
+
+        async def write(statement):
+            await node.ask(lambda cluster: cluster.execute_cypher(statement))
+
+        async def snapshot(cluster):
+            return (await cluster.node.reads.snapshot(world.loop.time() + 5)).point
+
+        await write("UNWIND range(0, 3) AS k CREATE ({k: k, n: 0})")
+        for _ in range(4):
+            await write("MATCH (v) SET v.n = v.n + 1")
+        await write("MATCH (v {k: 0}) DELETE v")
+        point = await node.ask(snapshot)
+        for _ in range(4):
+            await write("MATCH (v) SET v.n = v.n + 1")
+        await write("MATCH (v {k: 1}) DELETE v CREATE ({k: 4, n: 0})")
+
+        async def visible(cluster):
+            pages = cluster.node._versions.pages(node.name, [0], point, None, {})
+            found = [column_cache._visible(page, point.timestamp) async for page in pages]
+            return [record for _, _, records in found for record in records]
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(version_source, "PAGE_BYTES", page_bytes)
+            records = await node.ask(visible)
+        prefix = keys.table_prefix(1, keys.ENTITY)
+        stored = node.cluster.node.reads.engine.scan(DATA, prefix, keys.after(prefix))
+        batches = mvcc.visible_batches(stored, point.timestamp)
+        assert records == [record for _, batch in batches for _, record in batch]
+        assert len(records) == 3
 
     play_cached(scenario, 0, nodes=1, config=replace(IDLE, partition_count=1))
 
