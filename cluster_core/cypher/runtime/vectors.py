@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from itertools import chain
+from itertools import chain, pairwise
 from types import NoneType
 from typing import Final
 
@@ -44,6 +44,8 @@ __all__ = [
 REPEATED_ROWS_MIN: Final = 64
 """Fewer rows are not searched for repeated values."""
 
+_PADDING_MAX: Final = 16
+"""Lists that padding would enlarge by a greater factor are kept as Python objects."""
 _DTYPES: Final = {int: np.int64, float: np.float64, bool: np.bool_}
 
 
@@ -203,6 +205,17 @@ class Strings(Coded):
         codes = np.fromiter(map(lookup.__getitem__, texts), np.int64, len(texts))
         return cls(codes, dictionary, lookup)
 
+    @property
+    def is_computed(self) -> bool:
+        """True if the dictionary belongs to the statement, and not to the column cache."""
+        return None in self.lookup
+
+    def take(self, indexes: Array) -> Strings:
+        taken = self.with_codes(self.codes.take(indexes))
+        if self.is_computed and 2 * len(indexes) < len(self.dictionary):
+            return Strings.of(taken.values())  # a few rows must not keep all strings alive
+        return taken
+
     def with_codes(self, codes: Array) -> Strings:
         return Strings(codes, self.dictionary, self.lookup)
 
@@ -281,7 +294,7 @@ class Relationships(Entities):
 
 
 class RelationshipLists(Vector):
-    """Lists of relationships that all have the same length: one row of edge numbers each."""
+    """Lists of relationships, as one row of edge numbers each, padded with zeros at the end."""
 
     __slots__ = ("numbers", "view")
 
@@ -296,9 +309,9 @@ class RelationshipLists(Vector):
         return RelationshipLists(self.numbers.take(indexes, axis=0), self.view)
 
     def values(self) -> list[Datum]:
-        count, length = self.numbers.shape
-        flat = Relationships(self.numbers.ravel(), self.view).values()
-        return [flat[row * length : (row + 1) * length] for row in range(count)]
+        flat = Relationships(self.numbers[self.numbers != 0], self.view).values()
+        ends = np.count_nonzero(self.numbers, axis=1).cumsum().tolist()
+        return [flat[begin:end] for begin, end in pairwise([0, *ends])]
 
     def nulls(self) -> None:
         return None
@@ -321,6 +334,8 @@ def objects_in(vector: Vector) -> list[Datum]:
     """Return the Python objects that ``vector`` keeps alive."""
     if type(vector) is Scalar:
         return [vector.value]
+    if type(vector) is Strings:
+        return vector.dictionary if vector.is_computed else []
     base = vector.base if type(vector) is Repeated else vector
     return base.items if type(base) is Objects else []
 
@@ -357,9 +372,25 @@ def concatenated(vectors: Sequence[Vector]) -> Vector:
         if all(_is_null(it) or _shares_domain(it, first) for it in vectors):
             codes = [it.codes if isinstance(it, Coded) else _zeros(it) for it in vectors]
             return first.with_codes(np.concatenate(codes))
+    elif type(first) is RelationshipLists:
+        if (lists := _joined_lists(vectors, first.view)) is not None:
+            return lists
     elif (numbers := _joined_numbers(list(map(narrowed, vectors)))) is not None:
         return numbers
     return Objects(list(chain.from_iterable(it.values() for it in vectors)))
+
+
+def _joined_lists(vectors: Sequence[Vector], view: GraphView) -> RelationshipLists | None:
+    parts = [it.numbers for it in vectors if type(it) is RelationshipLists]
+    count, length = sum(map(len, parts)), max(it.shape[1] for it in parts)
+    size = count + sum(it.size for it in parts)
+    if len(parts) < len(vectors) or count * length > _PADDING_MAX * size:
+        return None
+    numbers, end = np.zeros((count, length), np.int64), 0
+    for part in parts:
+        numbers[end : end + len(part), : part.shape[1]] = part
+        end += len(part)
+    return RelationshipLists(numbers, view)
 
 
 def _joined_numbers(vectors: list[Vector]) -> Numbers | None:
