@@ -440,6 +440,10 @@ class _CachedGraphPlanner(_GraphPlanner):
     def _first_hops(self) -> int | None:
         return None if self._first_batch is None else BATCH
 
+    def _order_tag(self) -> int | None:
+        statement = self.builder.statement
+        return statement.slot() if statement.has_order else None
+
     def _store_rows_max(self, find: Find) -> int:
         if find.by_index is None:
             return 0
@@ -461,7 +465,8 @@ class _CachedGraphPlanner(_GraphPlanner):
 
     def _search(self, find: Find) -> partial[Any]:
         if find.how == "seek":
-            arguments = (*super()._search(find).args, self._store_rows_max(find))
+            in_order = self.builder.statement.has_order
+            arguments = (*super()._search(find).args, self._store_rows_max(find), in_order)
             return partial(CachedSeek, *arguments)
         index = self._index_of(find)
         row_by_row = index is not None and any(
@@ -470,9 +475,8 @@ class _CachedGraphPlanner(_GraphPlanner):
         indexed = tuple(self.builder.statement.estimates.declared(find.labels))
         store_rows_max = 0 if find.link else self._store_rows_max(find)
         spec = self._scan_spec(find)
-        return partial(
-            CachedScan, find.slot, spec, self._first_batch, row_by_row, indexed, store_rows_max
-        )
+        options = self._first_batch, row_by_row, indexed, store_rows_max, self._order_tag()
+        return partial(CachedScan, find.slot, spec, *options)
 
     def _has_order(self, find: Find, name: str) -> bool:
         is_keyed = any(it.operator in ("eq", "in") for it in find.compared)
@@ -483,7 +487,9 @@ class _CachedGraphPlanner(_GraphPlanner):
         if super()._has_order(find, order.property):  # the store's index also orders strings
             return super()._ordered_scan(find, order, flag)
         spec = self._scan_spec(find)
-        return partial(OrderedCachedScan, find.slot, spec, self._first, False, (), 0, order, flag)
+        return partial(
+            OrderedCachedScan, find.slot, spec, self._first, False, (), 0, None, order, flag
+        )
 
     def _found_ends(self, find: Find, follow: Follow) -> None:
         if find.identified is not None:
@@ -516,7 +522,7 @@ class _CachedGraphPlanner(_GraphPlanner):
         return all(slots_of(it.expression) <= own and it.is_simple for it in self.pending)
 
     def _trail_search(self, way: HopSpec) -> partial[Any]:
-        return partial(CachedTrails, way, self._first_hops)
+        return partial(CachedTrails, way, self._first_hops, self._order_tag())
 
     def _reach(self, follow: Follow, way: HopSpec, *, excludes_start: bool, last: bool) -> None:
         in_order = self.builder.statement.has_order

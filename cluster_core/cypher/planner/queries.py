@@ -157,7 +157,8 @@ def _apply(
 ) -> None:
     application = calls.Application(inner.subplan(), returns, optional)
     builder.rows = max(inner.rows, builder.rows * optional) if returns else builder.rows
-    builder.add(name, "", partial(calls.Apply, application))
+    stage = partial(calls.Apply, application, builder.statement.has_order)
+    builder.add(name, "", stage)
 
 
 def _creation(

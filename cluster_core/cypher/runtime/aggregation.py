@@ -79,24 +79,30 @@ class Group(BatchStage):
 
     async def accept(self, batch: Batch) -> Batches:
         self.has_columns |= type(batch) is ColumnBatch
-        if self.keys:
-            keys = [await key.vector(self.run, batch) for _, key in self.keys]
+        keys = [await key.vector(self.run, batch) for _, key in self.keys]
+        arguments = {
+            slot: [await argument.vector(self.run, batch) for argument in it.arguments]
+            for slot, it in self.aggregations
+            if isinstance(it, AggregateCall)
+        }
+        if keys:
             groups, firsts = await self.grouped(self.grouper, keys)
             if len(firsts):
                 self.firsts.append([key.take(firsts) for key in keys])
         else:
             groups = np.zeros(len(batch), np.int64)
-        for (_, aggregation), state in zip(self.aggregations, self.states, strict=True):
+        for (target, aggregation), state in zip(self.aggregations, self.states, strict=True):
             if isinstance(aggregation, AggregateCall):
-                await self._fold(aggregation, state, groups, batch)
+                await self._fold(aggregation, state, groups, arguments[target])
             else:
                 slots = [slot for slot in aggregation if slot is not None]
                 await state.add(groups, self._count, list(map(batch.column, slots)))
             await self.run.spend(5 + len(batch) // 100)
         yield []
 
-    async def _fold(self, call: AggregateCall, state: State, groups: Array, batch: Batch) -> None:
-        arguments = [await argument.vector(self.run, batch) for argument in call.arguments]
+    async def _fold(
+        self, call: AggregateCall, state: State, groups: Array, arguments: list[Vector]
+    ) -> None:
         if call.distinct:
             keys = [Numbers(groups), arguments[0]] if self.keys else arguments[:1]
             _, firsts = await self.grouped(self.seen[id(call)], keys)

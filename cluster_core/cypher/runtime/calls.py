@@ -80,6 +80,12 @@ class Application:
 @dataclass
 class Apply(BatchStage):
     application: Application
+    in_order: bool
+    """The order of the input rows matters."""
+
+    def __post_init__(self) -> None:
+        if self.in_order and self.application.optional:  # so that the output fits in the buffer
+            self.rows_max = BATCH
 
     def accept(self, batch: Batch) -> Batches:
         return self.application.apply(self.run, batch)

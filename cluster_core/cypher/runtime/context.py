@@ -39,7 +39,13 @@ BULKY: Final = frozenset((list, dict, str, bytes, Path))
 _BYTES_PER_WORK: Final = 512
 _BYTES_PER_EXAMINATION: Final = 48
 _ELEMENT_BYTES: Final = 250
+_VECTOR_SHARE: Final = 16
+"""The values of one vector may take one in so many bytes of the statement's memory."""
 WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
+
+
+class BatchTooLong(Exception):
+    """An expression makes large values, so it must be evaluated again for shorter batches."""
 
 
 @dataclass(slots=True)
@@ -151,6 +157,12 @@ class ExecutionContext:
         if (more := held - self._claimed_bytes) > CLAIM_BYTES:
             self._governor.claim(more, self.limits)
             self._claimed_bytes = held
+
+    def require_short(self, rows: int, passing_before: int) -> None:
+        """Raise BatchTooLong if the values made so far for a long batch are large."""
+        made = self.passing_bytes - passing_before
+        if rows > BATCH and made > self.limits.cypher_memory_bytes_max // _VECTOR_SHARE:
+            raise BatchTooLong
 
     def close(self) -> None:
         self._governor.release(self._claimed_bytes)

@@ -26,6 +26,7 @@ from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
     BATCH,
     PAUSE_AFTER,
+    BatchTooLong,
     ExecutionContext,
     ResourceUsage,
     Row,
@@ -95,7 +96,11 @@ class Stage:
 
 @dataclass(kw_only=True)
 class BatchStage(Stage):
-    """A stage that implements ``accept`` on vectors."""
+    """A stage that implements ``accept`` on vectors.
+
+    It evaluates all expressions before it changes its state or yields. If one of them raises
+    :class:`BatchTooLong`, the stage gets the same rows again in short batches.
+    """
 
     rows_max: int = VECTOR_ROWS
 
@@ -256,19 +261,30 @@ def _cost_of(batch: Batch | None, each_bytes: int) -> tuple[int, int]:
 
 
 def _fed(stage: Stage, batch: Batch) -> Batches:
-    return stage.accept(batch) if len(batch) <= stage.rows_max else _in_slices(stage, batch)
+    return (
+        stage.accept(batch)
+        if len(batch) <= min(stage.rows_max, BATCH)
+        else _in_slices(stage, batch)
+    )
 
 
 async def _in_slices(stage: Stage, batch: Batch) -> Batches:
-    for part in batch.slices(stage.rows_max):
-        passing = stage.run.passing_bytes
-        async with aclosing(stage.accept(part)) as outputs:
-            async for output in outputs:
-                yield output
-        stage.run.passing_bytes = passing
-        await stage.run.spend(len(part))
-        if stage.satisfied:
-            return
+    run, begin = stage.run, 0
+    while begin < len(batch) and not stage.satisfied:
+        is_whole = not begin and len(batch) <= stage.rows_max
+        part = batch if is_whole else batch.slice(begin, begin + stage.rows_max)
+        passing = run.passing_bytes
+        try:
+            async with aclosing(stage.accept(part)) as outputs:
+                async for output in outputs:
+                    yield output
+        except BatchTooLong:
+            assert len(part) > BATCH
+            stage.rows_max = BATCH
+        else:
+            begin += len(part)
+        run.passing_bytes = passing
+        await run.spend(0 if is_whole else len(part))
 
 
 async def _close(stack: list[tuple[int, Batches, int]]) -> None:

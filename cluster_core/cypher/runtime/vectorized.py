@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final
 
@@ -13,10 +14,11 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.view import Gathered
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch
-from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.context import BATCH, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.evaluators import BatchEvaluator, Evaluator, Plain
 from cluster_core.cypher.runtime.grouping import repeats_in
 from cluster_core.cypher.runtime.kernels import Kernel
+from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.runtime.vectors import (
     Entities,
     Numbers,
@@ -39,11 +41,25 @@ __all__ = [
     "PropertyRead",
     "ShortCircuit",
     "SlotRead",
+    "satisfying",
 ]
 
 _ROWS_PER_WORK: Final = 200
 """A kernel takes about 5 ns per row."""
 _STRINGS_PER_WORK: Final = 10
+
+
+async def satisfying(run: ExecutionContext, condition: Evaluator, batch: Batch) -> Array:
+    """Return a mask of the rows for which ``condition`` is true. The batch is not empty."""
+    passing = run.passing_bytes
+    if len(batch) <= BATCH or condition.is_vectorized:
+        try:
+            return truths(await condition.vector(run, batch))[0]
+        except BatchTooLong:
+            pass
+        finally:
+            run.passing_bytes = passing
+    return np.concatenate([await satisfying(run, condition, it) for it in batch.slices(BATCH)])
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +101,12 @@ class Operation(BatchEvaluator):
 
     async def _by_value(self, run: ExecutionContext, operands: list[Vector], count: int) -> Vector:
         rows = list(zip(*(it.values() for it in operands), strict=True)) or [()] * count
-        return Objects(await self.by_value.column(run, rows))  # type: ignore[arg-type]
+        values: list[Datum] = []
+        passing = run.passing_bytes
+        for some in batched(rows):
+            values += await self.by_value.column(run, some)  # type: ignore[arg-type]
+            run.require_short(count, passing)
+        return Objects(values)
 
     async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
         return None if self.kernel is None else self.kernel(*operands)
@@ -112,9 +133,13 @@ class PropertyRead(Operation):
             chosen = (tags == tag).nonzero()[0]
             found: list[Datum] = []
             if tag == properties.UNCACHED:
-                async for _, decoded in subject.view.decoded(subject.table, rows.take(chosen)):
-                    found += (some := [it[self.name] for it in decoded])
-                    run.take(passing=sum(map(weight, some)))
+                passing = run.passing_bytes
+                runs = subject.view.decoded(subject.table, rows.take(chosen))
+                async with aclosing(runs):
+                    async for _, decoded in runs:
+                        found += (some := [it[self.name] for it in decoded])
+                        run.take(passing=sum(map(weight, some)))
+                        run.require_short(len(rows), passing)
             elif tag != properties.NULL:
                 found = column.values(tag, column.data.take(rows.take(chosen)))
             for index, value in zip(chosen.tolist(), found, strict=False):

@@ -14,6 +14,7 @@ from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.hops import HopSpec, key_of, refuse_unless_null
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
+from cluster_core.cypher.runtime.vectorized import satisfying
 from cluster_core.cypher.runtime.vectors import (
     Nodes,
     Numbers,
@@ -21,7 +22,6 @@ from cluster_core.cypher.runtime.vectors import (
     Relationships,
     Scalar,
     Vector,
-    truths,
 )
 from cluster_core.cypher.values import Node
 
@@ -204,7 +204,7 @@ class CachedDegree(HopStage):
         hops = ColumnBatch(len(fars), len(self.seed), {way.far: Nodes(fars, view)})
         if way.slot is not None:
             hops.set(way.slot, Relationships(edges, view))
-        return truths(await self.condition.vector(self.run, hops))[0]
+        return await satisfying(self.run, self.condition, hops)
 
 
 def _edge_columns(vectors: list[Vector]) -> Iterator[Array]:
@@ -220,18 +220,20 @@ class CachedEnds(HopStage):
     """Binds both ends of the relationships that a scan of the cache has found."""
 
     async def accept(self, batch: Batch) -> Batches:
-        view, way, rows = self.run.graph, self.way, batch.columnar()
+        view, way, sides = self.run.graph, self.way, SIDES[self.way.direction]
         assert way.slot is not None
-        found = rows.column(way.slot)
-        assert isinstance(found, Relationships)
-        for outward in SIDES[way.direction]:
-            nears, fars = found.ends(sources=outward), found.ends(sources=not outward)
-            output = rows.copy()
-            output.set(way.near, nears)
-            output.set(way.far, fars)
-            mask = is_untraversed(view, output, way.others, found.codes)
+        for part in batch.slices(max(view.batch_rows // len(sides), 1)):
+            rows, is_outward = part.columnar(), np.tile(sides, len(part))
+            if len(sides) > 1:
+                rows = rows.take(np.arange(len(rows)).repeat(len(sides)))
+            found = rows.column(way.slot)
+            assert isinstance(found, Relationships)
+            sources, targets = found.ends(sources=True).codes, found.ends(sources=False).codes
+            rows.set(way.near, Nodes(np.where(is_outward, sources, targets), view))
+            rows.set(way.far, Nodes(np.where(is_outward, targets, sources), view))
+            mask = is_untraversed(view, rows, way.others, found.codes)
             if way.near == way.far:
-                mask &= nears.codes == fars.codes
-            if way.direction == "both" and not outward:  # a self-loop matches once
-                mask &= nears.codes != fars.codes
-            yield output.where(mask)
+                mask &= sources == targets
+            if way.direction == "both":  # a self-loop matches once
+                mask &= is_outward | (sources != targets)
+            yield rows.where(mask)

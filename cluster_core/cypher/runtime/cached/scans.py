@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
+from functools import partial
+from itertools import pairwise
 from types import NoneType
 from typing import Final
 
@@ -22,6 +24,8 @@ from cluster_core.columns.value_index import ValueIndex
 from cluster_core.columns.view import GraphView
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
+from cluster_core.cypher.runtime.cached.input_order import in_input_order
+from cluster_core.cypher.runtime.context import READ_WORK
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.scans import ScanSpec, Seek, paired
 from cluster_core.cypher.runtime.vectors import Nodes, Relationships, Scalar
@@ -54,6 +58,15 @@ def _equal_to(
         codes = index.column.codes
         keys = np.array([codes.get(it, -1) if type(it) is str else -1 for it in values])
         yield from view.lookup([it.strings for it in parts], keys, keys, sizes)
+
+
+def _runs_of_one_type(keys: Sequence[Datum]) -> list[slice]:
+    """Split keys into runs that :func:`_equal_to` looks up in their order."""
+    kinds = set(map(type, keys))
+    if str not in kinds or _NUMBERS.isdisjoint(kinds):
+        return [slice(0, len(keys))]
+    changes = np.diff([type(it) is str for it in keys]).nonzero()[0] + 1
+    return [slice(*it) for it in pairwise([0, *changes.tolist(), len(keys)])]
 
 
 def _are_keys(values: Sequence[Datum]) -> bool:
@@ -93,6 +106,8 @@ class CachedScan(BatchStage):
     """The properties that have a declared index or constraint."""
     store_rows_max: int
     """The most matches that are read through the store's index; 0 if it has none that applies."""
+    order_tag: int | None
+    """A free slot, if the order of the input rows is kept."""
 
     def __post_init__(self) -> None:
         self.sizes = self.run.graph.sizes(self.first)
@@ -111,7 +126,9 @@ class CachedScan(BatchStage):
                         yield rows
                 continue
             self.run.graph.reads.search(search.of == "nodes", search.labels, where)
-            async with aclosing(self.found(part.columnar(), search, comparisons)) as outputs:
+            found = partial(self.found, search=search, comparisons=comparisons)
+            outputs = in_input_order(self.run, part.columnar(), self.order_tag, found)
+            async with aclosing(outputs):
                 async for output in outputs:
                     yield output
 
@@ -245,6 +262,8 @@ class CachedSeek(Seek):
 
     store_rows_max: int
     """The input rows that are looked up in the store's index; 0 if it has none."""
+    in_order: bool
+    """The order of the input rows is kept."""
 
     async def accept(self, batch: Batch) -> Batches:
         view = self.run.graph
@@ -260,10 +279,12 @@ class CachedSeek(Seek):
         view.reads.search(True, self.labels, None)
         (owners, keys), rows = keyed, batch.columnar()
         index = await view.index(self.labels, self.names[0])
-        for places, numbers in _equal_to(view, index, keys, view.sizes()):
-            found = rows.take(owners.take(places))
-            found.set(self.slot, Nodes(numbers, view))
-            yield found
+        for some in _runs_of_one_type(keys) if self.in_order else [slice(0, len(keys))]:
+            for places, numbers in _equal_to(view, index, keys[some], view.sizes()):
+                found = rows.take(owners[some].take(places))
+                found.set(self.slot, Nodes(numbers, view))
+                yield found
+            await self.run.spend(READ_WORK)
 
     async def _keys(self, batch: Batch) -> tuple[Array, list[Datum]] | None:
         """Return the keys to look up, and the row of each."""

@@ -11,15 +11,16 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.columns.arrays import Array
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
-from cluster_core.cypher.runtime.context import BATCH
+from cluster_core.cypher.runtime.cached.input_order import in_input_order
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.pipeline import Batches
 from cluster_core.cypher.runtime.var_length import is_on_cycle
-from cluster_core.cypher.runtime.vectors import Nodes, RelationshipLists, Relationships, truths
+from cluster_core.cypher.runtime.vectorized import satisfying
+from cluster_core.cypher.runtime.vectors import Nodes, RelationshipLists, Relationships
 
 __all__ = ["CachedReach", "CachedTrails"]
 
@@ -51,11 +52,21 @@ class CachedTrails(HopStage):
     """Enumerates trails depth first, a batch at a time, which bounds the memory."""
 
     first: int | None
+    order_tag: int | None
+    """A free slot, if the order of the input rows is kept."""
 
     def __post_init__(self) -> None:
         self.sizes = self.run.graph.sizes(self.first)
 
-    async def accept(self, batch: Batch) -> Batches:
+    def accept(self, batch: Batch) -> Batches:
+        rows = batch.columnar()
+        return in_input_order(self.run, rows, self.order_tag, self._search, self._size_of)
+
+    def _size_of(self, output: Batch) -> int:
+        lists = None if self.way.slot is None else output.column(self.way.slot)
+        return max(len(output), lists.numbers.size if type(lists) is RelationshipLists else 0)
+
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
         way = self.way
         rows, nears, traversal = await self.prepared(batch)
         if not len(rows) or (way.most is not None and way.most < way.least):
@@ -97,15 +108,10 @@ class CachedTrails(HopStage):
         if way.others and len(mask):
             mask &= is_untraversed(view, rows.take(owners), way.others, hops.edges)
         for slot, condition in way.each:
-            for begin in range(
-                0,
-                len(chosen := mask.nonzero()[0]),
-                size := VECTOR_ROWS if condition.is_vectorized else BATCH,
-            ):
-                some = chosen[begin : begin + size]
+            if len(some := mask.nonzero()[0]):
                 steps = rows.take(owners.take(some))
                 steps.set(slot, Relationships(hops.edges.take(some), view))
-                mask[some] = truths(await condition.vector(self.run, steps))[0]
+                mask[some] = await satisfying(self.run, condition, steps)
         await self.run.spend(30 + (before.size + len(mask)) // 30)
         longer = _Trails(owners, hops.fars, np.column_stack([before, hops.edges]))
         return longer if mask.all() else _Trails(*(it[mask] for it in longer))

@@ -1,0 +1,60 @@
+"""Keeps the order of the input rows through an operator that interleaves their outputs."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Final
+
+import numpy as np
+
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, joined
+from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.vectors import Numbers, integers
+
+__all__ = ["in_input_order"]
+
+_GROUP_FACTOR: Final = 4
+_ROWS_PER_WORK: Final = 50
+
+
+async def in_input_order(
+    run: ExecutionContext,
+    rows: ColumnBatch,
+    tag: int | None,
+    produce: Callable[[ColumnBatch], AsyncGenerator[Batch, None]],
+    size_of: Callable[[Batch], int] = len,
+) -> AsyncGenerator[Batch, None]:
+    """Yield the output of ``produce``, in the order of ``rows`` if ``tag`` names a free slot.
+
+    The output of a group of rows is buffered and sorted. If it exceeds one batch, it is discarded
+    and a smaller group is tried. The output of a single row streams.
+    """
+    begin, count, size_max = 0, len(rows), run.graph.batch_rows
+    while begin < len(rows):
+        group = rows if count == len(rows) and not begin else rows.slice(begin, begin + count)
+        sorted_by = tag if len(group) > 1 else None
+        if sorted_by is not None:
+            group.set(sorted_by, Numbers(np.arange(len(group))))
+        held: list[Batch] = []
+        size = 0
+        async with aclosing(produce(group)) as outputs:
+            async for output in outputs:
+                size += size_of(output)
+                if sorted_by is None:
+                    yield output
+                    continue
+                if size > size_max:
+                    break
+                if len(output):
+                    held.append(output)
+                await run.spend(30 + len(output) // _ROWS_PER_WORK)
+        if sorted_by is not None and size > size_max:
+            count = max(len(group) // _GROUP_FACTOR, 1)
+            continue
+        if sorted_by is not None and held:
+            whole = joined(held)
+            yield whole.take(integers(whole.column(sorted_by)).argsort(kind="stable"))
+        begin += len(group)
+        count *= _GROUP_FACTOR if 2 * _GROUP_FACTOR * size <= size_max else 1
+        await run.spend(30)

@@ -1,0 +1,110 @@
+"""Tests that long batches of vectors keep the order of rows, and stay within the memory limit."""
+
+from __future__ import annotations
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.statements import store
+from cluster_core.cypher.runtime.vectors import RelationshipLists
+from cluster_core.errors import TooLarge
+from tests.cluster_core.cypher.town import TOWN, rows_of, value_of
+from tests.cluster_core.single_node import single_node
+
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+
+COUNT = 200
+LIMITS = LimitConfig(cypher_memory_bytes_max=16 << 20)
+"""The memory limit makes batches of 16,384 rows."""
+
+
+@pytest.fixture(autouse=True)
+def always_cached(monkeypatch):
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def node():
+    """The town, and nodes with large values of which the even ones point to a hub."""
+    async with single_node(ClusterConfig(partition_count=2, limits=LIMITS)) as node:
+        await rows_of(node, TOWN)
+        await rows_of(
+            node,
+            """CREATE (hub:Hub), (:N {key: 'text'})
+            WITH hub UNWIND range(0, $count - 1) AS i
+            CREATE (n:N {key: i, list: range(1, 100), text: toString(i) + $text})
+            WITH hub, n WHERE n.key % 2 = 0 CREATE (n)-[:TO]->(hub)""",
+            count=COUNT,
+            text="x" * 900,
+        )
+        await rows_of(node, "MATCH ()-[:KNOWS]->()-->()-->() RETURN count(*)")  # builds the base
+        await rows_of(node, "CREATE (:Person {name: 'In the tail'})")
+        yield node
+
+
+@pytest.mark.parametrize(
+    ("items", "match"),
+    [
+        ([1, 2, 3], "MATCH (n:Person)"),
+        ([1, 2, 3], "MATCH ()-[:KNOWS]-()"),
+        (["Cy", "Ada", "Bob"], "MATCH (:Person {name: x})-[*1..2]->()"),
+        (["Cy", "Ada", "Bob"], "MATCH (:Person {name: x})-[r*0..]-()"),
+        ([7, "text", 3, "text", 5], "MATCH (:N {key: x})"),
+        (list(range(100)), "MATCH (n)"),
+        ([4, 0, 2], "MATCH (:N {key: x})-[*1..3]-()"),
+    ],
+)
+async def test_a_match_keeps_the_order_of_its_input(node, items, match):
+    found = await value_of(node, f"UNWIND $items AS x {match} RETURN collect(x)", items=items)
+    expected = []
+    for item in items:
+        expected += await value_of(node, f"WITH $item AS x {match} RETURN collect(x)", item=item)
+    assert found == expected
+    assert set(found) == set(items)
+
+
+async def test_an_optional_match_keeps_the_order_of_many_rows(node):
+    keys = await value_of(
+        node,
+        """MATCH (a:N), (b:N) WHERE a.key >= 0 AND b.key < 120
+        WITH a ORDER BY a.key
+        OPTIONAL MATCH (a)-[:TO*0..1]->(c) WHERE a.key % 2 = 0 RETURN collect(a.key)""",
+    )
+    assert len(keys) == COUNT * 120 * 3 // 2
+    assert keys == sorted(keys)
+
+
+@pytest.mark.parametrize(
+    ("rest", "expected"),
+    [
+        ("RETURN sum(size(a.list))", 100 * 8_000),
+        ("WITH a.list AS list RETURN count(list)", 8_000),
+        ("WITH a, b WHERE size(a.list) > b.key RETURN count(*)", 8_000),
+        ("RETURN count(a.key + b.key * 1000 + $list)", 8_000),
+        ("RETURN a.key ORDER BY size(a.list), a.key DESC LIMIT 1", COUNT - 1),
+    ],
+)
+async def test_large_values_are_computed_in_short_batches(node, rest, expected):
+    statement = f"MATCH (a:N), (b:N) WHERE a.key >= 0 AND b.key < 40 {rest}"
+    assert await value_of(node, statement, list=list(range(100))) == expected
+
+
+async def test_a_sort_accounts_for_computed_strings(node):
+    columns = [f"s{it}" for it in range(120)]
+    computed = ", ".join(f"toUpper(n.text) AS {it}" for it in columns)
+    counts = ", ".join(f"count({it})" for it in columns)
+    with pytest.raises(TooLarge):
+        await rows_of(node, f"MATCH (n:N) WITH n, {computed} ORDER BY n.key RETURN {counts}")
+
+
+async def test_a_sort_makes_no_objects_for_the_trails_that_it_holds(node, monkeypatch):
+    made, values = [], RelationshipLists.values
+    monkeypatch.setattr(RelationshipLists, "values", lambda it: made.append(len(it)) or values(it))
+    rows = await rows_of(
+        node,
+        """MATCH (a:N)-[r:TO*1..2]-(b) WITH r ORDER BY size(r) SKIP 99
+        WITH r, size(r) AS size LIMIT 2 RETURN size, [it IN r | type(it)]""",
+    )
+    assert rows == [[1, ["TO"]], [2, ["TO", "TO"]]]
+    assert sum(made) < 10
