@@ -6,13 +6,14 @@ grouped in numpy; any other values go through a dictionary of their equivalence 
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
+from functools import partial
 from typing import Final
 
 import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import EMPTY, Array, hashed
+from cluster_core.columns.arrays import EMPTY, Array, compute, hashed
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext
 from cluster_core.cypher.runtime.vectors import (
@@ -30,6 +31,8 @@ __all__ = ["DenseIds", "Grouper", "repeats_in"]
 
 _DIRECT_SPAN_MIN: Final = 1 << 16
 _DIRECT_SPAN_PER_KEY: Final = 8
+_QUADRUPLED_MAX: Final = 1 << 18
+"""A hash table with more keys only doubles, so that it takes at most 64 bytes for each."""
 _TYPED_KEY_BYTES: Final = 64
 _OBJECT_KEY_BYTES: Final = 100
 _ROWS_PER_WORK: Final = 100
@@ -55,7 +58,17 @@ class DenseIds:
 
     def assign(self, keys: Array) -> tuple[Array, Array]:
         """Return each key's id, and the ascending indexes of the first occurrences of new keys."""
-        self._make_room(keys)
+        if (rebuild := self._rebuild_for(keys)) is not None:
+            rebuild()
+        return self._assign(keys)
+
+    async def assign_growing(self, keys: Array) -> tuple[Array, Array]:
+        """Like :meth:`assign`, for a table that may be too large to rebuild on the event loop."""
+        if (rebuild := self._rebuild_for(keys)) is not None:
+            await compute(self.count, rebuild)
+        return self._assign(keys)
+
+    def _assign(self, keys: Array) -> tuple[Array, Array]:
         slots = self._slots(keys)
         ids, firsts = self._ids.take(slots), EMPTY
         if len(missing := (ids <= 0).nonzero()[0]):
@@ -70,23 +83,23 @@ class DenseIds:
         ids -= 1
         return ids, firsts
 
-    def _make_room(self, keys: Array) -> None:
+    def _rebuild_for(self, keys: Array) -> Callable[[], None] | None:
+        """Return the work that makes room for ``keys``, if there is any."""
         most = self.count + len(keys)
         if self._slot_keys is not None:
-            if 2 * most > len(self._ids):
-                self._rebuild(4 * most, hashing=True)
-            return
+            size = (4 if most <= _QUADRUPLED_MAX else 2) * most
+            return partial(self._rebuild, size, hashing=True) if 2 * most > len(self._ids) else None
         low, high = int(keys.min()), int(keys.max())
         if self.count:
             low, high = min(low, self._range[0]), max(high, self._range[1])
         self._range = low, high
         if self._low <= low and high < self._low + len(self._ids):
-            return
+            return None
         if (span := high - low + 1) > max(_DIRECT_SPAN_MIN, _DIRECT_SPAN_PER_KEY * most):
-            self._rebuild(3 * most, hashing=True)
-        else:
-            self._low = max(low - span // 2, INT_MIN)
-            self._rebuild(2 * span, hashing=False)
+            size = (3 if most <= _QUADRUPLED_MAX else 2) * most
+            return partial(self._rebuild, size, hashing=True)
+        self._low = max(low - span // 2, INT_MIN)
+        return partial(self._rebuild, 2 * span, hashing=False)
 
     def _rebuild(self, size: int, *, hashing: bool) -> None:
         size = 1 << size.bit_length() if hashing else size
@@ -136,7 +149,7 @@ class _ColumnIds:
         domain, keys = _integer_keys(vector)
         if self._typed is not None:
             if keys is not None and (self._domain is None or self._domain is domain):
-                ids, firsts = self._typed.assign(keys)
+                ids, firsts = await self._typed.assign_growing(keys)
                 self._domain = domain
                 self._firsts.append(vector.take(firsts))
                 self.size_bytes += _TYPED_KEY_BYTES * len(firsts)
@@ -209,7 +222,7 @@ class Grouper:
         ids, firsts = await self._columns[0].assign(run, keys[0])
         for column, pairs, key in zip(self._columns[1:], self._pairs, keys[1:], strict=True):
             more, _ = await column.assign(run, key)
-            ids, firsts = pairs.assign(pair_keys(ids, more))
+            ids, firsts = await pairs.assign_growing(pair_keys(ids, more))
         self.count += len(firsts)
         await run.spend(len(keys) * (10 + len(ids) // _ROWS_PER_WORK))
         return ids, firsts

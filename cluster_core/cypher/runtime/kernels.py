@@ -231,7 +231,7 @@ def _is_null(wanted: bool, vector: Vector) -> Vector:
 
 def _size(vector: Vector) -> Vector | None:
     if type(vector) is RelationshipLists:
-        return Numbers(np.count_nonzero(vector.numbers, axis=1))
+        return Numbers(np.count_nonzero(vector.numbers, axis=1), vector.mask)
     if type(vector) is not Strings:
         return None
     sizes = _per_string(vector, lambda texts: np.fromiter(map(len, texts), np.int64))

@@ -296,9 +296,10 @@ class Relationships(Entities):
 class RelationshipLists(Vector):
     """Lists of relationships, as one row of edge numbers each, padded with zeros at the end."""
 
-    __slots__ = ("numbers", "view")
+    __slots__ = ("mask", "numbers", "view")
 
-    def __init__(self, numbers: Array, view: GraphView) -> None:
+    def __init__(self, numbers: Array, view: GraphView, mask: Array | None = None) -> None:
+        self.mask: Final = mask
         self.numbers: Final = numbers
         self.view: Final = view
 
@@ -306,15 +307,19 @@ class RelationshipLists(Vector):
         return len(self.numbers)
 
     def take(self, indexes: Array) -> RelationshipLists:
-        return RelationshipLists(self.numbers.take(indexes, axis=0), self.view)
+        mask = None if self.mask is None else self.mask.take(indexes)
+        return RelationshipLists(self.numbers.take(indexes, axis=0), self.view, mask)
 
     def values(self) -> list[Datum]:
         flat = Relationships(self.numbers[self.numbers != 0], self.view).values()
         ends = np.count_nonzero(self.numbers, axis=1).cumsum().tolist()
-        return [flat[begin:end] for begin, end in pairwise([0, *ends])]
+        lists: list[Datum] = [flat[begin:end] for begin, end in pairwise([0, *ends])]
+        for index in () if self.mask is None else self.mask.nonzero()[0].tolist():
+            lists[index] = None
+        return lists
 
-    def nulls(self) -> None:
-        return None
+    def nulls(self) -> Array | None:
+        return self.mask
 
 
 def narrowed(vector: Vector) -> Vector:
@@ -381,16 +386,18 @@ def concatenated(vectors: Sequence[Vector]) -> Vector:
 
 
 def _joined_lists(vectors: Sequence[Vector], view: GraphView) -> RelationshipLists | None:
-    parts = [it.numbers for it in vectors if type(it) is RelationshipLists]
+    if not all(type(it) is RelationshipLists or _is_null(it) for it in vectors):
+        return None
+    parts = [it.numbers if type(it) is RelationshipLists else _zeros(it)[:, None] for it in vectors]
     count, length = sum(map(len, parts)), max(it.shape[1] for it in parts)
     size = count + sum(it.size for it in parts)
-    if len(parts) < len(vectors) or count * length > _PADDING_MAX * size:
+    if count * length > _PADDING_MAX * size:
         return None
     numbers, end = np.zeros((count, length), np.int64), 0
     for part in parts:
         numbers[end : end + len(part), : part.shape[1]] = part
         end += len(part)
-    return RelationshipLists(numbers, view)
+    return RelationshipLists(numbers, view, _joined_nulls(vectors))
 
 
 def _joined_numbers(vectors: list[Vector]) -> Numbers | None:
@@ -399,12 +406,16 @@ def _joined_numbers(vectors: list[Vector]) -> Numbers | None:
         return None
     (dtype,) = dtypes
     data = [it.data if type(it) is Numbers else np.zeros(len(it), dtype) for it in vectors]
+    return Numbers(np.concatenate(data), _joined_nulls(vectors))
+
+
+def _joined_nulls(vectors: Sequence[Vector]) -> Array | None:
     masks = [it.nulls() for it in vectors]
     if all(mask is None for mask in masks):
-        return Numbers(np.concatenate(data))
+        return None
     pairs = zip(vectors, masks, strict=True)
     filled = [np.zeros(len(it), np.bool_) if mask is None else mask for it, mask in pairs]
-    return Numbers(np.concatenate(data), np.concatenate(filled))
+    return np.concatenate(filled)
 
 
 def _is_null(vector: Vector) -> bool:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 import pytest_asyncio
 
+from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import store
+from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import RelationshipLists
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import TOWN, rows_of, value_of
@@ -107,4 +111,27 @@ async def test_a_sort_makes_no_objects_for_the_trails_that_it_holds(node, monkey
         WITH r, size(r) AS size LIMIT 2 RETURN size, [it IN r | type(it)]""",
     )
     assert rows == [[1, ["TO"]], [2, ["TO", "TO"]]]
-    assert sum(made) < 10
+    rows = await rows_of(
+        node,
+        """MATCH (a:N) WHERE a.key >= 0 OPTIONAL MATCH (a)-[r:TO*1..2]-(b)
+        WITH r ORDER BY size(r) DESC SKIP 99 WITH r, size(r) AS size LIMIT 2
+        RETURN size, r IS NULL, [it IN r | type(it)]""",
+    )
+    assert rows == [[None, True, None], [2, False, ["TO", "TO"]]]
+    assert sum(made) < 20
+
+
+async def test_a_large_hash_table_is_rebuilt_off_the_event_loop(node, monkeypatch):
+    rebuilt, rebuild = [], DenseIds._rebuild
+
+    def noted(table, size, *, hashing):
+        if table.count > VECTOR_ROWS:
+            rebuilt.append(threading.current_thread())
+        rebuild(table, size, hashing=hashing)
+
+    monkeypatch.setattr(DenseIds, "_rebuild", noted)
+    statement = """MATCH (a:N), (b:N), (c:N) WHERE a.key >= 0 AND b.key >= 0 AND c.key < 10
+        RETURN count(DISTINCT (a.key * 1000 + b.key) * 1000003 + c.key % 5)"""
+    assert await value_of(node, statement) == COUNT * COUNT * 5
+    assert rebuilt
+    assert threading.current_thread() not in rebuilt

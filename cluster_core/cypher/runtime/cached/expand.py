@@ -210,7 +210,7 @@ class CachedDegree(HopStage):
 def _edge_columns(vectors: list[Vector]) -> Iterator[Array]:
     for vector in vectors:
         if isinstance(vector, RelationshipLists):
-            yield from vector.numbers.T
+            yield from vector.numbers.T  # padding is edge 0, which has no ends
         elif isinstance(vector, Relationships):
             yield vector.codes
 

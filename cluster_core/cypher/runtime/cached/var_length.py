@@ -177,7 +177,7 @@ class CachedReach(HopStage):
                     if not len(hops.fars):
                         continue
                     of_hops = some.take(hops.owners)
-                    _, new = visited.assign(pair_keys(of_hops, hops.fars))
+                    _, new = await visited.assign_growing(pair_keys(of_hops, hops.fars))
                     if len(new):
                         self.keep(_VISITED_BYTES * len(new))
                         frontier.append((of_hops.take(new), hops.fars.take(new)))
