@@ -114,6 +114,12 @@ def test_on_a_narrow_terminal_each_value_has_a_line() -> None:
     assert lines[:5] == [f"cid     {CID}", "labels  Person", "name    Alice", "age     30", ""]
 
 
+def test_a_table_aligns_wide_characters_and_escapes_line_breaks() -> None:
+    rows = [{"name": "言葉", "note": "a\nb"}, {"name": "x", "note": "[b]"}]
+    lines = printed(print_result, {"rows": rows}).splitlines()
+    assert [line.rstrip() for line in lines[:3]] == ["name  note", "言葉  a\\nb", "x     [b]"]
+
+
 def test_a_path_is_told_by_names() -> None:
     edge = {"cid": CID, "label": "KNOWS", "properties": {}}
     row = {"nodes": [NODE, NODE], "edges": [edge], "length": 1}

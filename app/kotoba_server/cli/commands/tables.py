@@ -6,8 +6,10 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 import orjson
-from rich.cells import cell_len
+from rich.cells import cell_len, set_cell_size
 from rich.console import Console
+from rich.segment import Segment, Segments
+from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
@@ -16,6 +18,7 @@ from kotoba_client.temporal import KINDS
 __all__ = ["print_events_line", "print_result", "print_rows", "print_status", "size"]
 
 _STATE_STYLE: Final = {"active": "green", "suspected": "yellow", "failed": "red"}
+_ESCAPES: Final = str.maketrans({"\t": "\\t", "\n": "\\n", "\r": "\\r"})
 _GAP: Final = 2
 _VALUE_WIDTH: Final = 60
 """A longer value is cut in a table; --json shows all of it."""
@@ -165,25 +168,24 @@ def _count(value: Any) -> str:
 def print_rows(console: Console, rows: list[dict[str, str]], columns: Sequence[str]) -> None:
     """Print a table if it fits, else one block of lines per row, so that no value is split."""
     names = list(columns or dict.fromkeys(name for row in rows for name in row if row[name]))
-    widths = {
-        name: max(cell_len(row.get(name, "")) for row in [*rows, {name: name}]) for name in names
-    }
-    if sum(widths.values()) + _GAP * len(names) <= console.width:
-        table = Table(box=None, header_style="bold", padding=(0, _GAP, 0, 0))
-        for name in names:
-            table.add_column(name, no_wrap=True)
-        for row in rows:
-            table.add_row(*(Text(row.get(name, "")) for name in names))
-        console.print(table)
-        return
-    longest = max(cell_len(name) for name in names)
-    for number, row in enumerate(rows):
-        if number:
-            console.print()
-        for name in names:
-            if value := row.get(name):
-                line = Text.assemble((f"{name:<{longest + _GAP}}", "bold"), value)
-                console.print(line, soft_wrap=True)
+    header = [name.translate(_ESCAPES) for name in names]
+    cells = [[row.get(name, "").translate(_ESCAPES) for name in names] for row in rows]
+    widths = [max(map(cell_len, column)) + _GAP for column in zip(header, *cells, strict=True)]
+    bold, segments = Style(bold=True), []
+    # Laid out here, because rich's Table takes half a millisecond per row.
+    if sum(widths) <= console.width:
+        for row, style in [(header, bold), *((row, None) for row in cells)]:
+            segments += [Segment("".join(map(set_cell_size, row, widths)), style), Segment.line()]
+    else:
+        longest = max(map(cell_len, header), default=0) + _GAP
+        labels = [Segment(set_cell_size(name, longest), bold) for name in header]
+        for number, row in enumerate(cells):
+            if number:
+                segments.append(Segment.line())
+            for label, value in zip(labels, row, strict=True):
+                if value:
+                    segments += [label, Segment(value + "\n")]
+    console.print(Segments(segments), crop=False)
 
 
 _HIDDEN: Final = frozenset({"version", "created_at", "updated_at"})
