@@ -64,7 +64,9 @@ def test_a_negative_budget_is_refused() -> None:
         load_settings(NodeSettings, {"column_cache_bytes_max": -1})
 
 
-def test_the_servers_of_a_local_cluster_share_the_default(monkeypatch) -> None:
+@pytest.mark.parametrize(("given", "budget"), [("", "200"), ("0", "0")])
+def test_the_servers_of_a_local_cluster_share_the_default(monkeypatch, given, budget) -> None:
+    monkeypatch.setenv("KOTOBA_COLUMN_CACHE_BYTES_MAX", given)
     monkeypatch.setattr(memory, "usable_memory_bytes", lambda: 4800)
     program = "import os; print(os.environ['KOTOBA_COLUMN_CACHE_BYTES_MAX'])"
     with closing(LocalCluster(3, processes=2)) as cluster:
@@ -72,4 +74,4 @@ def test_the_servers_of_a_local_cluster_share_the_default(monkeypatch) -> None:
         node.command = [sys.executable, "-c", program]
         cluster.start("node1")
         node.process.wait(10)
-        assert node.log_tail() == "200"
+        assert node.log_tail() == budget
