@@ -51,7 +51,9 @@ def test_every_variable_is_a_setting(composed: Composed) -> None:
         assert ours <= {PREFIX + name.upper() for name in settings}
 
 
-def test_the_nodes_are_one_cluster_that_needs_no_redirects(nodes: dict[str, NodeSettings]) -> None:
+def test_the_servers_form_one_cluster_that_needs_no_redirects(
+    nodes: dict[str, NodeSettings],
+) -> None:
     founders = {
         nodes[name].peer_advertised or nodes[name].advertised
         for name in ("node1", "node2", "node3")
@@ -65,7 +67,7 @@ def test_the_nodes_are_one_cluster_that_needs_no_redirects(nodes: dict[str, Node
         assert node.cluster_secret
 
 
-def test_ports_are_open_to_this_machine_alone(
+def test_ports_are_published_on_loopback_only(
     composed: Composed, nodes: dict[str, NodeSettings]
 ) -> None:
     published = [port for one in composed.services.values() for port in one.get("ports", ())]
@@ -82,7 +84,7 @@ def test_an_insecure_service_says_so(nodes: dict[str, NodeSettings]) -> None:
         assert node.insecure != lacks_only_the_key
 
 
-def test_each_node_keeps_its_data_in_a_volume_of_its_own(
+def test_each_server_keeps_its_data_in_its_own_volume(
     composed: Composed, nodes: dict[str, NodeSettings]
 ) -> None:
     for service, node in nodes.items():
@@ -96,7 +98,7 @@ def test_each_node_keeps_its_data_in_a_volume_of_its_own(
     assert named == composed.volumes
 
 
-def test_what_is_mounted_from_this_folder_is_there(composed: Composed) -> None:
+def test_mounted_local_paths_exist(composed: Composed) -> None:
     for service in composed.services:
         for volume in composed.volumes_of(service).values():
             assert not volume.startswith("./") or (ROOT / volume).is_dir()
@@ -161,14 +163,16 @@ class _Readiness(BaseHTTPRequestHandler):
 
 
 @pytest.mark.parametrize(("status", "exit_code"), [(200, 0), (503, 1)])
-def test_a_container_is_as_healthy_as_its_node_is_ready(
+def test_container_health_follows_server_readiness(
     status: int, exit_code: int, server: HTTPServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_Readiness, "status", status)
     assert check_health(server) == exit_code
 
 
-def test_a_container_is_as_healthy_with_tls(server: HTTPServer, tmp_path: Path) -> None:
+def test_container_health_follows_server_readiness_with_tls(
+    server: HTTPServer, tmp_path: Path
+) -> None:
     make_certificates(tmp_path, [NodeSpec("node1", ("node1",))])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "node1.crt", tmp_path / "node1.key")

@@ -22,7 +22,7 @@ SHOWN_PORTS: Final = (8080, 8081, 8082)
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_the_session_prints_what_is_shown(tmp_path: Path) -> None:
+def test_the_example_session_prints_the_documented_output(tmp_path: Path) -> None:
     ports = dict(zip(SHOWN_PORTS, free_ports(len(SHOWN_PORTS)), strict=True))
     [(program, printed)] = programs_of(DOCUMENT)
     assert run_program(program, tmp_path, ports) == printed
@@ -35,7 +35,7 @@ def rows_of(section: str) -> list[list[str]]:
     return [[cell.strip() for cell in row] for row in rows[2:]]
 
 
-def test_every_setting_that_is_named_is_there() -> None:
+def test_every_documented_setting_exists() -> None:
     rows = rows_of("Settings")
     assert len(rows) >= 8
     for _, _, ours, _ in rows:
@@ -44,7 +44,7 @@ def test_every_setting_that_is_named_is_there() -> None:
 
 
 @pytest.mark.slow
-def test_everything_that_can_be_asked_is_there() -> None:
+def test_every_documented_method_route_and_command_exists() -> None:
     for theirs, ours, over_http, command in rows_of("Methods"):
         names = re.findall(r"`(?:partitioning\.|replication\.)?(\w+)", theirs)
         if "the same" not in ours:

@@ -14,13 +14,13 @@ from tests.tck.notation import canonical, read
 TEXT: Final = (ROOT / "docs/use/cypher-functions.md").read_text()
 
 
-def test_every_function_is_named() -> None:
+def test_every_function_is_documented() -> None:
     named = set(re.findall(r"([\w.]+)\(", TEXT))
     for each in (*FUNCTIONS.values(), *AGGREGATES.values()):
         assert {each.name, f".{each.name.rpartition('.')[2]}"} & named, each.name
 
 
-async def test_the_examples_are_true() -> None:
+async def test_the_examples_return_the_documented_values() -> None:
     examples = re.findall(r"^\| `([^`]+)` \| `([^`]+)` \|", TEXT, re.MULTILINE)
     assert len(examples) > 20
     async with single_node(ClusterConfig(partition_count=1)) as node:

@@ -126,12 +126,12 @@ def unclaimed(*begin: str) -> set[str]:
     return {text.partition("  #")[0].strip() for text in left}
 
 
-def test_every_command_is_claimed() -> None:
+def test_every_documented_command_is_assigned_to_a_test() -> None:
     assert unclaimed("") == unclaimed(MAKE, PYTHON), "have a test type it, and say so in CLAIMS"
 
 
 @pytest.mark.parametrize("claim", CLAIMS, ids=lambda claim: f"{claim.document}-{claim.test}")
-def test_a_claim_is_of_what_the_document_has(claim: Claim) -> None:
+def test_each_test_assignment_matches_commands_in_its_document(claim: Claim) -> None:
     claimed = [one.text for one in TYPED if claim_of(one) is claim]
     assert claimed
     assert claim.count in (None, len(claimed)), f"does {claim.test} type all of {claimed}?"
@@ -139,7 +139,7 @@ def test_a_claim_is_of_what_the_document_has(claim: Claim) -> None:
     assert name in (ROOT / "tests" / claim.test).read_text()
 
 
-def test_what_developers_make_is_made_by_ci_or_takes_too_long() -> None:
+def test_documented_make_targets_run_in_ci_or_are_listed_as_too_slow() -> None:
     targets = {word for text in unclaimed(MAKE) for word in text.split()[1:] if "=" not in word}
     by_ci = re.findall(r"^ *make ([\w-]+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
     set_up = ".venv/.ready"  # a prerequisite of all the others
@@ -151,7 +151,7 @@ def test_what_developers_make_is_made_by_ci_or_takes_too_long() -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("text", sorted(unclaimed(PYTHON)))
-def test_what_developers_run_succeeds(text: str) -> None:
+def test_documented_developer_commands_succeed(text: str) -> None:
     command = [sys.executable, *shlex.split(text)[1:]]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -50,7 +50,7 @@ def disarm(command: Any) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("text", commands())
-def test_our_commands_are_understood(
+def test_documented_commands_parse(
     text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name, *arguments = shlex.split(re.split(r" [|>&]", text)[0], comments=True)
@@ -72,7 +72,7 @@ def named_in_sentences(program: str) -> list[list[str]]:
 
 
 @pytest.mark.parametrize("program", APPS)
-def test_sentences_name_commands_and_options_that_exist(program: str) -> None:
+def test_prose_names_only_commands_and_options_that_exist(program: str) -> None:
     top = typer.main.get_command(APPS[program])
     for words in named_in_sentences(program):
         path: list[Any] = [top]
@@ -85,7 +85,7 @@ def test_sentences_name_commands_and_options_that_exist(program: str) -> None:
         assert len(path) > 1 or words[0] in options, words
 
 
-def test_sentences_name_targets_and_programs_that_exist() -> None:
+def test_prose_names_only_targets_and_programs_that_exist() -> None:
     targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     assert {words[0] for words in named_in_sentences("make")} <= set(targets)
     for words in named_in_sentences("python"):
@@ -96,7 +96,7 @@ def test_the_command_line_reference_is_current() -> None:
     assert (ROOT / "docs/reference/cli.md").read_text() == cli_markdown(), "run: make reference"
 
 
-def test_compose_knows_what_is_asked_of_it() -> None:
+def test_documented_compose_commands_are_valid() -> None:
     composed = Composed(FILES["secure"])
     text = "\n".join(lines_of(ROOT / "docs/operate/docker.md"))
     profiles = {
@@ -107,7 +107,7 @@ def test_compose_knows_what_is_asked_of_it() -> None:
     assert set(re.findall(r"\b(node\d)\b", text)) <= composed.services.keys()
 
 
-def test_every_picture_of_the_dashboard_is_one_that_a_program_takes() -> None:
+def test_every_dashboard_screenshot_is_generated() -> None:
     program = (ROOT / "tests/dashboard/screenshots.py").read_text()
     taken = set(re.findall(r'take\(page, folder, "([\w-]+)"\)', program))
     text = "".join(document.read_text() for document in DOCUMENTS)

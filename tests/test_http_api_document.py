@@ -29,13 +29,15 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_the_session_gives_what_is_shown(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_the_example_session_gives_the_documented_output(
+    cluster: LocalCluster, tmp_path: Path
+) -> None:
     ports = [int(node.address.rpartition(":")[2]) for node in cluster.nodes.values()]
     with Shell(tmp_path, dict(zip(SHOWN_PORTS, ports, strict=True))) as shell:
         play(session_of(DOCUMENT), shell)
 
 
-def test_every_endpoint_and_every_parameter_is_there() -> None:
+def test_every_endpoint_and_parameter_is_documented() -> None:
     text = DOCUMENT.read_text()
     document: dict[str, Any] = json.loads((ROOT / "openapi" / "openapi.json").read_text())
     for path, operations in document["paths"].items():
@@ -45,17 +47,17 @@ def test_every_endpoint_and_every_parameter_is_there() -> None:
                 assert parameter["name"] in text, (path, parameter["name"])
 
 
-def test_every_code_of_an_error_is_there() -> None:
+def test_every_error_code_is_documented() -> None:
     text = DOCUMENT.read_text()
     assert not [code for code in ERRORS_BY_CODE if f"`{code}`" not in text]
 
 
-def test_the_document_tells_what_each_type_of_event_means() -> None:
+def test_every_event_type_is_documented() -> None:
     table = "".join(f"| `{one}` | {one.meaning} |\n" for one in EventType)
     assert table in DOCUMENT.read_text(), f"this table should be there:\n\n{table}"
 
 
-def test_every_kind_of_operation_and_of_query_is_there() -> None:
+def test_every_operation_and_query_kind_is_documented() -> None:
     text = DOCUMENT.read_text()
     schemas: dict[str, Any] = json.loads((ROOT / "openapi" / "openapi.json").read_text())[
         "components"

@@ -37,7 +37,7 @@ def test_the_document_has_the_format_and_the_protocol_of_this_version() -> None:
     assert f"| this one | {SPOKEN.newest} | {FORMAT_VERSION}; reads {OLDEST_READ} and later" in text
 
 
-def test_the_settings_of_the_unit_are_settings() -> None:
+def test_the_systemd_unit_uses_only_valid_settings() -> None:
     in_unit = re.findall(r"^Environment=(\w+)=", UNIT.read_text(), re.MULTILINE)
     known = {f"KOTOBA_{name.upper()}" for name in NodeSettings.model_fields}
     assert {*SETTINGS, *in_unit} <= known
@@ -60,7 +60,7 @@ def test_systemd_understands_the_unit(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_a_node_tells_systemd_when_it_serves_and_when_it_stops(tmp_path: Path) -> None:
+def test_a_server_notifies_systemd_when_it_is_ready_and_when_it_stops(tmp_path: Path) -> None:
     (port,) = free_ports(1)
     own = {
         "NOTIFY_SOCKET": str(tmp_path / "notify"),

@@ -23,7 +23,7 @@ SYNONYMS = {
 @pytest.mark.parametrize(
     "package", [cluster_core, kotoba_server], ids=lambda package: package.__name__
 )
-def test_public_names_are_there(package: ModuleType) -> None:
+def test_public_names_are_exported(package: ModuleType) -> None:
     for name in package.__all__:
         assert getattr(package, name).__name__ == SYNONYMS.get(name, name)
     assert Path(package.__file__).with_name("py.typed").exists()
@@ -37,11 +37,11 @@ def test_a_standard_name_is_exported_beside_the_old_one(standard: str, old: str)
     assert getattr(cluster_core, standard) is getattr(cluster_core, old)
 
 
-def test_add_server_is_add_node() -> None:
+def test_add_server_is_an_alias_of_add_node() -> None:
     assert cluster_core.KotobaCluster.add_server is cluster_core.KotobaCluster.add_node
 
 
-def test_a_command_line_does_not_wait_for_a_whole_node() -> None:
+def test_the_command_line_does_not_import_the_whole_server() -> None:
     program = (
         "import kotoba_server.cli.commands.client, sys; "
         "print('cluster_core.cluster' in sys.modules)"

@@ -65,7 +65,7 @@ def fail_over_to_a_standby(shell: Shell) -> None:
     shell.do(f"{standby} promote")
 
 
-def test_a_stuck_restore_is_forced_and_given_up(tmp_path: Path) -> None:
+def test_a_stuck_restore_is_forced_and_aborted(tmp_path: Path) -> None:
     look, force, give_up = typed_in(RESTORE)
     options = {"partition_count": 4, "backup_targets": tmp_path / "backups"}
     (tmp_path / "backups").mkdir()

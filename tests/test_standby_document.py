@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 DOCUMENT: Final = ROOT / "docs/operate/standby.md"
 
 
-def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
+def test_every_command_gives_the_documented_output(tmp_path: Path) -> None:
     with Shell(
         tmp_path, ports_for(8080, 8081), partition_count=4, backup_targets=tmp_path
     ) as shell:
@@ -56,7 +56,7 @@ def _until(is_so: Callable[[], Any]) -> None:
         time.sleep(0.1)
 
 
-def test_a_source_with_tls_and_keys_is_followed_through_a_kill_and_replaced(tmp_path: Path) -> None:
+def test_a_standby_follows_a_secure_source_through_a_kill_and_replaces_it(tmp_path: Path) -> None:
     key, key_file, certs = secrets.token_hex(32), tmp_path / "key", tmp_path / "certs"
     key_file.touch(0o600)
     key_file.write_text(key)

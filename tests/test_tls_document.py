@@ -19,7 +19,9 @@ PRINTED_COMMAND: Final = re.compile(r"^kotoba(?:.*\\\n)*.*", re.MULTILINE)
 SHOWN_CERTIFICATE: Final = "openssl s_client -connect 10.0.0.1:8080 </dev/null"
 
 
-def test_nodes_start_as_printed_are_asked_and_take_up_a_new_certificate(tmp_path: Path) -> None:
+def test_servers_start_as_documented_serve_requests_and_reload_a_certificate(
+    tmp_path: Path,
+) -> None:
     make_key, certs, start, status, create_key, curl, renew = typed_in(DOCUMENT)
     with machine(tmp_path, partition_count=4) as shell:
         shell.do(make_key)

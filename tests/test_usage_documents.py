@@ -67,12 +67,14 @@ def test_files_with_their_own_headers_are_refused_whole_until_they_are_mapped(
     assert list(row) == [2, 1780]
 
 
-def test_cypher_in_a_terminal_prints_what_is_shown(shell: Shell) -> None:
+def test_cypher_in_a_terminal_prints_the_documented_output(shell: Shell) -> None:
     play(session_of(ROOT / "docs/use/cypher.md"), shell)
 
 
 @pytest.mark.usefixtures("db")
-def test_the_driver_program_prints_what_is_shown(server: dict[int, int], tmp_path: Path) -> None:
+def test_the_driver_program_prints_the_documented_output(
+    server: dict[int, int], tmp_path: Path
+) -> None:
     [(program, printed)] = programs_of(ROOT / "docs/use/drivers.md")
     assert run_program(program, tmp_path, server) == printed
 
@@ -80,7 +82,7 @@ def test_the_driver_program_prints_what_is_shown(server: dict[int, int], tmp_pat
 @pytest.mark.parametrize(
     ("program", "printed"), programs_of(ROOT / "docs/use/embedding.md"), ids=["alone", "cluster"]
 )
-def test_an_embedding_program_prints_what_is_shown(
+def test_an_embedding_program_prints_the_documented_output(
     program: str, printed: str, tmp_path: Path
 ) -> None:
     assert run_program(program, tmp_path, ports_for(8080, 8081, 8082)) == printed

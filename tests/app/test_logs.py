@@ -10,7 +10,7 @@ from kotoba_server.logs import configure_logs
 
 
 @pytest.mark.parametrize("format_", ["text", "json"])
-def test_nobody_forges_a_line_by_a_name(
+def test_a_name_cannot_inject_a_log_line(
     format_: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     root = logging.getLogger()

@@ -75,7 +75,7 @@ BAD: list[tuple[Callable[[Path], TlsFiles], str]] = [
 
 
 @pytest.mark.parametrize(("spoil", "said"), BAD)
-def test_bad_files_are_one_sentence(
+def test_invalid_files_are_reported_in_one_sentence(
     folder: Path, spoil: Callable[[Path], TlsFiles], said: str
 ) -> None:
     with pytest.raises(BadCertificate, match=said) as raised:
@@ -83,7 +83,7 @@ def test_bad_files_are_one_sentence(
     assert "\n" not in str(raised.value)
 
 
-def test_for_clients_alone_no_authority_is_needed_but_the_date_counts(folder: Path) -> None:
+def test_client_only_tls_needs_no_ca_but_checks_validity_dates(folder: Path) -> None:
     alone = TlsFiles(folder / "node1.crt", folder / "node1.key")
     NodeTls(alone, "node1")
     expired(folder)
@@ -91,7 +91,7 @@ def test_for_clients_alone_no_authority_is_needed_but_the_date_counts(folder: Pa
         NodeTls(alone, "node1")
 
 
-def test_a_bad_pair_keeps_the_old_one_and_says_so_until_a_good_one_comes(folder: Path) -> None:
+def test_an_invalid_key_pair_is_reported_and_the_old_one_stays_in_use(folder: Path) -> None:
     one = NodeTls(files(folder), "node1")
     refused: list[str | None] = []
     one.on_refused = lambda: refused.append(one.problem)
@@ -110,20 +110,20 @@ def test_a_bad_pair_keeps_the_old_one_and_says_so_until_a_good_one_comes(folder:
     assert len(refused) == 1
 
 
-def test_a_certificate_of_another_cluster_is_not_taken_up(folder: Path) -> None:
+def test_a_certificate_of_another_cluster_is_not_loaded(folder: Path) -> None:
     one = NodeTls(files(folder), "node1")
     issue(folder, "other")
     one.reload()
     assert "is for another cluster" in one.cautions()[0]
 
 
-def test_the_end_of_a_certificate_is_told_before_it_comes(folder: Path) -> None:
+def test_certificate_expiry_is_reported_in_advance(folder: Path) -> None:
     issue(folder, days=3)
     (said,) = NodeTls(files(folder), "node1").cautions()
     assert said.endswith("expires in 3 days")
 
 
-def test_changed_files_are_taken_up_when_they_have_settled(folder: Path) -> None:
+def test_changed_files_are_reloaded_once_stable(folder: Path) -> None:
     one = NodeTls(files(folder), "node1")
     before = one.for_clients.real
     one.look()

@@ -15,7 +15,7 @@ from kotoba_server.traces import start_traces
 @pytest.mark.parametrize(
     "disabled", [{}, {"OTEL_SDK_DISABLED": "true"}, {"OTEL_TRACES_EXPORTER": "none"}]
 )
-def test_nothing_is_traced_unless_a_collector_is_named(
+def test_nothing_is_traced_unless_a_collector_is_configured(
     disabled: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "opentelemetry.sdk.trace", None)

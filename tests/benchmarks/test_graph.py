@@ -22,7 +22,7 @@ def test_the_graph_has_exactly_what_was_asked_for(vertices: int, edges: int) -> 
     assert all(0 <= a < vertices and 0 <= b < vertices and a != b for a, b in graph.edges)
 
 
-def test_the_same_seed_grows_the_same_graph() -> None:
+def test_the_same_seed_generates_the_same_graph() -> None:
     assert Graph.grow(200, 1_000).edges == Graph.grow(200, 1_000).edges
     assert Graph.grow(200, 1_000).edges != Graph.grow(200, 1_000, seed=1).edges
 
@@ -33,7 +33,7 @@ def test_edges_follow_preferential_attachment() -> None:
     assert degrees[-1] > 20 * (10_000 / 2_000) / 2
 
 
-def test_what_is_true_of_a_small_graph() -> None:
+def test_expected_results_are_computed_for_a_small_graph() -> None:
     graph = Graph(5, [], [[] for _ in range(5)], [[] for _ in range(5)])
     for source, target in ((0, 1), (1, 2), (2, 0), (3, 2)):
         graph._add(source, target)
@@ -43,7 +43,7 @@ def test_what_is_true_of_a_small_graph() -> None:
     assert graph.distance(0, 4) is None
 
 
-def test_the_files_are_what_import_reads(tmp_path: Path) -> None:
+def test_the_generated_files_can_be_imported(tmp_path: Path) -> None:
     graph = Graph.grow(10, 20)
     nodes, edges = graph.write(tmp_path)
     with nodes.open() as stream:
@@ -72,7 +72,7 @@ def test_starts_are_chosen_by_the_size_of_their_neighbourhoods() -> None:
     assert all(len({one[:2] for one in kind.questions}) == 10 for kind in kinds.values())
 
 
-def test_the_report_tells_rates_latencies_and_what_was_wrong() -> None:
+def test_the_report_shows_rates_latencies_and_errors() -> None:
     console = Console(file=io.StringIO(), width=130)
     print_report(console, results(), Plan())
     assert isinstance(console.file, io.StringIO)

@@ -25,7 +25,7 @@ Requests/sec:     20.00
 """
 
 
-def test_the_total_and_the_histogram_are_read_and_the_rest_is_not() -> None:
+def test_only_the_total_and_the_histogram_are_parsed() -> None:
     measured = parse_generator(OUTPUT)
     assert measured.requests == 100
     assert measured.per_second == pytest.approx(20.0)
@@ -58,7 +58,7 @@ def test_several_generators_add_up() -> None:
 @pytest.mark.parametrize(
     ("connections", "expected"), [(1, [1, 0, 0]), (16, [6, 5, 5]), (64, [22, 21, 21])]
 )
-def test_connections_are_spread_over_the_nodes(connections: int, expected: list[int]) -> None:
+def test_connections_are_spread_over_the_servers(connections: int, expected: list[int]) -> None:
     assert split(connections, 3) == expected
 
 

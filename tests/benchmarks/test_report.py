@@ -33,7 +33,7 @@ def test_medians_ranges_and_the_ratio_are_shown() -> None:
     assert "etcd 3.4 is driven" in text
 
 
-def test_what_never_came_back_is_said() -> None:
+def test_an_outage_without_recovery_is_reported() -> None:
     assert "500 (1 never)" in report({"kotoba": series(1000)})
 
 

@@ -18,7 +18,7 @@ def test_a_read_costs_the_same_in_a_larger_cluster() -> None:
     assert len(simulated_lines([small, large])) == 3
 
 
-def test_what_is_said_of_idle_nodes() -> None:
+def test_idle_server_measurements_are_reported() -> None:
     assert idle_lines(Idle([1.0, 2.0], [4.0])) == [
         "an idle server of three takes 1.5 % of a core, and 4.0 % while another one is dead"
     ]

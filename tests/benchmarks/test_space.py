@@ -50,7 +50,7 @@ async def test_every_table_is_counted_and_every_file(folder: Path) -> None:
     assert all(part.raw_bytes > 0 for part in space.parts if part.entries)
 
 
-async def test_the_table_tells_what_an_edge_costs(folder: Path) -> None:
+async def test_the_table_shows_the_storage_cost_of_an_edge(folder: Path) -> None:
     console = Console(file=io.StringIO(), width=120)
     space = weigh(folder)
     print_space(console, "loaded", space, edges=2)

@@ -12,7 +12,7 @@ def stamps_of(entry: int, every_ns: int) -> list[Stamp]:
     return [Stamp(step, 1, entry, place * every_ns) for place, step in enumerate(STEPS)]
 
 
-def test_the_faster_follower_counts_and_half_a_write_does_not() -> None:
+def test_the_faster_follower_is_measured_and_incomplete_writes_are_ignored() -> None:
     slower = Stamp("synced", 1, 7, 1_000_000)
     writes = durations_us([slower, *stamps_of(7, 2_000), *stamps_of(8, 1_000)[1:]])
     assert writes == [[2.0] * 8]

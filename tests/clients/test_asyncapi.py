@@ -10,7 +10,7 @@ from kotoba_server.gateway.openapi_export import ASYNCAPI_PATH
 from tests.documents import ROOT
 
 
-def test_the_document_is_what_the_specification_says() -> None:
+def test_the_document_conforms_to_the_asyncapi_specification() -> None:
     document = json.loads(ASYNCAPI_PATH.read_bytes())
     modules = ROOT / "clients" / "typescript" / "node_modules"
     path = modules / "@asyncapi" / "specs" / "schemas" / f"{document['asyncapi']}.json"

@@ -84,7 +84,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 
 @pytest.mark.skipif(BROWSER is None, reason="there is no chromium here")
-def test_a_page_writes_reads_and_follows(
+def test_a_browser_page_writes_reads_and_subscribes(
     package: str, cluster: LocalCluster, tmp_path: Path
 ) -> None:
     page = f"{cluster.urls[0]}/livez"  # any page of the server's origin

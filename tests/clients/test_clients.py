@@ -42,7 +42,9 @@ def address(tmp_path: Path) -> Iterator[str]:
 @pytest.mark.parametrize(
     "document", ["clients/python/README.md", "docs/use/clients.md", "docs/start/data-model.md"]
 )
-def test_python_prints_what_is_shown(document: str, address: str, tmp_path: Path) -> None:
+def test_the_python_example_prints_the_documented_output(
+    document: str, address: str, tmp_path: Path
+) -> None:
     example = tmp_path / "example.py"
     for program, printed in programs_of(ROOT / document):
         example.write_text(program.replace(SHOWN_ADDRESS, address))
@@ -61,14 +63,14 @@ def test_a_wheel_has_all_of_the_python_client(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_what_is_generated_is_fresh(tmp_path: Path) -> None:
+def test_generated_code_is_up_to_date(tmp_path: Path) -> None:
     run("python", CLIENTS / "generate.py", tmp_path)
     ours, fresh = generated_below(CLIENTS), generated_below(tmp_path)
     stale = [path for path in ours.keys() | fresh.keys() if ours.get(path) != fresh.get(path)]
     assert not stale, "run: make clients"
 
 
-def test_the_versions_are_those_of_the_database() -> None:
+def test_client_versions_match_the_database_version() -> None:
     package = json.loads((TYPESCRIPT / "package.json").read_text())
     versions = [
         tomllib.loads((folder / "pyproject.toml").read_text())["project"]["version"]

@@ -51,7 +51,9 @@ def port(generator: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         yield node.address.rpartition(":")[2]
 
 
-def test_go_prints_what_is_shown(generator: Path, port: str, tmp_path: Path) -> None:
+def test_the_go_example_prints_the_documented_output(
+    generator: Path, port: str, tmp_path: Path
+) -> None:
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/gopkg.in/validator.v2").exists():
         pytest.skip("needs Debian's golang-go and golang-gopkg-validator.v2-dev")
     program = tmp_path / "src" / "example"
@@ -61,7 +63,9 @@ def test_go_prints_what_is_shown(generator: Path, port: str, tmp_path: Path) -> 
     assert run("go", "run", "example", **paths) == shown
 
 
-def test_java_prints_what_is_shown(generator: Path, port: str, tmp_path: Path) -> None:
+def test_the_java_example_prints_the_documented_output(
+    generator: Path, port: str, tmp_path: Path
+) -> None:
     if shutil.which("javac") is None or not JAVA_ANNOTATIONS.exists():
         pytest.skip("needs Debian's default-jdk-headless and libjakarta-annotation-api-java")
     generate("java", tmp_path)

@@ -74,18 +74,18 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 
 
 @pytest.mark.slow
-def test_its_own_tests_pass(project: Path) -> None:
+def test_the_typescript_client_tests_pass(project: Path) -> None:
     run("node", "--test", *sorted((project / "out").glob("*.test.js")), cwd=project)
 
 
 @pytest.mark.slow
-def test_its_files_are_formatted() -> None:
+def test_the_typescript_files_are_formatted() -> None:
     prettier = SOURCE / "node_modules" / "prettier" / "bin" / "prettier.cjs"
     run("node", prettier, "--check", ".", cwd=SOURCE)
 
 
 @pytest.mark.slow
-def test_the_package_has_what_it_needs(project: Path) -> None:
+def test_the_package_contains_the_required_files(project: Path) -> None:
     package = project / "node_modules" / "kotoba-client"
     described = json.loads((package / "package.json").read_text())
     assert "dependencies" not in described
@@ -97,7 +97,9 @@ def test_the_package_has_what_it_needs(project: Path) -> None:
 
 
 @pytest.mark.slow
-def test_the_readme_prints_what_it_shows(project: Path, cluster: LocalCluster) -> None:
+def test_the_readme_example_prints_the_documented_output(
+    project: Path, cluster: LocalCluster
+) -> None:
     program = (project / "out" / "readme.js").read_text()
     for shown, node in zip(SHOWN_PORTS, cluster.nodes.values(), strict=True):
         program = program.replace(f"127.0.0.1:{shown}", node.address)
@@ -108,7 +110,7 @@ def test_the_readme_prints_what_it_shows(project: Path, cluster: LocalCluster) -
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_nothing_is_missed_or_doubled_while_nodes_are_killed(
+def test_nothing_is_missed_or_duplicated_while_servers_are_killed(
     project: Path, cluster: LocalCluster
 ) -> None:
     addresses = [node.address for node in cluster.nodes.values()]

@@ -277,7 +277,7 @@ class Comparer:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-async def test_a_node_and_the_model_give_the_same_answers(seed: int) -> None:
+async def test_a_server_and_the_model_give_the_same_results(seed: int) -> None:
     config = replace(ClusterConfig(partition_count=4), limits=LIMITS)
     async with single_node(config) as cluster:
         await cluster.declare_index("A", "p")

@@ -78,7 +78,7 @@ def test_every_limit_is_documented(limit: object) -> None:
         (CreateEdge("L" * 9, b"s" * 32, b"t" * 32), "label", "8"),
     ],
 )
-async def test_what_is_too_much_says_where_and_how_much_is_allowed(
+async def test_a_limit_error_names_the_location_and_the_limit(
     cluster: KotobaCluster, operation: Operation, where: str, allowed: str
 ) -> None:
     with pytest.raises(InvalidRequest) as caught:
@@ -88,7 +88,7 @@ async def test_what_is_too_much_says_where_and_how_much_is_allowed(
     assert allowed in problem["why"]
 
 
-async def test_lists_have_a_bound_together_also_when_they_grow(cluster: KotobaCluster) -> None:
+async def test_total_list_length_is_limited_also_on_update(cluster: KotobaCluster) -> None:
     with pytest.raises(TooLarge) as caught:
         await cluster.execute_operation(CreateNode((), {"a": [1] * 3, "b": [1] * 3}))
     check_bound(caught.value, "entity_items_max")
@@ -104,7 +104,7 @@ async def test_a_query_names_no_more_labels_than_a_node_may_have(cluster: Kotoba
         await cluster.execute_query(FindNodes(labels=("A", "B", "C")))
 
 
-async def test_an_update_cannot_pass_the_limits_of_a_creation(cluster: KotobaCluster) -> None:
+async def test_an_update_cannot_exceed_the_limits_of_a_creation(cluster: KotobaCluster) -> None:
     made = await cluster.execute_operation(CreateNode((), {"a": "x" * 1_000, "b": 1}))
     with pytest.raises(TooLarge) as caught:
         await cluster.execute_operation(UpdateNode(made.digest, {"b": "x" * 1_000}))
@@ -114,13 +114,13 @@ async def test_an_update_cannot_pass_the_limits_of_a_creation(cluster: KotobaClu
 
 
 @pytest.mark.parametrize("operation", [CreateNode((), {"a": "x" * 2_000})])
-async def test_an_entity_is_too_large(cluster: KotobaCluster, operation: Operation) -> None:
+async def test_entity_size_is_limited(cluster: KotobaCluster, operation: Operation) -> None:
     with pytest.raises(TooLarge) as caught:
         await cluster.execute_operation(operation)
     check_bound(caught.value, "entity_bytes_max")
 
 
-async def test_a_batch_or_a_transaction_has_too_many_operations(cluster: KotobaCluster) -> None:
+async def test_operations_per_batch_or_transaction_are_limited(cluster: KotobaCluster) -> None:
     batch = [BatchOperation(CreateNode())] * 5
     with pytest.raises(TooLarge) as caught:
         await cluster.execute_batch(batch)
@@ -130,21 +130,21 @@ async def test_a_batch_or_a_transaction_has_too_many_operations(cluster: KotobaC
     check_bound(caught.value, "transaction_operations_max")
 
 
-async def test_a_transaction_has_too_many_values(cluster: KotobaCluster) -> None:
+async def test_values_per_transaction_are_limited(cluster: KotobaCluster) -> None:
     several = BatchOperation(CreateNode((), {"a": [1] * 4, "b": 1}))
     with pytest.raises(TooLarge) as caught:
         await cluster.execute_transaction([several] * 3)
     check_bound(caught.value, "transaction_values_max")
 
 
-async def test_a_transaction_writes_too_much_in_one_partition(cluster: KotobaCluster) -> None:
+async def test_transaction_writes_per_partition_are_limited(cluster: KotobaCluster) -> None:
     large = BatchOperation(CreateNode((), {"a": "x" * 1_500}))
     with pytest.raises(TooLarge) as caught:
         await cluster.execute_transaction([large, large])
     check_bound(caught.value, "transaction_bytes_max")
 
 
-async def test_a_vertex_has_too_many_edges_to_be_deleted_with_them(cluster: KotobaCluster) -> None:
+async def test_edges_per_detach_delete_are_limited(cluster: KotobaCluster) -> None:
     hub = await cluster.execute_operation(CreateNode())
     for _ in range(LIMITS.detach_edges_max + 1):
         leaf = await cluster.execute_operation(CreateNode())
@@ -158,7 +158,7 @@ async def test_a_vertex_has_too_many_edges_to_be_deleted_with_them(cluster: Koto
     check_bound(caught.value, "transaction_detach_edges_max")
 
 
-async def test_more_writes_wait_than_may(cluster: KotobaCluster) -> None:
+async def test_queued_writes_are_limited(cluster: KotobaCluster) -> None:
     creations = [cluster.execute_operation(CreateNode()) for _ in range(20)]
     outcomes = await asyncio.gather(*creations, return_exceptions=True)
     refused = [one for one in outcomes if isinstance(one, Overloaded)]
@@ -166,7 +166,7 @@ async def test_more_writes_wait_than_may(cluster: KotobaCluster) -> None:
     check_bound(refused[0], "inflight_requests_max")
 
 
-async def test_more_queries_are_in_flight_than_may(cluster: KotobaCluster) -> None:
+async def test_queries_in_flight_are_limited(cluster: KotobaCluster) -> None:
     """One vertex is always read; and who waited is served when the others are done."""
     alone = await cluster.execute_operation(CreateNode())
     queries = [cluster.execute_query(FindNodes()) for _ in range(3)]
@@ -178,7 +178,7 @@ async def test_more_queries_are_in_flight_than_may(cluster: KotobaCluster) -> No
     assert (await cluster.execute_query(FindNodes())).rows
 
 
-async def test_a_large_batch_with_a_key_is_told_from_others_in_pauses() -> None:
+async def test_fingerprinting_a_large_keyed_batch_yields_the_event_loop() -> None:
     large = BatchOperation(CreateNode((), {"a": [1] * 9_000}))
     print_ = await while_others_run(fingerprint_in_pauses([large] * 20), turns_min=20)
     assert print_ == transaction_fingerprint([fingerprint_with_refs(large)] * 20)

@@ -47,14 +47,14 @@ MEMBER = ("node1", "its store", "a:1")
         pytest.param(LoadTask, ([1], [DIGEST + b"!"]), id="a digest that is too long"),
     ],
 )
-def test_it_cannot_be_read(kind: Any, fields: tuple[Any, ...]) -> None:
+def test_a_malformed_message_fails_to_decode(kind: Any, fields: tuple[Any, ...]) -> None:
     tag = kind.__struct_config__.tag
     data = msgspec.msgpack.encode(fields if tag is None else (tag, *fields))
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(data, type=kind)
 
 
-def test_the_feed_is_read_to_the_end_of_time() -> None:
+def test_the_feed_can_be_read_up_to_the_maximum_timestamp() -> None:
     engine = MemoryEngine()
     assert read_portion(engine, 1, TIMESTAMP_MAX - 1, TIMESTAMP_MAX, 9).reached == TIMESTAMP_MAX
     assert read_piece(engine, 1, TIMESTAMP_MAX, b"", 9) == []

@@ -12,7 +12,7 @@ from tests.cluster_core.single_node import single_node
 KEY = bytes(range(32))
 
 
-async def test_one_node_has_everything() -> None:
+async def test_a_single_server_holds_all_replicas() -> None:
     async with single_node(ClusterConfig(partition_count=4, virtual_nodes=300)) as cluster:
         assert await cluster.get_nodes_for_key(KEY) == ["node1"]
         assert await cluster.get_nodes_for_key(KEY, 0) == []
@@ -25,7 +25,7 @@ async def test_one_node_has_everything() -> None:
         assert load.virtual_nodes == 100
 
 
-async def test_what_cannot_be_is_said() -> None:
+async def test_invalid_distribution_changes_are_refused() -> None:
     async with single_node(ClusterConfig(partition_count=4)) as cluster:
         for virtual_nodes in (0, 1_001):
             with pytest.raises(InvalidRequest, match="virtual_nodes must be 1 to 1000"):
@@ -43,7 +43,7 @@ async def test_what_cannot_be_is_said() -> None:
             await cluster.handle_node_failure("node1")
 
 
-async def test_what_is_decided_about_a_member_is_in_the_log(
+async def test_member_decisions_are_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """The audit log has who asked, and no more of the request than its path."""

@@ -19,7 +19,7 @@ AXE = ROOT / "clients/dashboard/node_modules/axe-core/axe.min.js"
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize("width", [1440, 390])
-def test_nothing_is_in_the_way_of_anybody(
+def test_pages_have_no_accessibility_violations(
     scheme: str, width: int, visitor: Visitor, cluster: Any
 ) -> None:
     with Client(*cluster.urls) as db:

@@ -32,7 +32,7 @@ def cluster(browser: Any, target: Path) -> Iterator[LocalCluster]:
         yield node
 
 
-def test_an_admin_makes_backups_and_sees_what_comes_of_them(
+def test_an_admin_starts_backups_and_sees_their_results(
     visitor: Visitor, cluster: LocalCluster, target: Path
 ) -> None:
     with Client(*cluster.urls) as client:

@@ -31,7 +31,7 @@ def member(page: Any, name: str) -> Any:
     return page.get_by_role("row").filter(has=page.get_by_role("rowheader", name=name))
 
 
-def test_a_dead_node_is_seen_at_once_with_what_to_do_and_so_is_its_return(
+def test_a_dead_server_is_shown_with_a_remedy_and_so_is_its_return(
     page: Any, cluster: LocalCluster
 ) -> None:
     health = page.get_by_role("region", name="Health")
@@ -61,7 +61,7 @@ def issues(cluster: LocalCluster) -> list[dict[str, Any]]:
     return found
 
 
-def test_a_partition_is_chosen_and_led_by_another(page: Any) -> None:
+def test_a_partition_is_selected_and_its_leader_changed(page: Any) -> None:
     card = page.locator("section", has=page.get_by_role("heading", name="Partition"))
     page.get_by_role("region", name="Members and their partitions").focus()
     page.keyboard.press("ArrowRight")
@@ -74,7 +74,7 @@ def test_a_partition_is_chosen_and_led_by_another(page: Any) -> None:
     expect(page.get_by_label(f"Partition 9 at {name}: leads")).to_be_attached()
 
 
-def test_a_new_member_is_seen_and_so_is_what_moves_to_it(page: Any, cluster: LocalCluster) -> None:
+def test_a_new_member_and_its_incoming_replicas_are_shown(page: Any, cluster: LocalCluster) -> None:
     page.get_by_role("button", name="Add a member").click()
     expect(page.get_by_text("kotoba-cluster --node-id=node4")).to_be_visible()
     page.get_by_role("button", name="Pause moves").click()

@@ -19,7 +19,7 @@ def state(page: Any, statement: str) -> None:
     box.press("Control+Enter")
 
 
-def test_statements_write_ask_fail_and_are_explained(visitor: Visitor) -> None:
+def test_statements_write_read_fail_and_are_explained(visitor: Visitor) -> None:
     page = visitor.open()
     expect(page.get_by_role("heading", name="Put something in")).to_be_visible()
     state(

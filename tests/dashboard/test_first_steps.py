@@ -14,7 +14,7 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.slow
-def test_a_sample_comes_and_goes_and_the_first_import_shows_by_itself(
+def test_sample_data_is_added_and_removed_and_the_first_import_appears(
     visitor: Visitor, cluster: LocalCluster
 ) -> None:
     page = visitor.open()

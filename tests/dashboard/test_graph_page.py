@@ -63,7 +63,7 @@ def select(page: Any, name: str, **how: Any) -> Any:
 
 
 @pytest.mark.slow
-def test_it_says_first_that_all_is_well_and_what_is_there(page: Any) -> None:
+def test_the_page_first_shows_cluster_health_and_contents(page: Any) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("All is well")
     expect(page.get_by_text("All 3 members answer.")).to_be_visible()
     expect(label(page, "Person")).to_contain_text("5")
@@ -72,7 +72,7 @@ def test_it_says_first_that_all_is_well_and_what_is_there(page: Any) -> None:
 
 
 @pytest.mark.slow
-def test_content_is_never_markup(page: Any) -> None:
+def test_content_is_never_rendered_as_markup(page: Any) -> None:
     label(page, MARKUP).click()
     eventually(lambda: set(drawn(page)["nodes"]) == {MARKUP})
     panel = select(page, MARKUP)
@@ -83,7 +83,7 @@ def test_content_is_never_markup(page: Any) -> None:
 
 
 @pytest.mark.slow
-def test_questions_that_it_proposes_run(page: Any) -> None:
+def test_suggested_queries_run(page: Any) -> None:
     page.get_by_role("button", name="Where do most KNOWS lead?").click()
     row = page.get_by_role("row").nth(1)
     expect(row).to_contain_text(re.compile("Grace|Alan|Linus|Edsger"))
@@ -121,7 +121,7 @@ def test_a_query_is_written_run_corrected_and_found_again(page: Any) -> None:
 
 
 @pytest.mark.slow
-def test_a_node_is_found_by_name_and_grows_by_a_double_click(page: Any) -> None:
+def test_a_node_is_found_by_name_and_expanded_by_a_double_click(page: Any) -> None:
     label(page, MARKUP).click()
     eventually(lambda: "Grace" not in drawn(page)["nodes"])
     page.keyboard.press("/")
@@ -179,7 +179,7 @@ def test_changes_show_as_they_happen(page: Any, db: Client) -> None:
 
 
 @pytest.mark.slow
-def test_all_of_it_is_done_with_the_keyboard(page: Any) -> None:
+def test_everything_is_operable_by_keyboard(page: Any) -> None:
     picture = page.get_by_role("application")
     picture.focus()
     page.keyboard.press("ArrowRight")
@@ -195,7 +195,7 @@ def test_all_of_it_is_done_with_the_keyboard(page: Any) -> None:
 
 
 @pytest.mark.slow
-def test_it_fits_a_phone(db: Client, visitor: Visitor) -> None:
+def test_the_page_fits_a_phone_screen(db: Client, visitor: Visitor) -> None:
     page = visitor.open(viewport={"width": 390, "height": 844}, has_touch=True, is_mobile=True)
     eventually(lambda: drawn(page)["nodes"])
     assert page.evaluate("() => document.documentElement.scrollWidth") == 390
@@ -216,7 +216,7 @@ def edit(page: Any, name: str) -> Any:
 
 
 @pytest.mark.slow
-def test_an_edit_does_not_undo_what_another_has_written_meanwhile(page: Any, db: Client) -> None:
+def test_an_edit_does_not_overwrite_a_concurrent_write(page: Any, db: Client) -> None:
     made = db.create_node("Account", {"name": "Account", "balance": 1, "note": "old"})
     panel = edit(page, "Account")
     panel.get_by_label("Value of note").fill("new")
@@ -265,7 +265,7 @@ def test_an_edge_is_chosen_changed_and_deleted(page: Any, db: Client) -> None:
 
 
 @pytest.mark.slow
-def test_the_small_buttons_do_what_they_say(page: Any) -> None:
+def test_the_small_buttons_perform_their_actions(page: Any) -> None:
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     panel = select(page, "Ada")
     panel.get_by_role("button", name="Copy its CID").click()

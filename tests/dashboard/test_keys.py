@@ -14,7 +14,7 @@ expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not in
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
-def test_the_first_key_closes_the_cluster_and_each_role_sees_what_it_may(
+def test_the_first_key_enables_authentication_and_views_follow_the_role(
     visitor: Visitor, cluster: LocalCluster
 ) -> None:
     url = f"{cluster.urls[0]}/#cluster"

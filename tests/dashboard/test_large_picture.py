@@ -40,7 +40,7 @@ def stars(cluster: LocalCluster) -> None:
             db.transact([*nodes, *edges])
 
 
-def test_the_page_goes_on_while_two_thousand_nodes_find_their_places(
+def test_the_page_stays_responsive_while_laying_out_two_thousand_nodes(
     stars: None, visitor: Visitor
 ) -> None:
     page = visitor.open()

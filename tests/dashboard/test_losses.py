@@ -25,7 +25,7 @@ def cluster(browser: Any, tmp_path: Path) -> Iterator[LocalCluster]:
         yield nodes
 
 
-def test_it_outlives_its_node_and_says_when_nobody_is_left(
+def test_the_dashboard_fails_over_and_reports_when_no_server_is_left(
     visitor: Visitor, cluster: LocalCluster
 ) -> None:
     page = visitor.open(viewport={"width": 1280, "height": 720})
@@ -49,7 +49,7 @@ def test_it_outlives_its_node_and_says_when_nobody_is_left(
     expect(link).to_have_attribute("href", f"{cluster.urls[1]}/")
 
 
-def test_a_member_is_let_go_taken_back_and_replaced(
+def test_a_member_is_removed_reinstated_and_replaced(
     visitor: Visitor, cluster: LocalCluster
 ) -> None:
     page = visitor.open(f"{cluster.urls[0]}/#cluster")

@@ -41,7 +41,7 @@ def page(db: Client, visitor: Visitor) -> Any:
     return opened
 
 
-def test_nodes_are_called_and_found_by_the_column_that_tells_them_apart(page: Any) -> None:
+def test_nodes_are_captioned_and_found_by_their_distinguishing_column(page: Any) -> None:
     assert {name[:6] for name in drawn(page)["nodes"]} == {name[:6] for name in STATIONS}
     page.get_by_role("combobox").fill("Ban")
     expect(page.get_by_role("option", name="Bangor")).to_be_visible()

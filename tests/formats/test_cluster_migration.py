@@ -143,7 +143,7 @@ def hard_cases(folder):
     return found
 
 
-def test_the_clusters_have_the_hard_cases(tmp_path):
+def test_the_fixture_clusters_cover_the_hard_cases(tmp_path):
     found = Counter()
     for name in CLUSTERS:
         found.update(hard_cases(unpack(name, tmp_path / name)))

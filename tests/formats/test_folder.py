@@ -21,7 +21,7 @@ TABLES = (
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FORMATS)
-async def test_all_of_it_is_read(tmp_path: Path, name: str) -> None:
+async def test_the_whole_stored_folder_is_readable(tmp_path: Path, name: str) -> None:
     async with opened(unpack(name, tmp_path)) as node:
         found = as_text(await read_all(node))
     assert found == (KEPT / f"{name}.txt").read_text(), (
@@ -30,7 +30,7 @@ async def test_all_of_it_is_read(tmp_path: Path, name: str) -> None:
     )
 
 
-def test_there_is_a_folder_of_this_format_with_something_in_each_table(tmp_path: Path) -> None:
+def test_a_fixture_of_the_current_format_has_data_in_each_table(tmp_path: Path) -> None:
     engine = RocksEngine(unpack(f"format-{FORMAT_VERSION}", tmp_path))
     tables = {key[2:3] for key, _ in engine.scan(DATA, b"", b"\xff" * 9)}
     engine.close()

@@ -63,7 +63,7 @@ def assert_refused_unchanged(folder, reason):
 
 
 @pytest.mark.slow
-async def test_every_answer_is_the_one_that_the_old_release_gave(folder, caplog):
+async def test_every_result_matches_the_old_release(folder, caplog):
     caplog.set_level(logging.INFO)
     for later_ms in (60_000, 120_000):
         async with opened(folder, later_ms) as server:
@@ -91,13 +91,13 @@ async def test_an_old_idempotency_key_cannot_be_reused(folder):
 
 
 @pytest.mark.parametrize("said", [CURRENT_FORMAT, b'{"format":2}', b'{"format":1}', b"\xff"])
-def test_the_contents_decide_and_not_the_format_file(folder, migrated, said):
+def test_the_format_is_detected_from_the_contents_not_the_format_file(folder, migrated, said):
     (folder / "FORMAT").write_bytes(said)
     migrate(folder)
     assert stored(folder) == migrated
 
 
-def test_a_folder_that_another_release_took_for_its_own_is_migrated(folder, migrated):
+def test_a_folder_relabeled_by_another_release_is_migrated(folder, migrated):
     (folder / "FORMAT").write_bytes(CURRENT_FORMAT)
     RocksEngine(folder).close()
     migrate(folder)

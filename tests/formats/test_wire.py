@@ -14,10 +14,10 @@ ADVICE = (
 )
 
 
-def test_examples_are_written_as_ever() -> None:
+def test_wire_encodings_of_the_examples_are_unchanged() -> None:
     assert examples().splitlines() == (KEPT / "bytes.txt").read_text().splitlines(), ADVICE
 
 
 @pytest.mark.slow
-def test_fields_are_where_they_were() -> None:
+def test_field_positions_are_unchanged() -> None:
     assert fields().splitlines() == (KEPT / "fields.txt").read_text().splitlines(), ADVICE

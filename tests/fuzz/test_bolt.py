@@ -77,7 +77,7 @@ def _bytes_of(chance: random.Random, message: Message) -> bytes:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("key", [KEY, "wrong"], ids=["a key", "none"])
-async def test_messages_like_those_of_a_driver(key: str) -> None:
+async def test_fuzzed_driver_messages_are_handled(key: str) -> None:
     async with serving(keys=True) as (cluster, _):
         (address,) = cluster.bolt_addresses()
 

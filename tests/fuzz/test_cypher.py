@@ -90,7 +90,7 @@ def _about_shortest_paths(chance: random.Random, graph: Graph) -> tuple[str, lis
 
 
 @pytest.mark.slow
-async def test_patterns_match_what_trying_everything_finds() -> None:
+async def test_pattern_matching_agrees_with_brute_force() -> None:
     """Match stored data, where indexes and the optimizer apply, and a statement's own writes."""
     async with serving(keys=False) as (cluster, _):
         for label, name in (("A", "k"), ("R", "k"), ("B", "i")):

@@ -53,7 +53,7 @@ async def _follow(pair: Pair) -> None:
     await insist(pair.second, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
 
 
-def test_what_no_cluster_says_is_not_taken() -> None:
+def test_a_standby_rejects_invalid_responses_from_its_source() -> None:
     async def scenario(pair: Pair) -> None:
         await settle(pair.first)
         await settle(pair.second)
@@ -75,7 +75,7 @@ def test_what_no_cluster_says_is_not_taken() -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_answers_are_mutated_while_it_copies_follows_switches_and_fences(seed: int) -> None:
+def test_a_standby_survives_mutated_responses_in_every_phase(seed: int) -> None:
     async def scenario(pair: Pair) -> None:
         first, second, chance = pair.first, pair.second, pair.first.random
         await settle(first)

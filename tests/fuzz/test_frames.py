@@ -30,7 +30,7 @@ CREATE: Final = CreateNode(labels=("Person",))
 
 
 @pytest.mark.slow
-async def test_streams() -> None:
+async def test_fuzzed_peer_streams_are_handled() -> None:
     async def run(chance: random.Random) -> None:
         frames = [chance.randbytes(chance.choice((1, 9, 300))) for _ in range(9)]
         stream = b"".join(frame_header(frame) + frame for frame in frames)
@@ -45,7 +45,7 @@ async def test_streams() -> None:
 
 
 @pytest.mark.slow
-async def test_calls() -> None:
+async def test_fuzzed_peer_calls_are_handled() -> None:
     async with serving(keys=False) as (cluster, at), httpx.AsyncClient(trust_env=False) as client:
         calls = Calls(ClusterSecret(""), client)
         cluster_id = cluster.node.initial_cluster.cluster_id

@@ -44,7 +44,7 @@ both = pytest.mark.parametrize("keys", [True, False], ids=["keys", "open"])
 
 @pytest.mark.slow
 @both
-async def test_bytes_on_a_socket(keys: bool) -> None:
+async def test_fuzzed_socket_bytes_are_handled(keys: bool) -> None:
     async with serving(keys=keys) as (_, address):
 
         async def run(chance: random.Random) -> None:
@@ -109,7 +109,7 @@ async def _answer_to(port: int, pieces: list[bytes]) -> bytes | None:
 
 
 @pytest.mark.slow
-async def test_whole_requests_and_those_in_pieces_get_the_same_answers() -> None:
+async def test_whole_and_fragmented_requests_get_the_same_responses() -> None:
     server = EmbeddedServer(_echo)
     (port,) = free_ports(1)
     await server.listen(f"127.0.0.1:{port}")
@@ -143,7 +143,7 @@ def _examples() -> Iterator[tuple[str, str, list[str], Any]]:
 
 @pytest.mark.slow
 @both
-async def test_requests_like_those_of_the_document(keys: bool) -> None:
+async def test_fuzzed_api_requests_are_handled(keys: bool) -> None:
     examples = [one for one in _examples() if keys or one[1] != "/v1/keys"]  # keep it keyless
     async with serving(keys=keys) as (_, address), httpx.AsyncClient(trust_env=False) as client:
 

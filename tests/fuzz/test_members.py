@@ -134,7 +134,7 @@ async def _hear_mutants(
 
 
 @pytest.mark.slow
-def test_members() -> None:
+def test_fuzzed_member_messages_are_handled() -> None:
     async def scenario(world: World) -> None:
         with pytest.MonkeyPatch.context() as patch:
             corpus = Corpus(patch)
@@ -147,7 +147,7 @@ def test_members() -> None:
 
 
 @pytest.mark.slow
-def test_members_that_restore_and_follow() -> None:
+def test_fuzzed_member_messages_are_handled_during_restore_and_standby() -> None:
     async def scenario(world: World) -> None:
         with pytest.MonkeyPatch.context() as patch:
             corpus = Corpus(patch)
@@ -160,7 +160,7 @@ def test_members_that_restore_and_follow() -> None:
 
 
 @pytest.mark.slow
-def test_streams_of_raft_messages() -> None:
+def test_fuzzed_raft_message_streams_are_handled() -> None:
     """Inject corrupt and duplicate frames between valid ones.
 
     Mutants that decode to a different message are left out, because members trust each other.

@@ -64,7 +64,7 @@ def node(certs: Path) -> Iterator[LocalCluster]:
 
 @pytest.mark.parametrize("role", ["admin", "reader", "nobody"])
 @pytest.mark.slow
-def test_the_node_does_what_the_document_says(
+def test_the_server_conforms_to_the_openapi_document(
     node: LocalCluster, certs: Path, role: str, tmp_path: Path
 ) -> None:
     key = _key_of(node, role)

@@ -110,7 +110,9 @@ def test_the_quickstart_works_with_containers(shell: Shell) -> None:
             check(command, shell)
 
 
-def test_three_grow_to_five_are_watched_upgraded_and_stopped(shell: Shell, project: Path) -> None:
+def test_three_containers_scale_to_five_and_are_monitored_upgraded_and_stopped(
+    shell: Shell, project: Path
+) -> None:
     up, status, *_ = typed_in(DOCUMENT)
     shell.do(up, BUILD_S)
     assert shell.do_until(status).startswith("healthy")
@@ -156,7 +158,7 @@ def test_grafana_shows_the_dashboard_to_any_visitor(shell: Shell) -> None:
     assert drawn["title"] in [one["title"] for one in found]
 
 
-def test_with_keys_and_tls_all_need_a_key_and_prometheus_has_one(
+def test_with_keys_and_tls_a_key_is_required_and_prometheus_has_one(
     shell: Shell, project: Path
 ) -> None:
     _, _, inside, *_, outside = do(shell, "Keys and TLS")

@@ -64,7 +64,7 @@ def shown(shell: Shell, name: str) -> str:
     return shell.do(f"systemctl show kotoba --value --property={name}").strip()
 
 
-def test_it_starts_with_the_machine_and_its_journal_is_followed(shell: Shell) -> None:
+def test_the_service_starts_at_boot_and_logs_to_the_journal(shell: Shell) -> None:
     assert "kotoba.service" in shell.do("systemctl list-dependencies multi-user.target")
     assert shell.do("systemd-analyze verify --man=no kotoba.service") == ""
     (follow,) = (command for command in SERVICE if command.startswith("journalctl"))
@@ -73,7 +73,7 @@ def test_it_starts_with_the_machine_and_its_journal_is_followed(shell: Shell) ->
     shell.do("kill $!")
 
 
-def test_it_has_no_privilege_and_writes_nothing_but_its_data(shell: Shell) -> None:
+def test_the_service_is_unprivileged_and_writes_only_its_data(shell: Shell) -> None:
     node = shown(shell, "MainPID")
     assert shell.do(f"stat --format=%U /proc/{node}").strip() == "kotoba"
     status = " ".join(shell.do(f"cat /proc/{node}/status").split())
@@ -84,7 +84,7 @@ def test_it_has_no_privilege_and_writes_nothing_but_its_data(shell: Shell) -> No
     assert shell.do("find /var/lib/kotoba -perm /077 -o ! -user kotoba") == ""
 
 
-def test_a_restart_is_graceful_and_returns_when_the_node_serves(shell: Shell) -> None:
+def test_a_restart_is_graceful_and_returns_when_the_server_is_ready(shell: Shell) -> None:
     before = shown(shell, "InvocationID")
     shell.do(f"{RESTART} && {READY}")
     assert "4711" in shell.do(WEIGHT)
@@ -95,13 +95,13 @@ def test_a_restart_is_graceful_and_returns_when_the_node_serves(shell: Shell) ->
     shell.do(RESTART)
 
 
-def test_a_node_that_is_killed_is_started_again(shell: Shell) -> None:
+def test_a_killed_server_is_restarted(shell: Shell) -> None:
     shell.do(f"kill -9 {shown(shell, 'MainPID')}")
     shell.do_until("journalctl --unit kotoba", "Scheduled restart")
     shell.do_until(WEIGHT, "4711")
 
 
-def test_a_node_that_cannot_start_says_why_and_comes_when_it_can(shell: Shell) -> None:
+def test_a_server_that_cannot_start_says_why_and_starts_once_it_can(shell: Shell) -> None:
     shell.do(f"systemctl stop kotoba && ip address delete {HOSTS[0]}/32 dev lo")
     shell.do("! systemctl start kotoba")
     shell.do_until("journalctl --unit kotoba", "is not an address of this machine")
@@ -109,12 +109,12 @@ def test_a_node_that_cannot_start_says_why_and_comes_when_it_can(shell: Shell) -
     shell.do_until(WEIGHT, "4711")
 
 
-def test_the_clock_is_asked_as_its_alert_says(shell: Shell) -> None:
+def test_the_clock_check_from_the_alert_works(shell: Shell) -> None:
     _, clock = typed_in(ROOT / "docs/operate/monitoring.md", under="Alerts")
     assert "System clock synchronized:" in shell.do(clock)
 
 
-def test_it_is_upgraded(shell: Shell) -> None:
+def test_the_service_is_upgraded(shell: Shell) -> None:
     issues, *commands, status = typed_in(ROOT / "docs/operate/upgrades.md")
     shell.do_until(issues)
     for command in commands:
@@ -123,7 +123,7 @@ def test_it_is_upgraded(shell: Shell) -> None:
     assert "4711" in shell.do(WEIGHT)
 
 
-def test_at_last_the_others_are_lost_and_root_recovers_it_and_makes_a_backup(shell: Shell) -> None:
+def test_root_recovers_the_last_server_and_takes_a_backup(shell: Shell) -> None:
     shell.do("kill -9 %1 %2; wait %1 %2; systemctl stop kotoba")
     shell.do("kotoba-cluster recover --data-dir=/var/lib/kotoba --yes")
     shell.do(f"install -d -o kotoba {BACKUPS} && echo KOTOBA_BACKUP_TARGETS={BACKUPS} >>{SETTINGS}")

@@ -59,7 +59,7 @@ def test_each_alert_fires_in_its_situation_and_in_no_other() -> None:
         assert rule["alert"] in situations.read_text()
 
 
-async def test_only_what_is_counted_is_asked_for(metrics: str) -> None:
+async def test_queries_use_only_exported_metrics(metrics: str) -> None:
     counted = set(re.findall(r"^([a-z_]+)", metrics, re.MULTILINE))
     for query in queries():
         assert set(METRIC.findall(query)) <= counted, query

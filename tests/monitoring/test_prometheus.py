@@ -49,7 +49,7 @@ def work(url: str) -> None:
             client.get(f"/v1/nodes/{cid}").raise_for_status()
 
 
-def test_a_killed_node_is_an_alert_and_every_panel_has_data(tmp_path: Path) -> None:
+def test_a_killed_server_raises_an_alert_and_every_panel_has_data(tmp_path: Path) -> None:
     with LocalCluster(3) as cluster, Prometheus(tmp_path, cluster.urls) as prometheus:
         cluster.wait_ready(START_S)
         eventually(lambda: len(prometheus.ask("kotoba_ready == 1")) == 3, START_S, "3 ready")
@@ -68,7 +68,7 @@ def test_a_killed_node_is_an_alert_and_every_panel_has_data(tmp_path: Path) -> N
         eventually(lambda: not expected & prometheus.firing(), NOTICE_S, "it is back")
 
 
-def test_it_is_let_in_where_there_are_keys_and_tls(tmp_path: Path) -> None:
+def test_prometheus_scrapes_a_cluster_with_keys_and_tls(tmp_path: Path) -> None:
     make_certificates(tmp_path, [NodeSpec("node1", ("127.0.0.1",))])
     key = tmp_path / "metrics.key"
     key.write_text("0123456789abcdef" * 4)
@@ -80,7 +80,7 @@ def test_it_is_let_in_where_there_are_keys_and_tls(tmp_path: Path) -> None:
         eventually(lambda: bool(prometheus.ask("kotoba_ready == 1")), START_S, "it is let in")
 
 
-def test_a_full_disk_is_an_alert(disk: Path, tmp_path: Path) -> None:
+def test_a_full_disk_raises_an_alert(disk: Path, tmp_path: Path) -> None:
     with (
         LocalCluster(1, folder=disk / "cluster") as cluster,
         Prometheus(tmp_path, cluster.urls) as prometheus,

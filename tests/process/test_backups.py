@@ -35,7 +35,7 @@ def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
         yield f"{BUCKET}/graph"
 
 
-def test_a_bucket_gets_whole_backups_though_the_leader_is_killed(
+def test_a_bucket_gets_complete_backups_though_the_leader_is_killed(
     bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options = {"backup_targets": f"{bucket},s3://missing", "partition_count": 8}

@@ -118,7 +118,7 @@ def test_a_full_target_is_waited_for(small: Path, sites: tuple[Site, Site]) -> N
     assert not list(small.rglob("*.part"))
 
 
-def test_what_cannot_be_restored_is_named(sites: tuple[Site, Site], tmp_path: Path) -> None:
+def test_an_unrestorable_backup_is_reported(sites: tuple[Site, Site], tmp_path: Path) -> None:
     (old, new), target = sites, tmp_path / "backups"
     assert "there is no such folder" in old.refuses("backup", tmp_path / "bakcups", "--every=1m")
     assert not old.client.backup_jobs()
@@ -145,7 +145,7 @@ def test_what_cannot_be_restored_is_named(sites: tuple[Site, Site], tmp_path: Pa
     assert new.client.restoring().nodes == 2
 
 
-def test_a_follower_is_not_followed_and_its_backup_outlasts_its_target(
+def test_a_standby_cannot_be_a_source_and_its_backup_survives_a_target_outage(
     sites: tuple[Site, Site], tmp_path: Path
 ) -> None:
     """A standby's backup waits for the primary, so pausing the primary keeps it in progress."""

@@ -15,7 +15,7 @@ from kotoba_server.daemon.dev_cluster import HOST, LocalCluster
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
-def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -> None:
+def test_servers_with_the_old_and_the_new_secret_form_one_cluster(tmp_path: Path) -> None:
     """Midway through round two in docs/operate/security.md. A write needs both servers."""
     cluster = LocalCluster(2, folder=tmp_path, options={"partition_count": 2})
     old, new = cluster.secret_file, "the new secret, the new secret"
@@ -27,7 +27,7 @@ def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -
             assert other.get_node(one.create_node("Person").cid).labels == ["Person"]
 
 
-def test_a_bad_certificate_is_an_event_and_the_old_one_serves_on(tmp_path: Path) -> None:
+def test_a_bad_certificate_raises_an_event_and_the_old_one_stays_in_use(tmp_path: Path) -> None:
     certs = tmp_path / "certs"
     nodes = [f"--node=node{number}={HOST}" for number in (1, 2)]
     server = Path(sys.executable).with_name("kotoba-cluster")

@@ -139,7 +139,7 @@ def fill_to_the_last_byte(disk: Path) -> None:
 
 
 @pytest.mark.timeout(600)
-def test_a_full_disk_refuses_writes_keeps_reads_and_clears_itself(
+def test_a_full_disk_refuses_writes_serves_reads_and_recovers(
     disk: Path, cluster: LocalCluster, server: Server
 ) -> None:
     room = disk / "room"

@@ -20,7 +20,7 @@ START_S: Final = 40.0
 
 
 @pytest.mark.timeout(600)
-async def test_histories_are_linearizable_while_the_nodes_change(tmp_path: Path) -> None:
+async def test_histories_are_linearizable_during_membership_changes(tmp_path: Path) -> None:
     seed = random.SystemRandom().randrange(1 << 32)
     with LocalCluster(1, folder=tmp_path, options={"partition_count": 8}) as cluster:
         cluster.wait_ready(START_S)

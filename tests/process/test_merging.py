@@ -26,7 +26,7 @@ KOTOBA: Final = [sys.executable, "-c", "from kotoba_server.cli import client; cl
 
 
 @pytest.mark.timeout(600)
-def test_two_updates_of_the_same_keys_make_each_node_once_while_leaders_are_killed(
+def test_two_updates_of_the_same_keys_create_each_node_once_under_leader_kills(
     tmp_path: Path,
 ) -> None:
     with (tmp_path / "people.csv").open("w", newline="") as stream:

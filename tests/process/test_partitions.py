@@ -126,7 +126,7 @@ def cluster(network: Network, tmp_path: Path) -> Iterator[LocalCluster]:
 
 
 @pytest.mark.timeout(SECONDS + 180)
-async def test_histories_are_linearizable_while_the_network_is_cut(
+async def test_histories_are_linearizable_under_network_partitions(
     network: Network, cluster: LocalCluster
 ) -> None:
     seed = random.SystemRandom().randrange(1 << 32)

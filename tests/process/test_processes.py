@@ -84,7 +84,7 @@ def test_a_machine_is_one_service_and_restarts_a_dead_server(
 
 
 @pytest.mark.slow
-def test_where_one_cannot_start_none_runs(tmp_path: Path) -> None:
+def test_no_process_runs_if_one_cannot_start(tmp_path: Path) -> None:
     port = free_run(2)
     with (
         socket.create_server((HOST, port + 1)),
@@ -116,7 +116,7 @@ def test_more_processes_join_and_fewer_are_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_three_machines_with_tls_outlive_one_of_them(tmp_path: Path) -> None:
+def test_three_machines_with_tls_survive_the_loss_of_one(tmp_path: Path) -> None:
     machines, certs = ["node1", "node2", "node3"], tmp_path / "certs"
     make_certificates(certs, [NodeSpec(f"{one}-{n}", (HOST,)) for one in machines for n in (1, 2)])
     with LocalCluster(3, folder=tmp_path, options=SMALL, certs=certs, processes=2) as cluster:

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 READY_S = 120.0
 
 
-def test_a_backup_of_three_nodes_is_restored_into_five(tmp_path: Path) -> None:
+def test_a_backup_of_three_servers_is_restored_into_five(tmp_path: Path) -> None:
     people, knows = write_files(tmp_path)
     backups = tmp_path / "backups"
     backups.mkdir()

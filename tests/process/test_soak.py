@@ -79,7 +79,7 @@ class Trouble:
 
 
 @pytest.mark.timeout(SECONDS + 180)
-async def test_histories_are_linearizable_while_nodes_are_killed_and_stopped(
+async def test_histories_are_linearizable_while_servers_are_killed_and_stopped(
     cluster: LocalCluster,
 ) -> None:
     seed = random.SystemRandom().randrange(1 << 32)

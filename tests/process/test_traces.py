@@ -54,7 +54,7 @@ def collector(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Collector]]:
 
 
 @pytest.mark.slow
-def test_a_write_and_its_way_to_the_leader_are_one_trace(collector: type[Collector]) -> None:
+def test_a_write_and_its_forwarding_to_the_leader_are_one_trace(collector: type[Collector]) -> None:
     with LocalCluster(3) as cluster:
         cluster.wait_ready(START_S)
         headers = {"traceparent": f"00-{TRACE}-b7ad6b7169203331-01"}

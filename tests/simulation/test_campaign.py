@@ -19,7 +19,7 @@ from tests.simulation.runs import Plan
         Plan(clients=0, bank_clients=5, only=("crash", "pause")),
     ],
 )
-def test_the_command_that_is_printed_plays_the_same_run(plan: Plan) -> None:
+def test_the_printed_command_reproduces_the_run(plan: Plan) -> None:
     words = shlex.split(plan.command(4711))
     assert words[:3] == ["python", "-m", "tests.simulation"]
     assert play_of(words[3:]) == (4711, plan)
@@ -31,7 +31,7 @@ def test_seeds_that_failed_once_are_kept() -> None:
     assert len({seed for seed, _ in kept}) == len(kept)
 
 
-def test_the_verdict_names_what_failed_and_how_to_play_it_again() -> None:
+def test_the_verdict_names_the_failure_and_how_to_reproduce_it() -> None:
     said: list[str] = []
     campaign = Campaign(2, said.append)
     campaign._note(Outcome(1, Plan(), 0.1, virtual_s=20.0, operations=900))

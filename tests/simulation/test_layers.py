@@ -35,7 +35,7 @@ def files(folder: Path) -> list[Path]:
 
 
 @pytest.mark.slow
-def test_nobody_imports_a_test() -> None:
+def test_no_module_imports_a_test_module() -> None:
     """Code that two tests share belongs in a module of its own, for example in ``schedules/``."""
     found = [
         (path.name, one) for path in files(HERE) for one in imports_of(path) if ".test_" in one
@@ -44,7 +44,7 @@ def test_nobody_imports_a_test() -> None:
 
 
 @pytest.mark.parametrize("folder", ABOVE)
-def test_a_folder_knows_nothing_above_it(folder: str) -> None:
+def test_no_layer_imports_a_higher_layer(folder: str) -> None:
     above = tuple(f"tests.simulation.{one}." for one in ABOVE[folder])
     found = [
         (path.name, one)

@@ -24,12 +24,12 @@ def page() -> dict[str, Any]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-def test_the_scenario_holds(page: dict[str, Any], seed: int) -> None:
+def test_the_readme_scenario_passes(page: dict[str, Any], seed: int) -> None:
     page["test_a_dead_leader_takes_no_acknowledged_write_along"](seed)
 
 
 @pytest.mark.slow
-def test_the_mutant_is_noticed(page: dict[str, Any]) -> None:
+def test_the_readme_mutant_is_detected(page: dict[str, Any]) -> None:
     (mutant,) = page["MUTANTS"]
     found = hunt(mutant)
     assert found.sighting is not None

@@ -52,7 +52,7 @@ Feature: Ours
         ("RETURN cat", "RETURN 1"),
     ],
 )
-def test_only_what_is_exactly_so_passes(tmp_path: Path, right: str, wrong: str) -> None:
+def test_only_exact_matches_pass(tmp_path: Path, right: str, wrong: str) -> None:
     (tmp_path / "features").mkdir()
     (tmp_path / "features" / "Ours.feature").write_text(FEATURE.replace(right, wrong))
     assert main([str(tmp_path)]) == int(right != wrong)

@@ -90,7 +90,7 @@ async def test_a_client_of_another_protocol_is_refused(port: Port) -> None:
     assert await (await port.open(b"\x16\x03\x01")).reader.read() == b""
 
 
-async def test_all_may_be_sent_at_once_or_byte_by_byte(port: Port) -> None:
+async def test_requests_may_be_pipelined_or_sent_byte_by_byte(port: Port) -> None:
     data = handshake() + framed(*greeting("reader"), run("RETURN", a=[1.5, "é"]), ALL)
     slow = await port.open()
     for byte in data:
@@ -103,7 +103,7 @@ async def test_all_may_be_sent_at_once_or_byte_by_byte(port: Port) -> None:
         assert answers[4][1]["bookmark"].startswith("kotoba:")
 
 
-async def test_the_first_version_has_the_key_in_hello_and_plain_codes(port: Port) -> None:
+async def test_the_first_version_authenticates_in_hello_and_uses_legacy_codes(port: Port) -> None:
     wire = await port.stranger(minor=0)
     wire.say((HELLO, {"scheme": "basic", "credentials": "reader"}), run("CREATE"))
     assert (await wire.next())[0] == OK
@@ -111,7 +111,7 @@ async def test_the_first_version_has_the_key_in_hello_and_plain_codes(port: Port
 
 
 @pytest.mark.parametrize("key", ["", "unknown"])
-async def test_without_a_key_nothing_is_done(
+async def test_requests_without_an_api_key_are_refused(
     port: Port, database: FakeDatabase, key: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     with caplog.at_level(logging.INFO, AUDIT_LOG):
@@ -124,7 +124,7 @@ async def test_without_a_key_nothing_is_done(
 
 
 @pytest.mark.parametrize("begin", [(), ((BEGIN, {}),)], ids=["by itself", "in a transaction"])
-async def test_a_statement_needs_the_role_of_what_it_does(
+async def test_a_statement_requires_the_role_for_its_access_mode(
     port: Port, begin: tuple[Message, ...], caplog: pytest.LogCaptureFixture
 ) -> None:
     with caplog.at_level(logging.INFO, AUDIT_LOG):
@@ -143,7 +143,7 @@ async def test_a_key_that_is_revoked_commits_nothing(port: Port, database: FakeD
     assert "commit" not in asked(database)
 
 
-async def test_a_node_that_is_cut_off_gives_no_rows_but_those_of_what_is_committed(
+async def test_an_isolated_server_returns_only_committed_rows(
     port: Port, database: FakeDatabase
 ) -> None:
     reader, writer = await port.client("reader"), await port.client("writer")
@@ -209,7 +209,7 @@ async def test_drivers_are_told_to_retry_only_what_is_certainly_not_committed(
         (run("RETURN", a=Structure(ord("i"), (0, 0, "../x"))), "Statement.ArgumentError"),
     ],
 )
-async def test_what_cannot_be_done_is_refused_and_the_connection_goes_on(
+async def test_an_unsupported_request_is_refused_and_the_connection_stays_open(
     port: Port, database: FakeDatabase, message: Message, code: str
 ) -> None:
     wire = await port.client("admin")
@@ -218,7 +218,7 @@ async def test_what_cannot_be_done_is_refused_and_the_connection_goes_on(
     assert await wire.ask((RESET,), run("RETURN")) == [OK, OK]
 
 
-async def test_bookmarks_are_sessions_and_time_outs_are_ours(
+async def test_bookmarks_map_to_sessions_and_timeouts_are_capped(
     port: Port, database: FakeDatabase
 ) -> None:
     wire = await port.client("writer")
@@ -257,7 +257,7 @@ async def test_a_disconnect_rolls_back_the_transaction(port: Port, database: Fak
     await until_asked(database, "rollback")
 
 
-async def test_a_stranger_gets_short_messages_and_a_client_those_of_the_setting(port: Port) -> None:
+async def test_the_message_size_limit_is_lower_before_authentication(port: Port) -> None:
     stranger, client = await port.stranger(), await port.client("reader")
     stranger.writer.write((GREETING_BYTES_MAX + 1).to_bytes(2))
     assert "exceeds 4096 bytes" in (await stranger.next())[1]["message"]
@@ -271,7 +271,7 @@ async def test_a_stranger_gets_short_messages_and_a_client_those_of_the_setting(
 
 
 @pytest.mark.parametrize(("own", "told"), [("node1:7687", "node1:7687"), ("0.0.0.0:1", "db:2")])
-async def test_the_routing_table_has_addresses_that_can_be_reached(
+async def test_the_routing_table_lists_reachable_addresses(
     port: Port, database: FakeDatabase, monkeypatch: pytest.MonkeyPatch, own: str, told: str
 ) -> None:
     monkeypatch.setattr(database, "bolt_addresses", lambda: [own])
@@ -293,7 +293,7 @@ async def test_each_connection_state_has_its_own_time_limit(port: Port) -> None:
     assert await pooled.ask(run("RETURN")) == [OK]
 
 
-async def test_where_places_are_short_strangers_go_first_and_transactions_stay(
+async def test_unauthenticated_connections_are_evicted_first_and_transactions_never(
     gateway: Gateway,
 ) -> None:
     async with serving_bolt(gateway, places=3) as port:
@@ -319,7 +319,7 @@ async def test_unread_responses_pause_the_output() -> None:
         wire.writer.transport.abort()
 
 
-async def test_a_node_that_stops_lets_a_transaction_commit(port: Port) -> None:
+async def test_a_stopping_server_lets_a_transaction_commit(port: Port) -> None:
     pooled, holding = await port.client("writer"), await port.client("writer")
     await holding.ask((BEGIN, {}), run("CREATE"), ALL)
     draining = asyncio.ensure_future(port.server.drain(lambda: 0))

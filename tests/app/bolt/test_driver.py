@@ -61,7 +61,7 @@ async def test_the_password_is_the_api_key(url: str, driver: AsyncDriver) -> Non
 
 
 @pytest.mark.slow
-async def test_values_come_back_as_they_went_and_mean_the_same(driver: AsyncDriver) -> None:
+async def test_values_round_trip_unchanged(driver: AsyncDriver) -> None:
     assert await value_of(driver, "RETURN $all", all=VALUES) == VALUES
     assert await value_of(driver, "RETURN [one IN $all | toString(one)]", all=VALUES[8:]) == [
         "0001-02-03",
@@ -74,7 +74,7 @@ async def test_values_come_back_as_they_went_and_mean_the_same(driver: AsyncDriv
     ]
 
 
-async def test_nodes_relationships_and_paths_are_the_drivers_own(driver: AsyncDriver) -> None:
+async def test_nodes_relationships_and_paths_decode_to_driver_types(driver: AsyncDriver) -> None:
     ((path,),), summary, _ = await driver.execute_query(
         "CREATE p = (a:Person {name: 'Ada'})-[:KNOWS {since: 1}]->(b)<-[:LIKES]-(a) RETURN p"
     )
@@ -107,7 +107,7 @@ async def test_a_transaction_sees_its_own_changes_and_shows_them_at_its_commit(
         assert await session.last_bookmarks()
 
 
-async def test_of_two_that_change_what_both_have_read_one_is_told_to_try_again(
+async def test_one_of_two_conflicting_transactions_gets_a_retryable_error(
     driver: AsyncDriver,
 ) -> None:
     await driver.execute_query("CREATE (:Counter {n: 0})")
@@ -121,7 +121,7 @@ async def test_of_two_that_change_what_both_have_read_one_is_told_to_try_again(
     assert lost.value.is_retryable()
 
 
-async def test_long_results_come_in_portions_side_by_side(driver: AsyncDriver) -> None:
+async def test_long_results_are_fetched_in_interleaved_batches(driver: AsyncDriver) -> None:
     async def both(transaction: AsyncManagedTransaction) -> list[list[int]]:
         results = [await transaction.run("UNWIND range(1, $n) AS n RETURN n", n=n) for n in (7, 9)]
         return [await result.value() for result in results]
@@ -130,7 +130,7 @@ async def test_long_results_come_in_portions_side_by_side(driver: AsyncDriver) -
         assert await session.execute_read(both) == [list(range(1, 8)), list(range(1, 10))]
 
 
-async def test_errors_are_of_the_drivers_classes(driver: AsyncDriver) -> None:
+async def test_errors_map_to_driver_exception_classes(driver: AsyncDriver) -> None:
     with pytest.raises(CypherSyntaxError, match="line 1, column 8"):
         await driver.execute_query("RETURN m")
     with pytest.raises(ClientError, match="AccessMode"):

@@ -88,7 +88,7 @@ async def run(runner, statement):
         ),
     ],
 )
-async def test_an_error_has_the_code_and_words_of_neo4j(session, statement, code, fragment):
+async def test_an_error_has_the_neo4j_code_and_message(session, statement, code, fragment):
     transaction = await session.begin_transaction(timeout=60)
     with pytest.raises(Neo4jError) as raised:
         await run(transaction, statement)

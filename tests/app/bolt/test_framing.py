@@ -25,12 +25,12 @@ from kotoba_server.bolt.framing import (
         ("00020404 00000104 00000004 00000003", None),
     ],
 )
-def test_the_first_offer_that_can_be_spoken_is_taken(offers: str, agreed: Version | None) -> None:
+def test_the_first_supported_version_offer_is_chosen(offers: str, agreed: Version | None) -> None:
     assert agree(bytes.fromhex(offers)) == agreed
 
 
 @pytest.mark.parametrize("piece", [1_000, 1 << 20])
-def test_messages_come_whole_however_their_bytes_are_cut(piece: int) -> None:
+def test_messages_are_reassembled_from_any_fragmentation(piece: int) -> None:
     messages = [b"a", b"b" * 0xFFFF, b"c" * 200_000]
     data = b"\0\0".join(map(chunked, messages))
     chunks, found = Chunks(), []
@@ -41,7 +41,7 @@ def test_messages_come_whole_however_their_bytes_are_cut(piece: int) -> None:
     assert (found, len(chunks)) == (messages, 0)
 
 
-def test_a_message_that_is_too_long_is_refused_before_it_has_come() -> None:
+def test_an_oversized_message_is_refused_before_it_is_fully_received() -> None:
     chunks = Chunks()
     chunks.feed(b"\x00\x0b")
     with pytest.raises(TooLarge):

@@ -42,12 +42,12 @@ def check(value: Any) -> None:
 @pytest.mark.slow
 @settings(max_examples=50)
 @given(VALUES)
-def test_values_are_written_as_the_driver_does_and_read_again(value: Any) -> None:
+def test_values_encode_as_in_the_driver_and_round_trip(value: Any) -> None:
     check(value)
 
 
 @pytest.mark.parametrize("size", [15, 16, 255, 256, 65_535, 65_536])
-def test_each_width_of_a_size_and_of_an_integer(size: int) -> None:
+def test_every_size_and_integer_width_is_encoded(size: int) -> None:
     check(["a" * size, b"a" * size, *EDGES])
     check([[None] * min(size, 256), {str(key): 1 for key in range(min(size, 256))}])
 
@@ -65,19 +65,19 @@ def test_each_width_of_a_size_and_of_an_integer(size: int) -> None:
         (b"\xb1\x01\xa1\x90\x01", "must be strings"),
     ],
 )
-def test_what_is_no_message_is_refused(data: bytes, why: str) -> None:
+def test_malformed_messages_are_refused(data: bytes, why: str) -> None:
     with pytest.raises(Violation, match=why):
         unpacked(data)
 
 
-def test_a_size_is_refused_before_anything_is_made_of_it() -> None:
+def test_an_invalid_size_is_refused_before_allocation() -> None:
     with pytest.raises(TooLarge, match="values"):
         unpacked(b"\xb1\x01\xd6\xff\xff\xff\xff")
     with pytest.raises(TooLarge, match="nested"):
         unpacked(b"\xb1\x01" + b"\x91" * DEPTH_MAX + b"\x01")
 
 
-def test_long_values_are_read_with_pauses_and_deep_ones_written_without_recursion() -> None:
+def test_long_values_decode_with_yields_and_deep_ones_encode_without_recursion() -> None:
     reading: Generator[None, None, Structure] = unpacking(packed(Structure(1, [[0] * 20_000])))
     assert len(list(reading)) == 10
     deep: list[Any] = []

@@ -57,7 +57,7 @@ def driver(cluster: LocalCluster, folder: Path) -> Iterator[Driver]:
         yield opened
 
 
-def test_a_driver_is_led_to_all_nodes_and_only_with_tls(
+def test_a_driver_is_routed_to_all_servers_and_requires_tls(
     cluster: LocalCluster, driver: Driver
 ) -> None:
     with driver.session() as a, driver.session() as b, driver.session() as c:
@@ -97,7 +97,7 @@ def transfer(transaction: ManagedTransaction, number: int, source: int, target: 
     )
 
 
-def test_a_bank_loses_and_doubles_nothing_while_a_node_is_killed(
+def test_bank_transfers_are_neither_lost_nor_duplicated_when_a_server_is_killed(
     cluster: LocalCluster, driver: Driver
 ) -> None:
     driver.execute_query("CREATE CONSTRAINT FOR (a:Account) REQUIRE a.id IS UNIQUE")

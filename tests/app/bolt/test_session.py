@@ -58,12 +58,12 @@ def test_hello_carries_the_credentials_in_the_first_version() -> None:
     assert after(GREETING[0], minor=0).state is State.READY
 
 
-def test_a_statement_by_itself_is_over_with_its_last_row() -> None:
+def test_an_auto_commit_statement_ends_with_its_last_row() -> None:
     assert after(*GREETING, RUN, Pull(RowRange(2))).state is State.STREAMING
     assert after(*GREETING, RUN, Pull(RowRange(2)), Pull(RowRange(1))).state is State.READY
 
 
-def test_a_commit_behind_what_failed_is_ignored() -> None:
+def test_a_commit_after_a_failure_is_ignored() -> None:
     session = after(*GREETING, BEGIN)
     session.fail()
     assert not session.admits(Commit())
@@ -72,7 +72,7 @@ def test_a_commit_behind_what_failed_is_ignored() -> None:
     assert session.state is State.READY
 
 
-def test_a_reset_overtakes_what_waits() -> None:
+def test_a_reset_overtakes_queued_requests() -> None:
     session = after(*GREETING, BEGIN, RUN)
     session.interrupt()
     assert not session.admits(Commit())
@@ -81,7 +81,7 @@ def test_a_reset_overtakes_what_waits() -> None:
     assert session.admits(RUN)
 
 
-def test_a_transaction_has_several_results_open_but_not_many() -> None:
+def test_open_results_per_transaction_are_bounded() -> None:
     session = after(*GREETING, BEGIN, *[RUN] * OPEN_RESULTS_MAX)
     with pytest.raises(TooLarge):
         session.admits(RUN)

@@ -80,7 +80,9 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("chunk_rows", [1, 3, 7, 50])
-def test_by_columns_as_row_by_row(tmp_path: Path, chunk_rows: int) -> None:
+def test_columnar_and_row_by_row_loading_give_the_same_result(
+    tmp_path: Path, chunk_rows: int
+) -> None:
     by_columns, taken = BulkLoad._by_columns, []
 
     def noting(*arguments: Any) -> object:
@@ -96,7 +98,7 @@ def test_by_columns_as_row_by_row(tmp_path: Path, chunk_rows: int) -> None:
     assert not all(taken)
 
 
-def test_names_are_entered_all_or_none(tmp_path: Path) -> None:
+def test_import_ids_are_recorded_atomically(tmp_path: Path) -> None:
     with closing(Ledger(tmp_path / "state")) as ledger:
         assert ledger.enter_all(Names("p", ["a", "b"]), 1, [2, 3], [b"A", b"B"])
         for names in (["c", "b"], ["c", "c"]):

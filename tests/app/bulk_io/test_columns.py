@@ -29,7 +29,7 @@ CID = "bafyreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy"
         ("junk:IGNORE", Column("ignore", "junk")),
     ],
 )
-def test_a_header_says_what_a_column_is(text: str, column: Column) -> None:
+def test_a_header_defines_each_column(text: str, column: Column) -> None:
     assert parse_column(text) == column
 
 
@@ -44,7 +44,7 @@ def test_a_header_says_what_a_column_is(text: str, column: Column) -> None:
         ("x:int(y)", "is not a type"),
     ],
 )
-def test_a_header_that_says_nothing_is_refused(text: str, said: str) -> None:
+def test_an_invalid_header_is_refused(text: str, said: str) -> None:
     with pytest.raises(BadColumn, match=said):
         parse_column(text)
 
@@ -77,7 +77,7 @@ def test_a_header_that_says_nothing_is_refused(text: str, said: str) -> None:
         ("a:int", None, None),
     ],
 )
-def test_fields_become_values(column: str, field: Any, value: Any) -> None:
+def test_fields_are_parsed_into_typed_values(column: str, field: Any, value: Any) -> None:
     found = value_of(parse_column(column), field, ";")
     assert found == value
     assert type(found) is type(value)

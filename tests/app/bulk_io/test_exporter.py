@@ -76,7 +76,7 @@ async def export(node: FakeNode, **streams: io.BytesIO) -> Exported:
         return await Exporter(api, Meter(None), connections=3).export(**given)
 
 
-async def test_all_pages_are_of_one_snapshot(graph: FakeNode) -> None:
+async def test_all_pages_come_from_one_snapshot(graph: FakeNode) -> None:
     nodes, edges = io.BytesIO(), io.BytesIO()
     done = await export(graph, nodes=nodes, edges=edges)
     assert (done.nodes, done.edges, done.timestamp) == (2, 1, "7.00000")
@@ -128,7 +128,7 @@ def _links(content: Any) -> list[bytes]:
     )
 
 
-async def test_an_index_of_many_links_has_pages(
+async def test_an_index_with_many_links_is_paginated(
     graph: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exporter, "_INDEX_LINKS", 1)
@@ -140,7 +140,7 @@ async def test_an_index_of_many_links_has_pages(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("blocks_max", [1, 2])
-async def test_an_archive_is_the_same_however_its_blocks_come(
+async def test_an_archive_does_not_depend_on_how_its_blocks_arrive(
     graph: FakeNode, monkeypatch: pytest.MonkeyPatch, blocks_max: int
 ) -> None:
     whole, cut, apart = io.BytesIO(), io.BytesIO(), io.BytesIO()
@@ -153,13 +153,13 @@ async def test_an_archive_is_the_same_however_its_blocks_come(
     assert whole.getvalue() == cut.getvalue() == apart.getvalue()
 
 
-async def test_versions_that_were_collected_are_counted(graph: FakeNode) -> None:
+async def test_garbage_collected_versions_are_counted(graph: FakeNode) -> None:
     del graph.blocks[text_of(ALICE)]
     done = await export(graph, car=io.BytesIO())
     assert (done.collected, done.blocks) == (1, 6)
 
 
-def test_a_block_with_another_hash_ends_it_and_leaves_no_file(
+def test_a_block_hash_mismatch_aborts_the_export_and_leaves_no_file(
     graph: FakeNode, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     graph.blocks[text_of(BOB)] = ALICE
@@ -169,7 +169,7 @@ def test_a_block_with_another_hash_ends_it_and_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_pipe_is_written_and_stays_one(graph: FakeNode, tmp_path: Path) -> None:
+def test_an_export_to_a_pipe_does_not_replace_the_pipe(graph: FakeNode, tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
@@ -179,7 +179,7 @@ def test_a_pipe_is_written_and_stays_one(graph: FakeNode, tmp_path: Path) -> Non
     assert pipe.is_fifo()
 
 
-def test_of_two_exports_into_one_file_the_last_is_there_and_whole(tmp_path: Path) -> None:
+def test_the_last_of_two_exports_to_one_file_wins_and_is_complete(tmp_path: Path) -> None:
     target, link = tmp_path / "nodes", tmp_path / "link"
     link.symlink_to(target)
     with _written(str(target)) as slow:
@@ -199,7 +199,9 @@ def test_a_missing_current_block_is_an_error(graph: FakeNode, tmp_path: Path) ->
     assert run(client_app, "kotoba", ["--url", graph.url, "export", f"--car={car}"]) == 1
 
 
-def test_a_cut_answer_is_an_error(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_truncated_response_is_an_error(
+    node: FakeNode, capsys: pytest.CaptureFixture[str]
+) -> None:
     node.answers = [page([], truncated=True, bound="scanned")]
     assert run(client_app, "kotoba", ["--url", node.url, "export", "--nodes=-"]) == 1
     assert "truncated a response (scanned)" in capsys.readouterr().err
@@ -213,14 +215,14 @@ def test_a_cut_answer_is_an_error(node: FakeNode, capsys: pytest.CaptureFixture[
         (["--nodes=a", "--edges=a"], "two exports into one file"),
     ],
 )
-def test_what_makes_no_sense_is_refused(
+def test_invalid_export_arguments_are_refused(
     arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(client_app, "kotoba", ["export", *arguments]) == 2
     assert said in capsys.readouterr().err
 
 
-def test_a_large_block_has_a_length_of_several_bytes() -> None:
+def test_a_large_block_has_a_multi_byte_length_prefix() -> None:
     stream = io.BytesIO(b"before")
     stream.seek(0, io.SEEK_END)
     car = CarWriter(stream)

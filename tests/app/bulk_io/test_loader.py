@@ -75,7 +75,7 @@ def names_of(node: FakeNode) -> Counter[str]:
     )
 
 
-async def test_nodes_come_first_and_edges_find_them(
+async def test_nodes_are_loaded_before_the_edges_that_refer_to_them(
     node: FakeNode, ledger: Ledger, people: Source, knows: Source
 ) -> None:
     reports = await load(node, ledger, knows, people)
@@ -92,7 +92,7 @@ async def test_nodes_come_first_and_edges_find_them(
     } == {(by_name[f"Person {n}"], by_name[f"Person {(n + 1) % 10}"], n) for n in range(10)}
 
 
-async def test_what_is_done_is_not_done_again(
+async def test_completed_work_is_not_repeated(
     node: FakeNode, ledger: Ledger, people: Source
 ) -> None:
     await load(node, ledger, people)
@@ -103,7 +103,7 @@ async def test_what_is_done_is_not_done_again(
     assert len(node.keys) == sent
 
 
-async def test_a_file_that_was_changed_anywhere_is_not_done(
+async def test_a_file_modified_at_any_offset_is_not_considered_loaded(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     # The row in the middle is far from both ends.
@@ -115,7 +115,7 @@ async def test_a_file_that_was_changed_anywhere_is_not_done(
     assert names_of(node)[lines[2]] == 1
 
 
-async def test_a_file_that_is_changed_while_others_are_loaded_is_not_taken_for_what_it_was(
+async def test_a_file_modified_while_others_are_loaded_is_detected(
     node: FakeNode, ledger: Ledger, people: Source, knows: Source
 ) -> None:
     text = knows.path.read_text()
@@ -132,7 +132,7 @@ async def test_a_file_that_is_changed_while_others_are_loaded_is_not_taken_for_w
     assert sum(one["op"] == "create_edge" for one in node.entities.values()) == 11
 
 
-async def test_a_file_that_grows_while_it_is_loaded_is_not_done(
+async def test_a_file_that_grows_during_the_load_is_not_marked_complete(
     node: FakeNode, ledger: Ledger, people: Source
 ) -> None:
     def grow(operation: dict[str, Any]) -> None:
@@ -148,7 +148,7 @@ async def test_a_file_that_grows_while_it_is_loaded_is_not_done(
     "trouble",
     [(503, "overloaded"), (504, "timeout"), (429, "rate_limited"), (507, "storage_full")],
 )
-async def test_trouble_that_passes_writes_nothing_twice(
+async def test_transient_errors_cause_no_duplicate_writes(
     node: FakeNode, ledger: Ledger, people: Source, trouble: tuple[int, str]
 ) -> None:
     node.trouble = [trouble] * 6
@@ -159,7 +159,7 @@ async def test_trouble_that_passes_writes_nothing_twice(
     assert names_of(node) == Counter({f"Person {n}": 1 for n in range(10)})
 
 
-async def test_operations_that_may_succeed_yet_are_sent_again_with_their_chunk(
+async def test_retryable_operations_are_resent_with_their_chunk(
     node: FakeNode, ledger: Ledger, people: Source
 ) -> None:
     left = {"Person 4": 3, "Person 9": 1}
@@ -176,7 +176,7 @@ async def test_operations_that_may_succeed_yet_are_sent_again_with_their_chunk(
 
 
 @pytest.mark.slow
-async def test_an_interruption_loses_nothing_and_doubles_nothing(
+async def test_an_interruption_neither_loses_nor_duplicates_rows(
     node: FakeNode, tmp_path: Path, people: Source, knows: Source
 ) -> None:
     for trouble in ([], [(503, "no_leader")] * 3):
@@ -197,7 +197,7 @@ async def test_an_interruption_loses_nothing_and_doubles_nothing(
     assert sorted(edge["properties"]["n"] for edge in edges) == list(range(10))
 
 
-async def test_ctrl_c_is_heard_while_what_is_done_is_passed_over(
+async def test_ctrl_c_is_handled_while_completed_chunks_are_skipped(
     node: FakeNode, ledger: Ledger, people: Source
 ) -> None:
     node.trouble = [None, None, None, (500, "internal")]
@@ -219,7 +219,7 @@ async def test_ctrl_c_is_heard_while_what_is_done_is_passed_over(
     assert passed == 1
 
 
-async def test_rows_that_fail_are_told_with_their_lines(
+async def test_failed_rows_are_reported_with_line_numbers(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     nodes = source(tmp_path, "a.csv", ":ID,age:int\np1,1\np2,x\np1,3\np3,99\n")
@@ -238,7 +238,7 @@ async def test_rows_that_fail_are_told_with_their_lines(
     ]
 
 
-async def test_an_edge_of_a_row_that_failed_is_not_given_to_the_node_it_was_exported_from(
+async def test_an_edge_of_a_failed_row_is_not_attached_to_the_exported_node(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     good, refused, unreadable, other = (cid_of(name) for name in ("a", "b", "c", "d"))
@@ -258,7 +258,7 @@ async def test_an_edge_of_a_row_that_failed_is_not_given_to_the_node_it_was_expo
     assert edge["target_cid"] == other, "no row is called that: it is a node of the database"
 
 
-async def test_a_corrected_row_gets_the_name_of_the_one_that_failed(
+async def test_a_corrected_row_takes_the_import_id_of_the_failed_row(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     node.failing = lambda one: "invalid_request" if one["properties"].get("age") == 99 else None
@@ -276,7 +276,7 @@ async def test_a_corrected_row_gets_the_name_of_the_one_that_failed(
     assert ends == [1, 2]
 
 
-async def test_edges_that_all_failed_are_tried_again_when_their_nodes_are_there(
+async def test_failed_edges_are_retried_once_their_nodes_exist(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     node.failing = lambda one: "invalid_request" if one["properties"].get("n") == 99 else None
@@ -292,7 +292,7 @@ async def test_edges_that_all_failed_are_tried_again_when_their_nodes_are_there(
     assert report.again
 
 
-async def test_nodes_that_all_failed_are_not_tried_again_before_an_unfinished_file(
+async def test_failed_nodes_are_not_retried_before_an_unfinished_file(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     nodes = source(tmp_path, "a.csv", ":ID,n:int\np1,99\n")
@@ -312,7 +312,9 @@ async def test_nodes_that_all_failed_are_not_tried_again_before_an_unfinished_fi
 
 
 @pytest.mark.slow
-async def test_names_are_given_alike_in_every_attempt(node: FakeNode, tmp_path: Path) -> None:
+async def test_import_ids_resolve_identically_in_every_attempt(
+    node: FakeNode, tmp_path: Path
+) -> None:
     node.failing = lambda one: "invalid_request" if one["properties"].get("age") == 99 else None
     # Each name comes again in the chunk after the next, while the first may be on its way.
     refused = source(tmp_path, "a.csv", ":ID,age:int\n" + "".join(f"p{n},99\n" for n in range(6)))
@@ -328,13 +330,15 @@ async def test_names_are_given_alike_in_every_attempt(node: FakeNode, tmp_path: 
     assert sorted(one["properties"]["age"] for one in node.entities.values()) == list(range(6))
 
 
-async def test_too_many_bad_rows_end_it(node: FakeNode, ledger: Ledger, tmp_path: Path) -> None:
+async def test_too_many_bad_rows_abort_the_import(
+    node: FakeNode, ledger: Ledger, tmp_path: Path
+) -> None:
     nodes = source(tmp_path, "a.csv", "a:int\n" + "x\n" * 9)
     with pytest.raises(CommandFailed, match="more than 2 rows failed"):
         await load(node, ledger, nodes, errors_max=2)
 
 
-async def test_after_too_many_bad_rows_the_same_command_goes_on(
+async def test_the_same_command_resumes_after_too_many_bad_rows(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     nodes = source(tmp_path, "a.csv", "name,a:int\n" + "bad,x\n" * 6 + "good,1\n" * 6)
@@ -389,7 +393,7 @@ def wide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, node: FakeNode) -> Sou
     return source(tmp_path, "wide.csv", text)
 
 
-async def test_what_is_long_as_json_goes_in_several_batches(
+async def test_rows_that_are_large_as_json_are_split_into_several_batches(
     node: FakeNode, ledger: Ledger, wide: Source
 ) -> None:
     (report,) = await load(node, ledger, wide)
@@ -400,7 +404,7 @@ async def test_what_is_long_as_json_goes_in_several_batches(
 
 
 @pytest.mark.slow
-async def test_batches_are_cut_alike_in_every_attempt(
+async def test_batch_boundaries_are_the_same_in_every_attempt(
     node: FakeNode, tmp_path: Path, wide: Source
 ) -> None:
     for working in range(1, 7):
@@ -436,13 +440,15 @@ async def test_json_that_is_too_deep_fails_alone(
     assert [(error.line, error.code) for _, error in ledger.errors()] == [(1, "unreadable")]
 
 
-async def test_patience_ends(node: FakeNode, ledger: Ledger, people: Source) -> None:
+async def test_retries_stop_at_the_time_limit(
+    node: FakeNode, ledger: Ledger, people: Source
+) -> None:
     node.trouble = [(503, "no_leader")] * 10_000
     with pytest.raises(GaveUp, match="no_leader: it is no_leader"):
         await load(node, ledger, people, patience_s=0.05)
 
 
-async def test_a_state_belongs_to_one_cluster(
+async def test_an_import_state_belongs_to_one_cluster(
     node: FakeNode, ledger: Ledger, people: Source
 ) -> None:
     await load(node, ledger, people)
@@ -451,7 +457,7 @@ async def test_a_state_belongs_to_one_cluster(
         await load(node, ledger, people)
 
 
-async def test_nothing_comes_before_what_was_begun(
+async def test_a_new_file_cannot_precede_an_unfinished_one(
     node: FakeNode, ledger: Ledger, tmp_path: Path, people: Source, knows: Source
 ) -> None:
     node.trouble = [None] * 5 + [(500, "internal")] * 9
@@ -466,7 +472,7 @@ async def test_nothing_comes_before_what_was_begun(
     assert len(node.entities) == 21
 
 
-def test_a_state_is_used_by_one_at_a_time(tmp_path: Path) -> None:
+def test_an_import_state_is_locked_against_concurrent_use(tmp_path: Path) -> None:
     ledger = Ledger(tmp_path / "state")
     with pytest.raises(LedgerFailed, match="another import uses it"):
         Ledger(tmp_path / "state")
@@ -477,9 +483,7 @@ def test_a_state_is_used_by_one_at_a_time(tmp_path: Path) -> None:
         Ledger(tmp_path / "else")
 
 
-async def test_a_node_says_how_long_it_wants_to_be_left_alone(
-    node: FakeNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_retry_after_is_honored(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fake_node, "RETRY_AFTER_S", "0.2")
     async with Api(node.url, patience_s=5.0) as api:
         node.trouble = [(503, "overloaded")]

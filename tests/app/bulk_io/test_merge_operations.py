@@ -84,7 +84,7 @@ def test_a_key_of_several_properties(merges: Merges) -> None:
     assert failure(merges.operation(1, same)) == (4, "repeated_key", told)
 
 
-def test_the_second_row_of_a_key_names_both_lines(merges: Merges) -> None:
+def test_a_duplicate_key_error_names_both_lines(merges: Merges) -> None:
     assert isinstance(merges.operation(1, node(2, ANN)), dict)
     told = "line 2 has the same email 'ann@example.org'"
     assert failure(merges.operation(1, node(7, ANN))) == (7, "repeated_key", told)
@@ -93,7 +93,7 @@ def test_the_second_row_of_a_key_names_both_lines(merges: Merges) -> None:
     assert isinstance(merges.operation(1, node(2, ANN)), dict), "the first is sent once more"
 
 
-def test_the_second_row_of_a_name_names_both_lines(merges: Merges) -> None:
+def test_a_duplicate_import_id_error_names_both_lines(merges: Merges) -> None:
     merges.operation(1, node(2, ANN, name="p1"))
     made = merges.operation(1, node(3, {"email": "bob@example.org"}, name="p1"))
     assert failure(made) == (3, "repeated_key", "line 2 is called 'p1' too")
@@ -115,13 +115,15 @@ def test_the_second_row_of_a_name_names_both_lines(merges: Merges) -> None:
         (edge(2, "WROTE"), "missing_key", "has no role"),
     ],
 )
-def test_what_cannot_be_merged(merges: Merges, row: Row, code: str, said: str) -> None:
+def test_rows_that_cannot_be_merged_are_rejected(
+    merges: Merges, row: Row, code: str, said: str
+) -> None:
     line, found, why = failure(merges.operation(1, row))
     assert (line, found) == (2, code)
     assert re.search(said, why)
 
 
-def test_ends_of_edges_are_named_by_key(merges: Merges) -> None:
+def test_edge_endpoints_are_referenced_by_key(merges: Merges) -> None:
     assert merges.operation(1, edge(2, since=2020)) == {
         "op": "merge_edge",
         "label": "KNOWS",
@@ -134,7 +136,7 @@ def test_ends_of_edges_are_named_by_key(merges: Merges) -> None:
     assert made["source_cid"] == {"label": "User", "key": {"id": 7}}
 
 
-def test_ends_of_edges_are_named_as_the_files_name_them(merges: Merges, ledger: Ledger) -> None:
+def test_edge_endpoints_are_referenced_by_import_id(merges: Merges, ledger: Ledger) -> None:
     names = [cid_of("ann"), cid_of("bob")]
     for line, cid in enumerate(names):
         merges.operation(1, node(line, {"email": str(line)}, name=f"p{line}"))
@@ -144,14 +146,14 @@ def test_ends_of_edges_are_named_as_the_files_name_them(merges: Merges, ledger: 
     assert [made["source_cid"], made["target_cid"]] == names
 
 
-def test_an_edge_does_not_come_twice(merges: Merges) -> None:
+def test_merging_does_not_duplicate_an_edge(merges: Merges) -> None:
     assert isinstance(merges.operation(1, edge(2, since=1)), dict)
     told = "line 2 is a KNOWS between the same two; see --edge-key"
     assert failure(merges.operation(1, edge(3, since=2))) == (3, "repeated_key", told)
     assert isinstance(merges.operation(1, edge(4, ends=("b@x", "a@x"))), dict)
 
 
-def test_edges_with_a_key_come_once_for_each_value(merges: Merges) -> None:
+def test_keyed_edges_are_merged_once_per_key_value(merges: Merges) -> None:
     made = merges.operation(1, edge(2, "WROTE", role="author", year=1974))
     assert isinstance(made, dict)
     assert (made["key"], made["properties"]) == ({"role": "author"}, {"year": 1974})

@@ -9,7 +9,7 @@ import pytest
 from kotoba_server.cli.bulk_io.progress import Meter
 
 
-def test_what_is_waited_for_is_not_said_with_every_request(
+def test_wait_messages_are_rate_limited(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     meter = Meter(None)
@@ -31,7 +31,7 @@ def test_comparing_huge_files_reports_progress(
     assert capsys.readouterr().err == "comparing: 0:09 left\n"
 
 
-def test_a_chunk_that_comes_late_does_not_put_off_the_end(
+def test_a_late_chunk_does_not_inflate_the_remaining_time(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     now = [0.0]
@@ -45,7 +45,7 @@ def test_a_chunk_that_comes_late_does_not_put_off_the_end(
     assert capsys.readouterr().err == "edges.csv: 18 rows, 1 rows/s, 0:02 left\n"
 
 
-def test_nothing_is_said_of_what_has_not_begun(
+def test_no_progress_is_printed_before_work_begins(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     now = [0.0]

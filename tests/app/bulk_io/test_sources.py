@@ -30,7 +30,7 @@ def rows(tmp_path: Path, content: str | bytes, name: str = "a.csv", **options: A
         reading.close()
 
 
-def test_nodes_of_csv(tmp_path: Path) -> None:
+def test_nodes_are_read_from_csv(tmp_path: Path) -> None:
     text = "id:ID(p),name,age:int,tags:string[],:LABEL\np1,Alice,30,a;b,Admin;Owner\np2,Bob,,,\n"
     assert rows(tmp_path, text, labels=("Person",)) == [
         NodeRow(
@@ -43,7 +43,7 @@ def test_nodes_of_csv(tmp_path: Path) -> None:
     ]
 
 
-def test_edges_of_csv(tmp_path: Path) -> None:
+def test_edges_are_read_from_csv(tmp_path: Path) -> None:
     text = ":START_ID(p),:END_ID(c),since:int,:TYPE\np1,c1,2020,WORKS_AT\np2,c1,,\n"
     assert rows(tmp_path, text, kind="edges", labels=("KNOWS",)) == [
         EdgeRow(2, ("p", "p1"), ("c", "c1"), "WORKS_AT", {"since": 2020}),
@@ -60,7 +60,7 @@ def test_edges_of_csv(tmp_path: Path) -> None:
         ("edges", ":START_ID(p),to:END_ID,:TYPE,f:float"),
     ],
 )
-def test_a_usual_row_is_what_it_would_be_field_by_field(
+def test_the_row_fast_path_matches_field_by_field_parsing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, header: str, empty_is_null: bool
 ) -> None:
     fields = ("", " 1", "1", "1;0", "9" * 19, "\N{ARABIC-INDIC DIGIT ONE}", '"1"', '"1\n1"')
@@ -79,7 +79,7 @@ def test_a_usual_row_is_what_it_would_be_field_by_field(
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.csv", "a.csv.gz"])
 @pytest.mark.parametrize(("rows_max", "bytes_max"), [(1, 99), (99, 1), (9_000, 60_000), (7, 40)])
-def test_rows_that_are_made_together_are_cut_as_if_one_by_one(
+def test_rows_built_in_bulk_are_chunked_like_single_rows(
     tmp_path: Path, name: str, rows_max: int, bytes_max: int
 ) -> None:
     """Chunks must be the same in every attempt."""
@@ -98,7 +98,7 @@ def test_rows_that_are_made_together_are_cut_as_if_one_by_one(
     assert found == list(filter(None, expected))
 
 
-def test_a_row_that_spans_lines_is_named_by_its_first(tmp_path: Path) -> None:
+def test_a_multi_line_row_is_reported_by_its_first_line(tmp_path: Path) -> None:
     text = 'name,age:int\n"a\nb",1\nc,x\n\n"d",2\n'
     found = rows(tmp_path, text)
     assert found[0] == NodeRow(2, None, [], {"name": "a\nb", "age": 1})
@@ -106,7 +106,7 @@ def test_a_row_that_spans_lines_is_named_by_its_first(tmp_path: Path) -> None:
     assert found[2] == NodeRow(6, None, [], {"name": "d", "age": 2})
 
 
-def test_what_is_wrong_with_a_row_ends_with_it(tmp_path: Path) -> None:
+def test_a_bad_row_does_not_affect_later_rows(tmp_path: Path) -> None:
     content = b'name,age:int\nonly\n\xff\xfe,1\n"a"b,2\ngood,3\n'
     found = rows(tmp_path, content)
     assert [type(row) for row in found] == [BadRow, BadRow, BadRow, NodeRow]
@@ -117,7 +117,7 @@ def test_what_is_wrong_with_a_row_ends_with_it(tmp_path: Path) -> None:
     assert found[-1] == NodeRow(5, None, [], {"name": "good", "age": 3})
 
 
-def test_a_bad_row_keeps_its_name_wherever_that_stands(tmp_path: Path) -> None:
+def test_a_bad_row_keeps_its_import_id_in_any_column_order(tmp_path: Path) -> None:
     bad = BadRow(2, "age: 'x' is not a 64-bit integer", ("", "p1"))
     assert rows(tmp_path, "age:int,:ID\nx,p1\n") == [bad]
     assert rows(tmp_path, ":ID,age:int\np1,x\n") == [bad]
@@ -125,7 +125,7 @@ def test_a_bad_row_keeps_its_name_wherever_that_stands(tmp_path: Path) -> None:
     assert rows(tmp_path, text, "a.ndjson") == [BadRow(1, "labels are not a list", ("", "c1"))]
 
 
-def test_a_quote_that_never_ends_is_one_bad_row(tmp_path: Path) -> None:
+def test_an_unterminated_quote_is_one_bad_row(tmp_path: Path) -> None:
     found = rows(tmp_path, 'name\nok\n"never\nends\n')
     assert found[0] == NodeRow(2, None, [], {"name": "ok"})
     assert isinstance(found[1], BadRow)
@@ -133,18 +133,18 @@ def test_a_quote_that_never_ends_is_one_bad_row(tmp_path: Path) -> None:
     assert len(found) == 2
 
 
-def test_a_byte_order_mark_packing_and_tabs_are_understood(tmp_path: Path) -> None:
+def test_byte_order_marks_compression_and_tabs_are_supported(tmp_path: Path) -> None:
     packed = gzip.compress("\ufeffname\tage:int\nZoë\t1\n".encode())
     assert rows(tmp_path, packed, "a.tsv.gz") == [NodeRow(2, None, [], {"name": "Zoë", "age": 1})]
 
 
-def test_a_packed_file_that_breaks_off_is_said(tmp_path: Path) -> None:
+def test_a_truncated_compressed_file_is_reported(tmp_path: Path) -> None:
     packed = gzip.compress(b"name\n" + b"x\n" * 10_000)
     with pytest.raises(BadSource, match="cannot read on after line"):
         rows(tmp_path, packed[: len(packed) // 2], "a.csv.gz")
 
 
-def test_a_line_beyond_all_bounds_is_said(tmp_path: Path) -> None:
+def test_an_oversized_line_is_reported(tmp_path: Path) -> None:
     with pytest.raises(BadSource, match="line 2 is longer than"):
         rows(tmp_path, b"name\n" + b"x" * (ROW_BYTES_MAX + 1))
 
@@ -155,7 +155,7 @@ def test_columns_are_mapped_by_the_name_or_the_whole_header(tmp_path: Path) -> N
     assert rows(tmp_path, text, columns=columns) == [NodeRow(2, ("", "7"), ["P"], {"age": 30})]
 
 
-def test_a_file_without_a_header_gets_one(tmp_path: Path) -> None:
+def test_a_header_can_be_supplied_for_a_headerless_file(tmp_path: Path) -> None:
     assert rows(tmp_path, "1;x\n", header=":ID;name", delimiter=";") == [
         NodeRow(1, ("", "1"), [], {"name": "x"})
     ]
@@ -176,14 +176,12 @@ def test_a_file_without_a_header_gets_one(tmp_path: Path) -> None:
         ("a:point\n", "nodes", "is not a type"),
     ],
 )
-def test_a_header_that_makes_no_rows_is_refused(
-    tmp_path: Path, text: str, kind: str, said: str
-) -> None:
+def test_an_unusable_header_is_refused(tmp_path: Path, text: str, kind: str, said: str) -> None:
     with pytest.raises(BadSource, match=said):
         rows(tmp_path, text, kind=kind)
 
 
-def test_flat_objects_have_columns_for_keys(tmp_path: Path) -> None:
+def test_keys_of_flat_json_objects_become_columns(tmp_path: Path) -> None:
     text = '{"id:ID": 1, "name": "", "age": 30, "tags": ["a"], ":LABEL": ["P", "Q"]}\n\n[]\n{\n'
     found = rows(tmp_path, text, "a.ndjson")
     assert found[0] == NodeRow(
@@ -215,7 +213,7 @@ def test_flat_objects_have_columns_for_keys(tmp_path: Path) -> None:
         ('{"a": ' + "[" * 1010 + "]" * 1010 + "}", "lists or objects are nested too deeply"),
     ],
 )
-def test_an_object_that_would_lose_something_or_names_nothing_is_one_bad_row(
+def test_a_lossy_or_unidentifiable_json_object_is_one_bad_row(
     tmp_path: Path, text: str, why: str
 ) -> None:
     bad, good = rows(tmp_path, text + '\n{":ID": 7}\n', "a.ndjson")
@@ -232,7 +230,7 @@ def test_numbers_of_64_bits_are_kept(tmp_path: Path) -> None:
     ]
 
 
-def test_the_label_of_an_edge_is_a_text(tmp_path: Path) -> None:
+def test_an_edge_label_must_be_a_string(tmp_path: Path) -> None:
     text = '{":START_ID": 1, ":END_ID": 2, ":TYPE": ["A"]}\n{":START_ID": 1, ":END_ID": 2}\n'
     assert rows(tmp_path, text, "a.ndjson", kind="edges", labels=("K",)) == [
         BadRow(1, ":TYPE: neither a string nor a number"),
@@ -240,7 +238,7 @@ def test_the_label_of_an_edge_is_a_text(tmp_path: Path) -> None:
     ]
 
 
-def test_what_export_writes_is_read(tmp_path: Path) -> None:
+def test_exported_files_can_be_imported(tmp_path: Path) -> None:
     node = '{"cid":"c1","version":"v","labels":["P"],"properties":{"a":{"/":{"bytes":"AA"}}}}\n'
     assert rows(tmp_path, node, "n.ndjson") == [
         NodeRow(1, ("", "c1"), ["P"], {"a": {"/": {"bytes": "AA"}}})
@@ -254,7 +252,7 @@ def test_what_export_writes_is_read(tmp_path: Path) -> None:
     ]
 
 
-async def test_an_identity_is_of_all_content_and_of_options(tmp_path: Path) -> None:
+async def test_a_source_fingerprint_covers_all_content_and_options(tmp_path: Path) -> None:
     path = tmp_path / "a.csv"
     path.write_bytes(b"x" * 3_000_000)
     pieces: list[int] = []

@@ -126,7 +126,7 @@ def test_the_same_command_resumes_after_an_interruption_and_restarts_after_the_e
 
 
 @pytest.mark.slow
-def test_what_is_left_of_another_file_is_forgotten(node: FakeNode, folder: Folder) -> None:
+def test_leftover_state_of_another_file_is_discarded(node: FakeNode, folder: Folder) -> None:
     node.failing = lambda one: "internal" if one["key"]["id"] == "p7" else None
     with pytest.raises(CommandFailed):
         update(node, folder, errors_max=0)
@@ -137,7 +137,7 @@ def test_what_is_left_of_another_file_is_forgotten(node: FakeNode, folder: Folde
 
 
 @pytest.mark.slow
-def test_a_batch_whose_answer_is_lost_is_sent_again(
+def test_a_batch_is_resent_when_its_response_is_lost(
     node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
 ) -> None:
     update(node, folder)
@@ -149,7 +149,7 @@ def test_a_batch_whose_answer_is_lost_is_sent_again(
     assert counts_in(capsys.readouterr().out, "people.csv") == [10, 0, 1, 9, 0]
 
 
-def test_an_index_that_is_built_is_waited_for(
+def test_an_update_waits_for_an_index_build(
     node: FakeNode,
     folder: Folder,
     capsys: pytest.CaptureFixture[str],
@@ -164,7 +164,9 @@ def test_an_index_that_is_built_is_waited_for(
 
 
 @pytest.mark.slow
-def test_without_a_unique_index_it_says_what_to_type(node: FakeNode, folder: Folder) -> None:
+def test_a_missing_unique_index_is_reported_with_the_command_to_create_it(
+    node: FakeNode, folder: Folder
+) -> None:
     node.indexes = []
     with pytest.raises(CommandFailed, match=r"if id does, add --node-key Person=id, which"):
         update(node, folder)
@@ -173,14 +175,14 @@ def test_without_a_unique_index_it_says_what_to_type(node: FakeNode, folder: Fol
     assert update(node, folder) == 0
 
 
-def test_no_index_is_declared_on_a_mistyped_word(node: FakeNode, folder: Folder) -> None:
+def test_no_index_is_declared_for_a_misspelled_name(node: FakeNode, folder: Folder) -> None:
     node.indexes = []
     with pytest.raises(CommandFailed, match=r"people.csv: line 2 has no emial"):
         update(node, folder, node_keys=["Person=emial"])
     assert node.indexes == []
 
 
-def test_of_several_unique_indexes_one_is_chosen(node: FakeNode, folder: Folder) -> None:
+def test_node_key_selects_among_several_unique_indexes(node: FakeNode, folder: Folder) -> None:
     node.indexes.append(unique("Person", "age", "name"))
     told = r"several unique indexes; add --node-key Person=id or --node-key Person=age,name"
     with pytest.raises(CommandFailed, match=told):
@@ -200,12 +202,12 @@ def test_duplicate_keys_are_reported_before_anything_is_written(
 
 
 @pytest.mark.parametrize("key", ["Person", "=id", "Person=", "Person=:ID", "Person=id:point"])
-def test_a_key_that_is_none_is_refused(node: FakeNode, folder: Folder, key: str) -> None:
+def test_an_invalid_key_is_refused(node: FakeNode, folder: Folder, key: str) -> None:
     with pytest.raises(CommandFailed, match="--node-key"):
         update(node, folder, node_keys=[key])
 
 
-def test_a_changed_file_without_update_is_told_what_to_type(
+def test_a_changed_file_without_update_suggests_the_command(
     node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options = ImportOptions(nodes=[f"Person={folder / 'people.csv'}"], edges=[])

@@ -64,7 +64,7 @@ def folder(target: Path, after: int | None, upto: int) -> Path:
     return target / Span("c1", after and ago(after), ago(upto)).folder
 
 
-def test_each_moment_of_a_chain_is_verified(kotoba: Kotoba, target: Path) -> None:
+def test_each_restore_point_of_a_chain_is_verified(kotoba: Kotoba, target: Path) -> None:
     for options, told in (
         ((), "2 nodes and 0 edges, of a full backup and 2 increments"),
         (("--as-of", rfc3339(ago(16))), "2 nodes and 1 edge, of a full backup and 2 increments"),
@@ -77,7 +77,9 @@ def test_each_moment_of_a_chain_is_verified(kotoba: Kotoba, target: Path) -> Non
 
 
 @pytest.mark.parametrize("files", ["*.car.zst", "backup.json"])
-def test_a_flipped_bit_is_one_sentence(kotoba: Kotoba, target: Path, files: str) -> None:
+def test_a_flipped_bit_is_reported_in_one_sentence(
+    kotoba: Kotoba, target: Path, files: str
+) -> None:
     file = next(folder(target, 20, 10).glob(files))
     content = bytearray(file.read_bytes())
     content[len(content) // 2] ^= 1
@@ -89,7 +91,7 @@ def test_a_flipped_bit_is_one_sentence(kotoba: Kotoba, target: Path, files: str)
     assert kotoba("verify", target, "--as-of", rfc3339(ago(21)))[0] == 0
 
 
-def test_an_increment_without_its_base_is_named(kotoba: Kotoba, target: Path) -> None:
+def test_an_increment_without_its_base_is_reported(kotoba: Kotoba, target: Path) -> None:
     shutil.rmtree(folder(target, 40, 20))
     code, said = kotoba("verify", target)
     assert (code, "lacks a backup that it builds on" in said) == (1, True)
@@ -107,9 +109,7 @@ def test_the_rows_of_a_backup_are_read_without_its_base(kotoba: Kotoba, target: 
     assert kotoba("backups", target, "--rows", "increment")[0] == 1
 
 
-def test_expiry_keeps_what_is_needed_and_what_may_be_under_way(
-    kotoba: Kotoba, target: Path
-) -> None:
+def test_expiry_keeps_required_and_in_progress_backups(kotoba: Kotoba, target: Path) -> None:
     before = set(target.glob("c1/*"))
     assert kotoba("backups", target, "--expire", "25d", "--dry-run")[1].count("would go") == 2
     assert set(target.glob("c1/*")) == before
@@ -119,7 +119,7 @@ def test_expiry_keeps_what_is_needed_and_what_may_be_under_way(
     assert len(json.loads(kotoba("backups", target, "--json")[1])["backups"]) == 3
 
 
-def test_nothing_expires_beside_a_backup_that_cannot_be_read(kotoba: Kotoba, target: Path) -> None:
+def test_nothing_expires_while_a_backup_is_unreadable(kotoba: Kotoba, target: Path) -> None:
     (folder(target, 20, 10) / "backup.json").write_text('{"format": 2}')
     code, said = kotoba("backups", target, "--expire", "1d")
     assert (code, "has format 2, and this program reads 1" in said) == (1, True)
@@ -136,7 +136,9 @@ def test_nothing_expires_beside_a_backup_that_cannot_be_read(kotoba: Kotoba, tar
         (("backups", "--expire", "1d"), 2, "need a target"),
     ],
 )
-def test_what_is_asked_wrongly(kotoba: Kotoba, arguments: list[str], code: int, told: str) -> None:
+def test_invalid_arguments_are_reported_with_an_exit_code(
+    kotoba: Kotoba, arguments: list[str], code: int, told: str
+) -> None:
     said = kotoba(*arguments)
     assert (said[0], told in said[1]) == (code, True), said
 
@@ -148,7 +150,7 @@ def job(**backup: Any) -> dict[str, Any]:
 
 
 @respx.mock
-def test_a_backup_is_waited_for_also_while_nobody_leads(kotoba: Kotoba) -> None:
+def test_waiting_for_a_backup_continues_without_a_leader(kotoba: Kotoba) -> None:
     respx.post(BACKUPS).respond(202, json=job(state="queued", ended_at=None))
     no_leader = {"type": "/", "title": "", "status": 503, "detail": "soon", "code": "no_leader"}
     answers = [respx.MockResponse(503, json=no_leader), respx.MockResponse(json={"jobs": [job()]})]

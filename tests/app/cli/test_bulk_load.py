@@ -51,7 +51,7 @@ def found(url: str, kind: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.slow
-def test_a_row_fails_by_itself_among_chunks_that_are_judged_as_a_whole(
+def test_a_bad_row_fails_alone_in_chunks_that_are_validated_in_bulk(
     url: str, tmp_path: Path
 ) -> None:
     people, knows = tmp_path / "people.csv", tmp_path / "knows.csv"
@@ -73,7 +73,7 @@ def test_a_row_fails_by_itself_among_chunks_that_are_judged_as_a_whole(
 
 
 @pytest.mark.slow
-def test_a_first_load_is_interrupted_given_up_and_done(
+def test_an_initial_load_can_be_interrupted_aborted_and_completed(
     url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     people, knows = tmp_path / "people.csv", tmp_path / "knows.csv"

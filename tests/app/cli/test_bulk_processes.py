@@ -29,7 +29,7 @@ KOTOBA = [sys.executable, "-c", "from kotoba_server.cli import client; client()"
 
 @pytest.mark.timeout(300)
 @pytest.mark.slow
-def test_what_went_in_comes_out_and_goes_in_again(tmp_path: Path) -> None:
+def test_imported_data_survives_export_and_reimport(tmp_path: Path) -> None:
     people, knows = write_files(tmp_path)
     importing = ["import", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
     options = {"partition_count": 8}

@@ -32,7 +32,7 @@ def test_only_their_owner_can_read_the_files(tmp_path: Path) -> None:
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
 
 
-def test_the_commands_that_are_printed_start_the_nodes(
+def test_the_printed_commands_start_the_servers(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -51,7 +51,7 @@ def test_the_commands_that_are_printed_start_the_nodes(
         NodeTls(TlsFiles(node.tls_cert, node.tls_key, node.tls_ca), node.node_id)
 
 
-def test_nothing_is_replaced_unless_asked_for(
+def test_files_are_overwritten_only_on_request(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     certs(tmp_path, *NODES)
@@ -61,7 +61,7 @@ def test_nothing_is_replaced_unless_asked_for(
     assert contents(tmp_path) == before
 
 
-def test_the_same_authority_renews_and_adds(tmp_path: Path) -> None:
+def test_the_existing_ca_renews_and_adds_certificates(tmp_path: Path) -> None:
     certs(tmp_path, *NODES)
     before = contents(tmp_path)
     assert certs(tmp_path, "--renew", "--days=30", NODES[0]) == 0
@@ -75,7 +75,7 @@ def test_the_same_authority_renews_and_adds(tmp_path: Path) -> None:
     assert abs(ends - datetime.now(UTC) - timedelta(days=30)) < timedelta(hours=1)
 
 
-def test_a_cluster_need_not_be_named_again(tmp_path: Path) -> None:
+def test_the_cluster_name_need_not_be_repeated(tmp_path: Path) -> None:
     certs(tmp_path, "--cluster=prod", *NODES)
     certs(tmp_path, "--renew", NODES[0])
     certs(tmp_path, "--node=node3=10.0.0.3")
@@ -100,7 +100,7 @@ def contents(folder: Path) -> dict[str, bytes]:
         (["--node=a=10.0.0.1", "--cluster=a/b"], "--cluster: must be letters"),
     ],
 )
-def test_what_cannot_be_is_one_line_and_writes_nothing(
+def test_invalid_input_is_a_one_line_error_and_writes_nothing(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], arguments: list[str], said: str
 ) -> None:
     assert certs(tmp_path, *arguments) == 2

@@ -94,14 +94,14 @@ def test_status_shows_members_leader_partitions_and_reasons() -> None:
 
 
 @respx.mock
-def test_status_as_json_has_the_health_in_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_status_includes_health(capsys: pytest.CaptureFixture[str]) -> None:
     respx.get(f"{URL}/v1/status").respond(json=STATUS)
     respx.get(f"{URL}/v1/health").respond(503, json=HEALTH)
     assert kotoba("status", "--json") == 0
     assert json.loads(capsys.readouterr().out)["health"] == HEALTH
 
 
-def test_rows_are_a_table_of_properties_with_whole_cids() -> None:
+def test_rows_print_as_a_property_table_with_full_cids() -> None:
     answer = {"rows": [NODE], "cursor": None, "truncated": False, "statistics": STATISTICS}
     text = printed(print_result, answer)
     assert CID in text
@@ -120,7 +120,7 @@ def test_a_table_aligns_wide_characters_and_escapes_line_breaks() -> None:
     assert [line.rstrip() for line in lines[:3]] == ["name  note", "言葉  a\\nb", "x     [b]"]
 
 
-def test_a_path_is_told_by_names() -> None:
+def test_a_path_is_printed_with_node_names() -> None:
     edge = {"cid": CID, "label": "KNOWS", "properties": {}}
     row = {"nodes": [NODE, NODE], "edges": [edge], "length": 1}
     text = printed(print_result, {"rows": [row], "truncated": True})
@@ -129,7 +129,7 @@ def test_a_path_is_told_by_names() -> None:
     assert "more exist" in text
 
 
-def test_a_graph_is_a_table_of_nodes_and_one_of_edges_between_their_names() -> None:
+def test_a_graph_prints_as_a_node_table_and_an_edge_table() -> None:
     bob = NODE | {"cid": CID[:-2] + "aa", "properties": {"name": "Bob"}}
     edge = {"cid": CID, "label": "KNOWS", "properties": {"since": 2020}}
     edge |= {"source_cid": NODE["cid"], "target_cid": bob["cid"]}
@@ -146,24 +146,24 @@ def test_a_graph_is_a_table_of_nodes_and_one_of_edges_between_their_names() -> N
     assert lines[-1] == "2 nodes, 1 edge"
 
 
-def test_a_count_without_groups_has_no_column_for_them() -> None:
+def test_an_ungrouped_count_has_no_group_column() -> None:
     lines = printed(print_result, {"rows": [{"group": None, "count": 7}]}).splitlines()
     assert [line.strip() for line in lines] == ["count", "7", "", "1 row"]
 
 
-def test_a_narrow_terminal_cuts_no_address() -> None:
+def test_a_narrow_terminal_truncates_no_address() -> None:
     lines = printed(print_status, STATUS, HEALTH, width=50).splitlines()
     assert sum("127.0.0.1:808" in line for line in lines) == 3
     assert "lag ms" in next(line for line in lines if line.startswith("server "))
 
 
-def test_a_narrow_terminal_shows_what_tells_nodes_apart() -> None:
+def test_status_drops_the_role_column_on_a_narrow_terminal() -> None:
     whole, narrow = (printed(print_status, STATUS, HEALTH, width=width) for width in (80, 60))
     assert ("role" in whole, "role" in narrow) == (True, False)
     assert max(map(len, narrow.splitlines())) <= 60
 
 
-def test_chosen_columns_are_whole_and_in_their_order() -> None:
+def test_selected_columns_are_printed_in_full_and_in_order() -> None:
     biography = "x" * 100
     node = {**NODE, "properties": {"name": "Alice", "about": biography}}
     answer = {"rows": [node], "statistics": STATISTICS}
@@ -176,7 +176,7 @@ def test_chosen_columns_are_whole_and_in_their_order() -> None:
 
 
 @respx.mock
-def test_all_pages_are_one_answer(capsys: pytest.CaptureFixture[str]) -> None:
+def test_all_pages_are_combined_into_one_result(capsys: pytest.CaptureFixture[str]) -> None:
     pages = [{"rows": [{"n": 1}], "cursor": "next"}, {"rows": [{"n": 2}], "cursor": None}]
     route = respx.post(f"{URL}/v1/query").mock(
         side_effect=[httpx.Response(200, json=page) for page in pages]
@@ -191,7 +191,7 @@ def test_all_pages_are_one_answer(capsys: pytest.CaptureFixture[str]) -> None:
 
 @respx.mock
 @pytest.mark.parametrize("status", [200, 404])
-def test_what_others_have_written_is_no_command_to_the_terminal(
+def test_terminal_control_sequences_in_data_are_escaped(
     status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     name = "\x1b]52;c;cm0gLXJmIH4=\x07 \x9b2J Zoë"  # fills the clipboard, and clears the screen
@@ -204,14 +204,14 @@ def test_what_others_have_written_is_no_command_to_the_terminal(
 
 
 @respx.mock
-def test_a_column_is_called_as_its_property_is(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_column_is_named_after_its_property(capsys: pytest.CaptureFixture[str]) -> None:
     respx.post(f"{URL}/v1/query").respond(json={"rows": [{"[/b]shop:book:id": 1}]})
     kotoba("query", '{"kind": "find_nodes"}')
     assert "[/b]shop:book:id" in capsys.readouterr().out
 
 
 @respx.mock
-def test_of_several_nodes_the_first_that_serves_is_asked() -> None:
+def test_the_first_available_server_is_used() -> None:
     respx.get("http://a:1/readyz").mock(side_effect=httpx.ConnectError("no"))
     respx.get("http://b:1/readyz").respond(503)
     respx.get("http://c:1/readyz").respond(200)
@@ -230,7 +230,7 @@ def test_an_event_is_one_line() -> None:
     ]
 
 
-def test_an_event_line_shows_what_a_change_made_of_the_entity() -> None:
+def test_an_event_line_shows_the_entity_after_the_change() -> None:
     entity = {**NODE, "label": "KNOWS", "source_cid": "bafya", "target_cid": "bafyb"}
     event = {"type": "Change", "op": "create_edge", "cid": CID, "timestamp": "1.00000"}
     line = printed(print_events_line, {**event, "version": CID, "entity": entity})
@@ -256,14 +256,14 @@ def test_a_bare_query_is_wrapped_and_options_go_with_it() -> None:
 
 
 @respx.mock
-def test_a_whole_request_is_sent_as_it_is() -> None:
+def test_a_complete_request_is_sent_unchanged() -> None:
     route = respx.post(f"{URL}/v1/query").respond(json={"rows": []})
     assert kotoba("query", '{"query": {"kind": "count"}, "as_of": "1.00000"}') == 0
     assert json.loads(route.calls[0].request.content)["as_of"] == "1.00000"
 
 
 @respx.mock
-def test_an_operation_is_to_be_passed_on_to_the_leader() -> None:
+def test_an_operation_requests_forwarding_to_the_leader() -> None:
     route = respx.post(f"{URL}/v1/operations?forward=true").respond(201, json={"cid": CID})
     assert kotoba("op", '{"op": "create_node"}', "--idempotency-key=k") == 0
     assert json.loads(route.calls[0].request.content) == {"op": "create_node"}
@@ -271,7 +271,7 @@ def test_an_operation_is_to_be_passed_on_to_the_leader() -> None:
 
 
 @respx.mock
-def test_a_list_is_a_batch_and_failures_in_it_are_a_failure(
+def test_a_list_is_sent_as_a_batch_and_any_failure_fails_the_command(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     results = [{"cid": CID}, {"error": {"code": "not_found", "detail": "?"}}]
@@ -292,7 +292,7 @@ def test_a_list_is_a_batch_and_failures_in_it_are_a_failure(
         ('{"a": ' + "[" * 300 + "]" * 300 + "}", "Recursion limit reached"),
     ],
 )
-def test_what_would_not_be_sent_as_it_is_is_refused(
+def test_input_that_cannot_be_sent_unchanged_is_refused(
     command: str, text: str, why: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert kotoba(command, text) == 2
@@ -300,7 +300,7 @@ def test_what_would_not_be_sent_as_it_is_is_refused(
 
 
 @respx.mock
-def test_a_problem_is_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_error_response_is_printed_as_one_line(capsys: pytest.CaptureFixture[str]) -> None:
     problem = {
         "code": "no_leader",
         "detail": "partition 3 has no leader",
@@ -317,7 +317,7 @@ def test_a_problem_is_one_line(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @respx.mock
-def test_an_answer_that_is_no_problem_document_is_named(
+def test_a_response_that_is_not_a_problem_document_is_reported(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     respx.get(f"{URL}/v1/status").respond(502, text="<html>")

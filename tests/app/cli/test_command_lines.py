@@ -57,7 +57,7 @@ def test_a_bad_option_is_one_line_and_exit_code_2(
     assert captured.err.count("\n") == 1
 
 
-def test_dev_does_not_take_what_listens_already_for_its_own(
+def test_dev_refuses_a_port_that_is_already_in_use(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     with socket.create_server(("127.0.0.1", free_ports(1)[0])) as other:
@@ -68,7 +68,7 @@ def test_dev_does_not_take_what_listens_already_for_its_own(
     assert f"cannot listen on port {port}: address already in use" in captured.err
 
 
-def test_every_setting_of_a_node_is_an_option(capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_server_setting_has_a_command_line_option(capsys: pytest.CaptureFixture[str]) -> None:
     assert server("--help") == 0
     text = capsys.readouterr().out
     for name in NodeSettings.model_fields:
@@ -108,7 +108,7 @@ def test_each_command_that_needs_arguments_has_an_example_in_its_help() -> None:
         (["stats"], "kotoba status (see kotoba --help)"),
     ],
 )
-def test_a_refusal_has_an_example(
+def test_a_usage_error_includes_an_example(
     arguments: list[str], example: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert client(*arguments) == 2
@@ -119,7 +119,7 @@ def test_a_refusal_has_an_example(
     "command",
     ["status", "members", "partitions", "rebalance", "query", "op", "events", "import", "export"],
 )
-def test_the_help_of_the_client_teaches(command: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_client_help_explains_usage(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert client(command, "--help") == 0
     assert "Usage: kotoba " + command in capsys.readouterr().out
     assert client("--help") == 0
@@ -168,7 +168,7 @@ def test_the_client_reports_bad_input_in_one_line_and_exit_code_2(
 
 
 @pytest.mark.slow
-def test_nobody_at_the_url_is_one_line_and_exit_code_1(
+def test_an_unreachable_url_is_one_line_and_exit_code_1(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, unused_tcp_port: int
 ) -> None:
     impatient = partial(AsyncClient, timeout_s=1)  # kotoba events reconnects for half a minute
@@ -181,18 +181,18 @@ def test_nobody_at_the_url_is_one_line_and_exit_code_1(
     assert all(line.startswith(f"kotoba: cannot reach {url}: ") for line in lines)
 
 
-def test_both_commands_tell_their_version(capsys: pytest.CaptureFixture[str]) -> None:
+def test_both_commands_print_their_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert client("--version") == server("--version") == 0
     assert capsys.readouterr().out == f"{package_version()}\n" * 2
 
 
-def test_options_of_the_client_stand_anywhere_but_behind_two_dashes() -> None:
+def test_client_options_are_accepted_anywhere_before_a_double_dash() -> None:
     given = ["op", "--url", "a", "x", "--key-file=b", "--json", "--", "--url", "c"]
     expected = ["--url", "a", "--key-file=b", "op", "x", "--json", "--", "--url", "c"]
     assert hoisted(given, {"--url", "--key-file"}) == expected
 
 
-def test_a_file_is_an_argument(tmp_path: Path) -> None:
+def test_an_argument_can_be_read_from_a_file(tmp_path: Path) -> None:
     from kotoba_server.cli.commands.client import read_argument
 
     path = tmp_path / "query.json"

@@ -89,7 +89,7 @@ def proposed(shell: str, line: str, folder: Path) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shell", PRESS)
-def test_the_tab_key(shell: str, url: str, tmp_path: Path) -> None:
+def test_tab_completion_proposes_candidates(shell: str, url: str, tmp_path: Path) -> None:
     def press(line: str) -> list[str]:
         return proposed(shell, line, tmp_path)
 
@@ -101,7 +101,7 @@ def test_the_tab_key(shell: str, url: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_bash_is_not_given_a_command_of_others(url: str, tmp_path: Path) -> None:
+def test_bash_completions_are_shell_escaped(url: str, tmp_path: Path) -> None:
     """It puts into the line what it gets, as it is; the other shells quote."""
     line = f"kotoba --url {url} indexes drop "
     assert proposed("bash", line, tmp_path) == [r"Big\ \$\(rm\)"]
@@ -109,7 +109,7 @@ def test_bash_is_not_given_a_command_of_others(url: str, tmp_path: Path) -> None
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shell", PRESS)
-def test_nobody_waits_where_there_is_no_cluster(shell: str, tmp_path: Path) -> None:
+def test_completion_does_not_block_without_a_cluster(shell: str, tmp_path: Path) -> None:
     line = "kotoba --url http://127.0.0.1:1 members remove "
     (tmp_path / "people.csv").touch()
     assert proposed(shell, line, tmp_path) in ([], [""], ["FILES"], ["people.csv"])
@@ -117,7 +117,7 @@ def test_nobody_waits_where_there_is_no_cluster(shell: str, tmp_path: Path) -> N
 
 @pytest.mark.slow
 @pytest.mark.timeout(30)  # a command would wait for a minute
-def test_nor_for_a_node_that_is_frozen() -> None:
+def test_completion_does_not_block_on_a_frozen_server() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         context = typer.Context(typer.main.get_command(client_app))
         context.params = {"url": [f"http://127.0.0.1:{silent.getsockname()[1]}"]}

@@ -21,7 +21,7 @@ def delete(node: FakeNode, *arguments: str) -> int:
     return run(client_app, "kotoba", ["--url", node.url, "delete", *arguments])
 
 
-def test_steps_follow_each_other_through_trouble(
+def test_deletion_steps_continue_through_transient_errors(
     node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.count, node.steps = 1_200, list(STEPS)
@@ -35,7 +35,9 @@ def test_steps_follow_each_other_through_trouble(
     assert said.startswith("deleted 1,200 nodes with the label Old Person and 2,400 edges in 0:0")
 
 
-def test_edges_go_alone(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
+def test_edges_can_be_deleted_without_their_nodes(
+    node: FakeNode, capsys: pytest.CaptureFixture[str]
+) -> None:
     node.count, node.steps = 5, [{"nodes": 0, "edges": 5, "left": 0, "cursor": None}]
     assert delete(node, "--edges=KNOWS", "--yes") == 0
     assert node.queries[0]["query"] == {"kind": "count", "of": "edges", "label": "KNOWS"}
@@ -43,7 +45,7 @@ def test_edges_go_alone(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> N
     assert capsys.readouterr().out.startswith("deleted 5 edges with the label KNOWS in 0:0")
 
 
-def test_the_summary_is_json_for_programs(
+def test_the_summary_is_available_as_json(
     node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.count, node.steps = 1_200, list(STEPS)
@@ -53,7 +55,7 @@ def test_the_summary_is_json_for_programs(
     assert node.deletions[0] == "nodes?all=true&timeout_ms=20000"
 
 
-def test_nothing_is_deleted_unless_somebody_says_yes(
+def test_nothing_is_deleted_without_confirmation(
     node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.count = 1_200
@@ -65,7 +67,7 @@ def test_nothing_is_deleted_unless_somebody_says_yes(
 
 
 @pytest.mark.parametrize("arguments", [(), ("--all", "--label=Person"), ("--edges=A", "--all")])
-def test_what_to_delete_is_said_once(
+def test_exactly_one_deletion_target_is_required(
     node: FakeNode, arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert delete(node, *arguments) == 2
@@ -73,13 +75,13 @@ def test_what_to_delete_is_said_once(
 
 
 @pytest.mark.parametrize("option", ["--label", "--edges"])
-def test_an_empty_label_is_not_all(node: FakeNode, option: str) -> None:
+def test_an_empty_label_does_not_mean_all(node: FakeNode, option: str) -> None:
     node.count, node.steps = 1_200, list(STEPS)
     assert delete(node, option, "", "--yes") == 2
     assert not node.deletions
 
 
-def test_what_comes_after_nothing_was_counted_is_not_deleted_unasked(node: FakeNode) -> None:
+def test_a_zero_count_sends_no_unconfirmed_deletion(node: FakeNode) -> None:
     node.count, node.steps = 0, list(STEPS)
     assert delete(node, "--all") == 0
     assert not node.deletions

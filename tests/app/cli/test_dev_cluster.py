@@ -28,13 +28,13 @@ def test_free_ports_are_distinct() -> None:
     assert len(set(free_ports(20))) == 20
 
 
-def test_a_command_line_says_every_setting() -> None:
+def test_the_command_line_includes_every_setting() -> None:
     command = node_command({"node_id": "a", "forward": True, "stop_on_stdin_eof": False})
     assert command[0] == sys.executable
     assert command[-3:] == ["--node-id=a", "--forward", "--no-stop-on-stdin-eof"]
 
 
-def test_each_node_knows_all_others(tmp_path: Path) -> None:
+def test_each_server_has_all_others_as_peers(tmp_path: Path) -> None:
     cluster = LocalCluster(3, port=9000, folder=tmp_path, options={"tick_ms": 20})
     command = cluster.nodes["node2"].command
     assert "--address=127.0.0.1:9001" in command
@@ -45,7 +45,7 @@ def test_each_node_knows_all_others(tmp_path: Path) -> None:
     assert cluster.urls == [f"http://127.0.0.1:{port}" for port in (9000, 9001, 9002)]
 
 
-def test_the_secret_is_shared_and_outlives_a_run(tmp_path: Path) -> None:
+def test_the_secret_is_shared_and_persists_across_runs(tmp_path: Path) -> None:
     LocalCluster(1, folder=tmp_path)
     secret = (tmp_path / "cluster-secret").read_text()
     LocalCluster(1, folder=tmp_path)
@@ -53,7 +53,7 @@ def test_the_secret_is_shared_and_outlives_a_run(tmp_path: Path) -> None:
     assert len(secret) >= 32
 
 
-def test_a_killed_node_is_dead_only_when_nobody_meant_it(sleepers: LocalCluster) -> None:
+def test_only_an_unexpected_exit_marks_a_server_as_dead(sleepers: LocalCluster) -> None:
     sleepers.start()
     assert all(node.is_running for node in sleepers.nodes.values())
     sleepers.kill("node1")
@@ -65,7 +65,7 @@ def test_a_killed_node_is_dead_only_when_nobody_meant_it(sleepers: LocalCluster)
     assert [node.node_id for node in sleepers.dead()] == ["node2"]
 
 
-def test_a_node_can_be_started_again(sleepers: LocalCluster) -> None:
+def test_a_server_can_be_restarted(sleepers: LocalCluster) -> None:
     sleepers.start("node1")
     sleepers.restart("node1")
     assert sleepers.nodes["node1"].is_running
@@ -73,7 +73,7 @@ def test_a_node_can_be_started_again(sleepers: LocalCluster) -> None:
     assert not sleepers.nodes["node1"].is_running
 
 
-def test_a_node_that_ends_at_once_is_reported_with_its_last_words(tmp_path: Path) -> None:
+def test_a_server_that_exits_at_startup_is_reported_with_its_last_output(tmp_path: Path) -> None:
     cluster = LocalCluster(1, folder=tmp_path)
     cluster.nodes["node1"].command = [sys.executable, "-c", "print('no disk'); exit(3)"]
     cluster.start()
@@ -82,7 +82,7 @@ def test_a_node_that_ends_at_once_is_reported_with_its_last_words(tmp_path: Path
     cluster.close()
 
 
-def test_a_temporary_folder_goes_with_the_cluster() -> None:
+def test_the_temporary_folder_is_removed_with_the_cluster() -> None:
     cluster = LocalCluster(1)
     folder = cluster.folder
     assert folder.exists()
@@ -91,7 +91,7 @@ def test_a_temporary_folder_goes_with_the_cluster() -> None:
 
 
 @pytest.mark.slow
-def test_nodes_end_when_their_parent_is_killed(tmp_path: Path) -> None:
+def test_servers_exit_when_their_parent_is_killed(tmp_path: Path) -> None:
     parent = f"""
 import sys, time
 from pathlib import Path

@@ -40,7 +40,7 @@ def test_external_encryption_still_needs_keys_and_a_secret() -> None:
     assert missing(no_tls=True, admin_key=KEY, cluster_secret=SECRET) == []
 
 
-def test_what_is_empty_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_empty_credentials_count_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KOTOBA_CLUSTER_SECRET", "")
     monkeypatch.setenv("KOTOBA_ADMIN_KEY", "")
     assert missing(no_tls=True) == ["--admin-key-file", "KOTOBA_CLUSTER_SECRET"]
@@ -57,16 +57,14 @@ def test_what_is_empty_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
         (["fe80::1%eth0"], True),
     ],
 )
-def test_what_is_bound_decides(bound: list[str], exposed: bool) -> None:
+def test_the_bind_address_determines_exposure(bound: list[str], exposed: bool) -> None:
     assert is_exposed(bound) is exposed
 
 
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize("option", ["--address", "--peer-address", "--bolt-address"])
-def test_listening_everywhere_is_no_loopback_whatever_is_advertised(
-    tmp_path: Path, option: str
-) -> None:
+def test_a_wildcard_bind_is_exposed_whatever_is_advertised(tmp_path: Path, option: str) -> None:
     port, other = free_ports(2)
     options = {"--address": f"127.0.0.1:{other}", option: f"0.0.0.0:{port}"}
     ended = subprocess.run(
@@ -88,7 +86,7 @@ def test_listening_everywhere_is_no_loopback_whatever_is_advertised(
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_an_insecure_node_says_so_for_as_long_as_it_runs(tmp_path: Path) -> None:
+def test_an_insecure_server_warns_for_as_long_as_it_runs(tmp_path: Path) -> None:
     port = free_ports(1)[0]
     options = {
         "address": f"0.0.0.0:{port}",
@@ -103,7 +101,7 @@ def test_an_insecure_node_says_so_for_as_long_as_it_runs(tmp_path: Path) -> None
         assert said in cluster.nodes["node1"].log.read_text()
 
 
-def test_keys_are_worth_something_where_peers_prove_themselves() -> None:
+def test_api_keys_are_effective_only_with_peer_authentication() -> None:
     def is_open(**given: object) -> bool:
         return bool(way_past_keys(load_settings(NodeSettings, given)))
 
@@ -116,7 +114,7 @@ def test_keys_are_worth_something_where_peers_prove_themselves() -> None:
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_a_node_says_that_there_is_a_way_past_its_keys(
+def test_a_server_warns_that_its_api_keys_can_be_bypassed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As soon as there are any."""
@@ -133,7 +131,7 @@ def test_a_node_says_that_there_is_a_way_past_its_keys(
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_a_cluster_speaks_tls_with_its_clients_and_among_its_nodes(tmp_path: Path) -> None:
+def test_a_cluster_uses_tls_for_clients_and_peers(tmp_path: Path) -> None:
     certs = tmp_path / "certs"
     make_certificates(certs, [NodeSpec(f"node{number}", ("127.0.0.1",)) for number in (1, 2)])
     options = {"partition_count": 4}

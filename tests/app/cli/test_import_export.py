@@ -33,7 +33,7 @@ def knows(tmp_path: Path) -> Path:
     return path
 
 
-def test_bad_rows_are_listed_and_the_exit_code_tells(
+def test_bad_rows_are_listed_and_reflected_in_the_exit_code(
     node: FakeNode, people: Path, knows: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     arguments = ("import", f"--nodes=Person={people}", f"--edges=KNOWS={knows}")
@@ -65,7 +65,7 @@ def test_bad_rows_are_listed_and_the_exit_code_tells(
 
 
 @pytest.mark.slow
-def test_once_more_does_nothing_and_again_does_everything(
+def test_a_repeated_import_is_a_no_op_unless_the_again_flag_is_given(
     node: FakeNode, knows: Path, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     people.write_text(":ID\np1\np2\np3\n")
@@ -105,7 +105,7 @@ def test_importing_corrected_rows_reports_on_those_rows(
     assert [json.loads(line)["line"] for line in errors] == [3], "the list of what failed stays"
 
 
-def test_a_header_that_makes_no_sense_is_exit_code_2(
+def test_an_invalid_header_is_exit_code_2(
     node: FakeNode, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     people.write_text("born:point\nx\n")
@@ -114,7 +114,7 @@ def test_a_header_that_makes_no_sense_is_exit_code_2(
     assert node.keys == []
 
 
-def test_a_file_whose_name_has_an_equals_sign_is_a_file(
+def test_a_file_name_may_contain_an_equals_sign(
     node: FakeNode, people: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -137,7 +137,7 @@ def test_a_pipe_is_refused_before_its_rows_are_lost(
 
 
 @pytest.mark.parametrize("option", ["--state", "--errors-file"])
-def test_what_is_imported_is_never_written(
+def test_input_files_are_never_overwritten(
     node: FakeNode, people: Path, option: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     text = people.read_text()
@@ -148,7 +148,7 @@ def test_what_is_imported_is_never_written(
     assert people.read_text() == text
 
 
-def test_again_deletes_no_file_that_is_none_of_ours(
+def test_the_again_flag_deletes_no_unrelated_file(
     node: FakeNode, people: Path, knows: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     text = knows.read_text()
@@ -165,7 +165,7 @@ def test_an_errors_file_that_cannot_be_written_is_one_line(
     assert "no such file or directory" in capsys.readouterr().err
 
 
-def test_an_errors_file_that_is_a_device_stays_one(
+def test_an_errors_file_that_is_a_device_is_not_replaced(
     node: FakeNode, people: Path, tmp_path: Path
 ) -> None:
     people.write_text(":ID\np1\n")
@@ -175,7 +175,7 @@ def test_an_errors_file_that_is_a_device_stays_one(
     assert nowhere.is_fifo()
 
 
-def test_a_state_without_room_is_one_line_and_the_same_command_goes_on(
+def test_a_full_state_disk_is_a_one_line_error_and_the_import_resumes(
     node: FakeNode,
     people: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -193,11 +193,11 @@ def test_a_state_without_room_is_one_line_and_the_same_command_goes_on(
     assert len(node.entities) == 3
 
 
-def test_lists_need_something_between_their_items(node: FakeNode, people: Path) -> None:
+def test_the_list_delimiter_must_not_be_empty(node: FakeNode, people: Path) -> None:
     assert kotoba(node, "import", f"--nodes={people}", "--list-delimiter=") == 2
 
 
-def test_a_cluster_that_takes_nothing_is_exit_code_1(
+def test_a_cluster_that_rejects_all_writes_is_exit_code_1(
     node: FakeNode, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.trouble = [(503, "no_leader")] * 1_000
@@ -206,7 +206,7 @@ def test_a_cluster_that_takes_nothing_is_exit_code_1(
 
 
 @pytest.mark.slow
-def test_after_a_full_disk_the_same_command_goes_on(
+def test_the_same_command_resumes_after_a_full_disk(
     node: FakeNode, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     people.write_text(":ID\np1\np2\np3\n")

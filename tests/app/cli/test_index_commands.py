@@ -33,7 +33,7 @@ def kotoba(*arguments: str) -> int:
 
 
 @respx.mock
-def test_the_list_says_how_far_each_is(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_index_list_shows_build_progress(capsys: pytest.CaptureFixture[str]) -> None:
     respx.get(f"{URL}/v1/indexes").respond(json={"indexes": [index("building", 17)]})
     assert kotoba("list") == 0
     printed = capsys.readouterr().out
@@ -44,14 +44,14 @@ def test_the_list_says_how_far_each_is(capsys: pytest.CaptureFixture[str]) -> No
 
 
 @respx.mock
-def test_no_index_is_said_in_words(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_empty_index_list_prints_a_message(capsys: pytest.CaptureFixture[str]) -> None:
     respx.get(f"{URL}/v1/indexes").respond(json={"indexes": []})
     assert kotoba("list") == 0
     assert "no property index" in capsys.readouterr().out
 
 
 @respx.mock
-def test_one_is_declared_and_waited_for(
+def test_an_index_is_declared_and_awaited(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("kotoba_server.cli.commands.indexes._POLL_S", 0)
@@ -66,7 +66,7 @@ def test_one_is_declared_and_waited_for(
 
 
 @respx.mock
-def test_one_is_dropped_by_its_names_whatever_is_in_them(
+def test_an_index_with_special_characters_in_its_names_is_dropped(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     route = respx.delete(url__regex=rf"{URL}/v1/indexes/.*").respond(json=index("dropping"))
@@ -76,7 +76,7 @@ def test_one_is_dropped_by_its_names_whatever_is_in_them(
 
 
 @respx.mock
-def test_what_does_not_exist_is_a_failure(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_missing_index_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
     problem = {"code": "not_found", "detail": "there is no index on Person.age"}
     respx.delete(f"{URL}/v1/indexes/Person/age").respond(404, json=problem)
     assert kotoba("drop", "Person", "age") == 1
@@ -84,7 +84,7 @@ def test_what_does_not_exist_is_a_failure(capsys: pytest.CaptureFixture[str]) ->
 
 
 @respx.mock
-def test_several_that_are_unique_together(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_composite_unique_index_is_declared(capsys: pytest.CaptureFixture[str]) -> None:
     unique = {"unique": True, "properties": ["country", "number"], "twins": [["bafya", "bafyb"]]}
     there = index("conflicted", 3) | unique
     declared = respx.post(f"{URL}/v1/indexes").respond(201, json=there)

@@ -37,7 +37,7 @@ def kotoba(*arguments: str) -> int:
 
 
 @respx.mock
-def test_a_new_key_is_alone_on_stdout(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_new_key_is_the_only_output_on_stdout(capsys: pytest.CaptureFixture[str]) -> None:
     route = respx.post(f"{URL}/v1/keys").respond(201, json={**KEY, "key": "kotoba_new"})
     assert kotoba("keys", "create", "shop", "--role", "writer", "--expires", "90d") == 0
     printed = capsys.readouterr()
@@ -49,7 +49,7 @@ def test_a_new_key_is_alone_on_stdout(capsys: pytest.CaptureFixture[str]) -> Non
     assert timedelta(days=89) < until < timedelta(days=91)
 
 
-def test_a_time_that_is_none_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_invalid_expiry_time_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert kotoba("keys", "create", "shop", "--role", "writer", "--expires", "soon") == 2
     assert "--expires" in capsys.readouterr().err
 
@@ -85,7 +85,7 @@ def test_a_key_comes_from_a_file_or_a_variable(
     ("code", "status", "advice"),
     [("unauthorized", 401, "KOTOBA_API_KEY"), ("forbidden", 403, "kotoba keys create")],
 )
-def test_a_refusal_says_what_to_do(
+def test_an_authentication_error_says_what_to_do(
     code: str, status: int, advice: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     respx.get(f"{URL}/v1/keys").respond(status, json={"code": code, "detail": "No."})

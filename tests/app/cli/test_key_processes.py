@@ -62,7 +62,7 @@ def wait_for(status: int, cluster: LocalCluster, key: str) -> None:
         time.sleep(0.05)
 
 
-def test_from_the_first_moment_on_everybody_needs_a_key(cluster: LocalCluster) -> None:
+def test_a_key_is_required_from_startup(cluster: LocalCluster) -> None:
     assert [httpx.get(f"{url}/v1/status").status_code for url in cluster.urls] == [401] * 3
     assert statuses(cluster, ADMIN) == [200] * 3
 
@@ -87,7 +87,7 @@ def test_a_key_works_everywhere_until_it_is_revoked(cluster: LocalCluster) -> No
     assert "KOTOBA_API_KEY" in refused.stderr
 
 
-def test_bulk_commands_take_the_key_along(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_bulk_commands_send_the_api_key(cluster: LocalCluster, tmp_path: Path) -> None:
     people = tmp_path / "people.csv"
     people.write_text("id:ID,name\n1,Ann\n2,Bob\n")
     imported = kotoba(cluster.urls[0], ADMIN, "import", "--nodes", f"Imported={people}")
@@ -97,7 +97,7 @@ def test_bulk_commands_take_the_key_along(cluster: LocalCluster, tmp_path: Path)
     assert "Ann" in exported.stdout
 
 
-def test_no_file_and_no_log_has_a_key(cluster: LocalCluster) -> None:
+def test_no_file_or_log_contains_a_key(cluster: LocalCluster) -> None:
     made = kotoba(cluster.urls[0], ADMIN, "keys", "create", "ops", "--role", "admin")
     keys = [ADMIN.encode(), made.stdout.strip().encode()]
     searched = 0

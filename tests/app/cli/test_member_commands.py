@@ -86,7 +86,7 @@ def health(*reasons: str) -> None:
 
 
 @respx.mock
-def test_members_that_all_answer_are_not_all_well_while_replicas_are_missing(capsys):
+def test_responsive_members_are_not_healthy_while_replicas_are_missing(capsys):
     health("56 partitions are under-replicated")
     respx.get(f"{URL}/v1/members").respond(json=listed(member("node1"), member("node2")))
     assert kotoba("members") == 0
@@ -97,7 +97,7 @@ def test_members_that_all_answer_are_not_all_well_while_replicas_are_missing(cap
 
 
 @respx.mock
-def test_the_removal_of_the_server_that_is_asked_is_not_that_of_another(monkeypatch, capsys):
+def test_removing_the_contacted_server_is_distinguished_from_removing_another(monkeypatch, capsys):
     monkeypatch.setattr(members, "_POLL_S", 0)
     moving()
     respx.delete(f"{URL}/v1/members/node3").respond(202, json=member("node3", state="draining"))
@@ -109,7 +109,7 @@ def test_the_removal_of_the_server_that_is_asked_is_not_that_of_another(monkeypa
 
 
 @respx.mock
-def test_when_all_is_well_the_list_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_member_list_reports_a_healthy_cluster(capsys: pytest.CaptureFixture[str]) -> None:
     health()
     answer = listed(member("node1"), member("node2"))
     respx.get(f"{URL}/v1/members").respond(json=answer)
@@ -126,7 +126,7 @@ def test_when_all_is_well_the_list_says_so(capsys: pytest.CaptureFixture[str]) -
 
 
 @respx.mock
-def test_what_is_wrong_comes_first_and_then_what_to_do(capsys: pytest.CaptureFixture[str]) -> None:
+def test_problems_are_printed_first_and_then_remedies(capsys: pytest.CaptureFixture[str]) -> None:
     gone = member("node3", heard="failed", silent_s=250, leads=0, zone="eu/1")
     respx.get(f"{URL}/v1/members").respond(json=listed(member("node1"), member("node2"), gone))
     assert kotoba("members") == 0
@@ -141,7 +141,7 @@ def test_what_is_wrong_comes_first_and_then_what_to_do(capsys: pytest.CaptureFix
 
 
 @respx.mock
-def test_what_others_have_named_is_shown_as_it_is(capsys: pytest.CaptureFixture[str]) -> None:
+def test_user_supplied_names_are_printed_literally(capsys: pytest.CaptureFixture[str]) -> None:
     health()
     respx.get(f"{URL}/v1/members").respond(json=listed(member("node1", zone="[/red] [bold]")))
     assert kotoba("members") == 0
@@ -188,7 +188,7 @@ def test_waiting_for_moves_reports_that_they_are_paused(
 
 
 @respx.mock
-def test_a_node_that_hears_few_others_may_be_the_one_that_is_cut_off(
+def test_a_server_that_reaches_few_peers_is_flagged_as_possibly_isolated(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     silent = [member(name, heard="failed", silent_s=9) for name in ("node2", "node3")]
@@ -203,7 +203,7 @@ def test_a_node_that_hears_few_others_may_be_the_one_that_is_cut_off(
 
 @pytest.mark.slow
 @respx.mock
-def test_a_member_is_removed_kept_and_changed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_member_can_be_removed_retained_and_changed(capsys: pytest.CaptureFixture[str]) -> None:
     path = f"{URL}/v1/members/node3"
     moving()
     removal = respx.delete(path).respond(202, json=member("node3", state="draining"))
@@ -228,7 +228,7 @@ def test_a_member_is_removed_kept_and_changed(capsys: pytest.CaptureFixture[str]
 
 
 @respx.mock
-def test_a_member_gets_another_share_or_is_given_up(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_member_can_be_reweighted_or_declared_lost(capsys: pytest.CaptureFixture[str]) -> None:
     change = respx.patch(f"{URL}/v1/members/node3")
     change.respond(json=member("node3", virtual_nodes=200))
     assert kotoba("members", "set", "node3", "--virtual-nodes=200") == 0
@@ -241,7 +241,7 @@ def test_a_member_gets_another_share_or_is_given_up(capsys: pytest.CaptureFixtur
 
 @respx.mock
 @pytest.mark.parametrize("asks_it", [False, True])
-def test_one_can_wait_until_a_node_may_be_switched_off(
+def test_removal_can_wait_until_the_server_is_safe_to_stop(
     asks_it: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(members, "_POLL_S", 0)
@@ -296,7 +296,7 @@ def partition(number: int, leader: str | None, *nodes: str, **states: str) -> di
 
 
 @respx.mock
-def test_partitions_with_trouble_come_first(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unhealthy_partitions_are_listed_first(capsys: pytest.CaptureFixture[str]) -> None:
     respx.get(f"{URL}/v1/status").respond(json=status("active", "active", "failed", "active"))
     partitions = [
         partition(0, "node1", "node1", "node2", "node4"),
@@ -318,7 +318,7 @@ def test_partitions_with_trouble_come_first(capsys: pytest.CaptureFixture[str]) 
 
 
 @respx.mock
-def test_what_moves_says_how_far_it_is(capsys: pytest.CaptureFixture[str]) -> None:
+def test_replica_moves_show_their_progress(capsys: pytest.CaptureFixture[str]) -> None:
     respx.get(f"{URL}/v1/status").respond(json=status("active", "active", moving=1))
     partitions = [partition(n, "node1", "node1", "node2") for n in (0, 1)]
     respx.get(f"{URL}/v1/partitions").respond(json={"partitions": partitions})
@@ -331,7 +331,7 @@ def test_what_moves_says_how_far_it_is(capsys: pytest.CaptureFixture[str]) -> No
 
 
 @respx.mock
-def test_partitions_are_not_all_well_while_some_are_under_replicated(capsys):
+def test_under_replicated_partitions_are_not_reported_healthy(capsys):
     respx.get(f"{URL}/v1/status").respond(json=status("active", under_replicated=1))
     respx.get(f"{URL}/v1/partitions").respond(json={"partitions": [partition(0, "node1", "node1")]})
     assert kotoba("partitions") == 0
@@ -339,7 +339,7 @@ def test_partitions_are_not_all_well_while_some_are_under_replicated(capsys):
 
 
 @respx.mock
-def test_a_leader_is_chosen(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_partition_leader_can_be_chosen(capsys: pytest.CaptureFixture[str]) -> None:
     route = respx.post(f"{URL}/v1/partitions/17/leader")
     route.respond(json=partition(17, "node2", "node2"))
     assert kotoba("partitions", "lead", "17", "node2") == 0
@@ -348,7 +348,7 @@ def test_a_leader_is_chosen(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @respx.mock
-def test_something_is_found_by_its_cid(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_entity_is_located_by_its_cid(capsys: pytest.CaptureFixture[str]) -> None:
     found = {**partition(17, "node2"), "preferred": ["node2", "node1"]}
     route = respx.get(f"{URL}/v1/partitions/of").respond(json=found)
     assert kotoba("partitions", "of", "bafy") == 0
@@ -374,7 +374,7 @@ def test_something_is_found_by_its_cid(capsys: pytest.CaptureFixture[str]) -> No
         ({"stranded": 64}, "64 partitions are stuck at a server that leaves or is gone"),
     ],
 )
-def test_how_much_there_is_to_do(
+def test_rebalance_reports_the_remaining_work(
     known: dict[str, Any], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     respx.get(f"{URL}/v1/rebalance").respond(json={**AT_REST, **known})
@@ -383,7 +383,7 @@ def test_how_much_there_is_to_do(
 
 
 @respx.mock
-def test_moving_is_paused_and_leaders_are_told_where_to_stand() -> None:
+def test_rebalancing_is_paused_and_leader_preferences_are_set() -> None:
     respx.get(f"{URL}/v1/rebalance").respond(json=AT_REST)
     route = respx.post(f"{URL}/v1/rebalance").respond(json=AT_REST)
     assert kotoba("rebalance", "--pause") == 0
@@ -419,7 +419,7 @@ def test_watching_through_a_pipe_prints_changes_and_failures(
 
 
 @respx.mock
-def test_on_a_terminal_the_last_answer_stays_while_there_is_no_newer_one(
+def test_watching_on_a_terminal_keeps_the_last_result_until_a_newer_one(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     health()

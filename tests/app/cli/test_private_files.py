@@ -31,7 +31,7 @@ def open_ones(folder: Path) -> list[Path]:
 
 @pytest.mark.process
 @pytest.mark.slow
-def test_the_data_of_a_node_is_closed_to_others_also_where_it_was_open(tmp_path: Path) -> None:
+def test_a_server_makes_its_existing_data_private(tmp_path: Path) -> None:
     with LocalCluster(1, folder=tmp_path, options={"partition_count": 2}) as cluster:
         (node,) = cluster.nodes.values()
         cluster.wait_ready(START_S)
@@ -48,7 +48,7 @@ def test_the_data_of_a_node_is_closed_to_others_also_where_it_was_open(tmp_path:
         assert f"{node.data_dir} was open to other users" in node.log.read_text()
 
 
-def test_a_local_cluster_keeps_its_logs_and_its_secret_to_itself(tmp_path: Path) -> None:
+def test_a_local_cluster_keeps_its_logs_and_secret_private(tmp_path: Path) -> None:
     folder = tmp_path / "cluster"
     cluster = LocalCluster(1, folder=folder)
     (node,) = cluster.nodes.values()
@@ -60,7 +60,7 @@ def test_a_local_cluster_keeps_its_logs_and_its_secret_to_itself(tmp_path: Path)
 
 
 @pytest.mark.slow
-def test_what_import_and_export_write_is_closed_to_others(tmp_path: Path, node: FakeNode) -> None:
+def test_import_and_export_create_private_files(tmp_path: Path, node: FakeNode) -> None:
     people, state = tmp_path / "people.csv", tmp_path / "state"
     people.write_text(":ID,age:int\np1,1\np2,x\n")
     people.chmod(0o644)
@@ -79,7 +79,7 @@ def test_what_import_and_export_write_is_closed_to_others(tmp_path: Path, node: 
     assert mode(people) == 0o644
 
 
-def test_what_the_owner_may_do_stays(tmp_path: Path) -> None:
+def test_making_a_file_private_keeps_the_owner_permissions(tmp_path: Path) -> None:
     program, link = tmp_path / "program", tmp_path / "link"
     program.touch()
     program.chmod(0o755)
@@ -90,7 +90,7 @@ def test_what_the_owner_may_do_stays(tmp_path: Path) -> None:
     assert close_to_others(program) == []
 
 
-def test_an_export_to_a_device_leaves_it_there(tmp_path: Path, node: FakeNode) -> None:
+def test_an_export_to_a_device_does_not_replace_it(tmp_path: Path, node: FakeNode) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     reading = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
@@ -101,7 +101,7 @@ def test_an_export_to_a_device_leaves_it_there(tmp_path: Path, node: FakeNode) -
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
-def test_what_root_makes_is_given_to_the_owner_of_the_folder_but_no_link(tmp_path: Path) -> None:
+def test_files_created_by_root_are_chowned_without_following_links(tmp_path: Path) -> None:
     folder, secret = tmp_path / "data", tmp_path / "secret"
     folder.mkdir()
     os.chown(folder, 4711, 4712)

@@ -28,7 +28,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
         yield one
 
 
-def test_a_node_says_where_it_is_and_ends_with_0_on_sigterm(cluster: LocalCluster) -> None:
+def test_a_server_prints_its_address_and_exits_with_0_on_sigterm(cluster: LocalCluster) -> None:
     node = cluster.nodes["node1"]
     assert node.process is not None
     assert httpx.get(f"{node.url}/v1/health").json()["is_healthy"]
@@ -43,7 +43,7 @@ def test_a_node_says_where_it_is_and_ends_with_0_on_sigterm(cluster: LocalCluste
     assert text.rstrip().endswith("stopped")
 
 
-def test_a_node_ends_when_its_stdin_does(cluster: LocalCluster) -> None:
+def test_a_server_exits_when_its_stdin_closes(cluster: LocalCluster) -> None:
     process = cluster.nodes["node1"].process
     assert process is not None
     assert process.stdin is not None
@@ -51,7 +51,7 @@ def test_a_node_ends_when_its_stdin_does(cluster: LocalCluster) -> None:
     assert process.wait(10.0) == 0
 
 
-def test_a_port_or_a_folder_in_use_is_one_line(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_a_port_or_folder_in_use_is_a_one_line_error(cluster: LocalCluster, tmp_path: Path) -> None:
     node = cluster.nodes["node1"]
     other = f"127.0.0.1:{free_ports(1)[0]}"
     for address, folder, code, said in (

@@ -48,7 +48,7 @@ def cluster_of(store: Store) -> str:
 
 
 @pytest.mark.slow
-def test_one_command_is_enough_for_one_survivor(
+def test_a_single_survivor_recovers_with_one_command(
     nodes: list[Store], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = cluster_of(nodes[0])
@@ -94,7 +94,7 @@ def test_several_survivors_follow_one_plan(
     assert "this plan does not include this server" in capsys.readouterr().err
 
 
-def test_a_node_that_runs_is_left_alone(
+def test_recovery_does_not_touch_a_running_server(
     nodes: list[Store], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     engine = nodes[0].open()
@@ -165,7 +165,7 @@ def test_a_live_server_is_never_declared_lost(
         (("apply", "other.json", "--data-dir=nowhere"), "is not what recover plan"),
     ],
 )
-def test_what_was_asked_for_wrongly_is_one_line(
+def test_invalid_arguments_are_a_one_line_error(
     arguments: tuple[str, ...],
     said: str,
     tmp_path: Path,

@@ -45,7 +45,7 @@ def test_every_setting_is_described_and_documented() -> None:
         assert f"`KOTOBA_{name.upper()}`" in text
 
 
-def test_the_document_is_what_the_settings_generate() -> None:
+def test_the_configuration_document_matches_the_generated_one() -> None:
     assert DOCUMENT.read_text(encoding="utf-8") == configuration_markdown(), "run: make reference"
 
 
@@ -65,7 +65,7 @@ def test_peers_are_separated_by_commas_in_both_places(monkeypatch: pytest.Monkey
     assert load_settings(NodeSettings, {}).peers == expected
 
 
-def test_an_empty_variable_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_empty_variable_counts_as_unset(monkeypatch: pytest.MonkeyPatch) -> None:
     """What hands variables on, as Compose does, has empty ones for those that are not set."""
     monkeypatch.setenv("KOTOBA_CLUSTER_SECRET", "")
     monkeypatch.setenv("KOTOBA_TICK_MS", "")
@@ -74,12 +74,12 @@ def test_an_empty_variable_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     assert settings.tick_ms == NodeSettings.model_fields["tick_ms"].default
 
 
-def test_the_data_folder_is_named_for_the_node() -> None:
+def test_the_data_folder_is_named_after_the_server() -> None:
     assert load_settings(NodeSettings, {"node_id": "node7"}).data_path == Path("data/node7")
     assert load_settings(NodeSettings, {"data_dir": "/x"}).data_path == Path("/x")
 
 
-def test_the_database_gets_what_was_set() -> None:
+def test_settings_reach_the_database_configuration() -> None:
     settings = load_settings(
         NodeSettings, {"tick_ms": "20", "partition_count": "8", "zone": "b", "timeout_ms": "70"}
     )
@@ -151,7 +151,7 @@ def test_addresses_are_host_and_port(text: str, expected: tuple[str, int]) -> No
 
 
 @pytest.mark.parametrize("text", ["", "8080", ":8080", "host", "host:", "h:0", "h:65536", "::1:80"])
-def test_other_texts_are_no_addresses(text: str) -> None:
+def test_malformed_addresses_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"host:port|port must be|brackets"):
         parse_address(text)
 
@@ -175,14 +175,16 @@ def test_other_texts_are_no_addresses(text: str) -> None:
         ({"suspect_after_ms": "99", "failure_timeout_ms": "50"}, "must not be below"),
     ],
 )
-def test_what_cannot_be_is_one_line(given: dict[str, str], expected: str) -> None:
+def test_an_invalid_setting_is_a_one_line_error(given: dict[str, str], expected: str) -> None:
     with pytest.raises(SettingError) as raised:
         load_settings(NodeSettings, given)
     assert expected in str(raised.value)
     assert "\n" not in str(raised.value)
 
 
-def test_a_wrong_variable_is_named_as_such(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_invalid_environment_variable_is_named_in_the_error(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("KOTOBA_TICK_MS", "soon")
     with pytest.raises(SettingError, match=r"^KOTOBA_TICK_MS: "):
         load_settings(NodeSettings, {})
@@ -204,7 +206,7 @@ def test_a_secret_may_be_in_a_file(tmp_path: Path) -> None:
         load_settings(NodeSettings, {**given, "cluster_secret": "another, another"})
 
 
-def test_an_accepted_secret_is_held_to_the_same_and_does_not_go_alone(tmp_path: Path) -> None:
+def test_an_accepted_secret_is_validated_and_requires_a_cluster_secret(tmp_path: Path) -> None:
     (tmp_path / "next").write_text("the next, the next\n")
     own, by_file = (
         {"cluster_secret": "hush, hush, hush"},
@@ -232,7 +234,7 @@ def test_a_file_without_a_secret_is_refused(tmp_path: Path) -> None:
 KEY = "0123456789abcdef" * 4
 
 
-def test_an_admin_key_comes_from_a_file_or_a_variable_and_only_its_hash_goes_on(
+def test_an_admin_key_comes_from_a_file_or_variable_and_only_its_hash_is_kept(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     file = tmp_path / "admin.key"
@@ -248,7 +250,7 @@ def test_an_admin_key_comes_from_a_file_or_a_variable_and_only_its_hash_goes_on(
 
 
 @pytest.mark.parametrize("text", ["", "password", "x" * 257, "é" * 40, f"{KEY}\n{KEY}"])
-def test_a_key_that_could_be_guessed_or_not_be_sent_is_refused(
+def test_a_weak_or_unsendable_key_is_refused(
     monkeypatch: pytest.MonkeyPatch, text: str, tmp_path: Path
 ) -> None:
     file = tmp_path / "admin.key"

@@ -33,7 +33,7 @@ COMMANDS: Final = ["--version", "--help", "status", "issues", "members", "partit
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
-def test_nothing_heavy_is_imported(command: str) -> None:
+def test_startup_imports_no_heavy_modules(command: str) -> None:
     program = (
         "import sys; from kotoba_server.cli import client\n"
         "try: client()\n"
@@ -51,7 +51,7 @@ def test_nothing_heavy_is_imported(command: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_node_loads_numpy_only_for_a_restore() -> None:
+def test_a_server_loads_numpy_only_for_a_restore() -> None:
     program = (
         "import sys, cluster_core.cluster, kotoba_server.gateway.main; "
         "sys.exit('numpy' in sys.modules)"

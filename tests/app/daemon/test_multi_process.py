@@ -19,7 +19,7 @@ def store_in(folder: Path) -> None:
     (folder / "CURRENT").touch()
 
 
-def test_each_has_a_name_ports_a_folder_and_a_certificate_of_its_own() -> None:
+def test_each_process_has_its_own_name_ports_folder_and_certificate() -> None:
     first, second = nodes_of(
         machine(
             address="0.0.0.0:8080",
@@ -39,13 +39,13 @@ def test_each_has_a_name_ports_a_folder_and_a_certificate_of_its_own() -> None:
     assert first.peers == ("a.example:7080", "a.example:7081", "[::2]:7080", "[::2]:7081")
 
 
-def test_they_are_one_zone() -> None:
+def test_processes_of_one_machine_share_a_zone() -> None:
     assert {node.zone for node in nodes_of(machine())} == {"a"}
     assert {node.zone for node in nodes_of(machine(zone="eu/1"))} == {"eu/1"}
 
 
 @pytest.mark.parametrize("by_file", [False, True])
-def test_all_settings_reach_them(
+def test_all_settings_reach_every_process(
     by_file: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "secret"
@@ -73,13 +73,15 @@ def test_all_settings_reach_them(
         ({"processes": 0}, "--processes"),
     ],
 )
-def test_what_cannot_work_is_refused(given: dict[str, object], said: str) -> None:
+def test_invalid_multi_process_settings_are_refused(given: dict[str, object], said: str) -> None:
     with pytest.raises(SettingError, match=said):
         nodes_of(machine(**given))
 
 
 @pytest.mark.parametrize("given", [{"processes": 1}, {"processes": None}, {"node_id": "b"}])
-def test_no_node_with_data_is_left_behind(given: dict[str, object], tmp_path: Path) -> None:
+def test_no_existing_process_with_data_is_abandoned(
+    given: dict[str, object], tmp_path: Path
+) -> None:
     store_in(tmp_path / "a-1")
     store_in(tmp_path / "a-2")
     check_folders(machine(data_dir=tmp_path, processes=3))
@@ -87,7 +89,7 @@ def test_no_node_with_data_is_left_behind(given: dict[str, object], tmp_path: Pa
         check_folders(machine(data_dir=tmp_path, **given))
 
 
-def test_nor_is_a_single_node(tmp_path: Path) -> None:
+def test_an_existing_single_server_is_not_abandoned(tmp_path: Path) -> None:
     store_in(tmp_path)
     check_folders(machine(data_dir=tmp_path, processes=None))
     with pytest.raises(SettingError, match="a server without --processes"):

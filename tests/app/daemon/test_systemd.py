@@ -11,7 +11,7 @@ from kotoba_server.daemon.systemd import tell_manager
 
 
 @pytest.mark.parametrize("name", ["notify", "user@1000", "@"])
-def test_it_is_told_where_it_listens(
+def test_notifications_are_sent_to_the_notify_socket(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     given = str(tmp_path / name) if name != "@" else f"@{tmp_path}"
@@ -24,7 +24,7 @@ def test_it_is_told_where_it_listens(
 
 
 @pytest.mark.timeout(10)
-def test_a_node_does_not_wait_until_it_reads(
+def test_notifying_does_not_block_on_a_full_socket(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))

@@ -107,12 +107,12 @@ def test_tests_and_folders_that_cannot_be_imported_are_left_out(graph: CodeGraph
     assert not any("test" in name or "not-a" in name for name in names)
 
 
-def test_what_is_no_python_is_skipped_and_counted(graph: CodeGraph) -> None:
+def test_invalid_python_is_skipped_and_counted(graph: CodeGraph) -> None:
     assert [path.name for path in graph.skipped] == ["broken.py"]
     assert graph.files == 3
 
 
-def test_definitions_belong_to_what_contains_them(graph: CodeGraph) -> None:
+def test_definitions_belong_to_their_enclosing_scope(graph: CodeGraph) -> None:
     assert edges(graph, "DEFINES", "shop.till.sell") == {"shop.till.sell.inner"}
     assert edges(graph, "DEFINES", "shop.stock.Book") == {"shop.stock.Book.price"}
 
@@ -124,7 +124,7 @@ def test_imports_are_resolved_and_marked_when_lazy(graph: CodeGraph) -> None:
     assert lazy == {"socket"}
 
 
-def test_a_block_for_scripts_imports_nothing(graph: CodeGraph) -> None:
+def test_imports_in_a_main_block_are_ignored(graph: CodeGraph) -> None:
     assert "doctest" not in {vertex.name for vertex in graph.vertices}
 
 
@@ -172,7 +172,7 @@ def test_calls_are_counted(graph: CodeGraph) -> None:
     assert call.properties["count"] == 2
 
 
-def test_every_edge_joins_two_vertices_and_none_comes_twice(graph: CodeGraph) -> None:
+def test_every_edge_joins_two_vertices_and_is_unique(graph: CodeGraph) -> None:
     names = {vertex.name for vertex in graph.vertices}
     assert len(names) == len(graph.vertices)
     assert all({edge.source, edge.target} <= names for edge in graph.edges)
@@ -186,7 +186,7 @@ def test_the_same_files_give_the_same_graph(graph: CodeGraph, tmp_path: Path) ->
     assert again.edges == graph.edges
 
 
-def test_a_part_of_the_standard_library_reads_as_one_expects() -> None:
+def test_part_of_the_standard_library_gives_the_expected_graph() -> None:
     import json
 
     package = Path(json.__file__).parent

@@ -31,7 +31,7 @@ def test_an_outage_is_measured_from_the_kill() -> None:
     assert outage.longest_gap == pytest.approx(0.5)
 
 
-def test_what_never_came_back_has_no_time() -> None:
+def test_an_outage_without_recovery_has_no_duration() -> None:
     outage = measure_outage([acknowledged(1, 10.1, 10.2)], 10.0, [1, 2])
     assert outage.first_orphaned == pytest.approx(0.2)
     assert outage.all_orphaned is None

@@ -56,7 +56,7 @@ def database(database: FakeDatabase) -> FakeDatabase:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("method", "path"), OPERATIONS)
-async def test_every_route_lets_in_its_role_and_those_above(
+async def test_every_route_admits_its_role_and_higher_roles(
     client: httpx.AsyncClient, method: str, path: str
 ) -> None:
     wanted = ROLES[method, path]
@@ -87,7 +87,7 @@ def test_the_documented_routes_and_the_table_are_the_same() -> None:
     assert set(ROLES) == documented
 
 
-def test_no_path_takes_long_to_belong_to_no_route() -> None:
+def test_route_patterns_cannot_backtrack_quadratically() -> None:
     """It is looked for before the key is. Two parts that stop at the same character and go on over
     slashes take the square of the length: minutes for a path of 64 KiB."""
     for _, route in access.ROUTES:
@@ -146,7 +146,7 @@ async def test_only_a_request_that_needs_no_key_can_be_evicted_while_it_is_serve
     assert bool(made) is makes_room
 
 
-async def test_a_node_that_wants_keys_lets_nobody_in_before_there_are_any() -> None:
+async def test_a_server_that_requires_keys_admits_nobody_before_any_exist() -> None:
     """Where other machines reach it, and its cluster was founded without one."""
     transport = httpx.ASGITransport(create_app(FakeDatabase(SMALL), wants_keys=True))
     async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1:8080") as client:
@@ -156,7 +156,7 @@ async def test_a_node_that_wants_keys_lets_nobody_in_before_there_are_any() -> N
         assert (await client.get("/livez")).status_code == 200
 
 
-async def test_it_is_decided_before_the_body_is_read(gateway: Gateway) -> None:
+async def test_access_is_checked_before_the_body_is_read(gateway: Gateway) -> None:
     async def receive() -> Any:
         raise AssertionError("the body was read")
 
@@ -181,7 +181,9 @@ async def test_it_is_decided_before_the_body_is_read(gateway: Gateway) -> None:
         [(b"authorization", b"Bearer reader"), (b"authorization", b"Bearer admin")],
     ],
 )
-async def test_what_is_no_single_bearer_key_is_none(gateway: Gateway, given: Any) -> None:
+async def test_anything_but_a_single_bearer_key_is_unauthenticated(
+    gateway: Gateway, given: Any
+) -> None:
     sent = await send_http(gateway, http_scope("GET", "/v1/status", headers=given))
     assert sent[0]["status"] == 401
 
@@ -218,7 +220,7 @@ async def test_a_delayed_body_does_not_outlast_its_key(
     assert lines(caplog)[0]["outcome"] == "unauthorized"
 
 
-async def test_a_node_that_is_cut_off_still_tells_what_is_wrong_with_it(
+async def test_an_isolated_server_still_reports_its_problems(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.cut_off = True
@@ -231,7 +233,7 @@ async def test_a_node_that_is_cut_off_still_tells_what_is_wrong_with_it(
 # Whose a request is
 
 
-async def test_the_principal_is_the_name_so_that_a_key_can_be_exchanged(
+async def test_the_principal_is_the_key_name_so_that_keys_can_be_rotated(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     add_key(database, "old", "writer", "shop")
@@ -257,7 +259,7 @@ async def test_with_keys_writes_are_forwarded_unless_the_client_says_otherwise(
 # The routes of keys
 
 
-async def test_a_key_is_shown_once_and_then_only_its_hash_is_known(
+async def test_a_key_is_shown_once_and_only_its_hash_is_stored(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     admin = bearer("admin")
@@ -311,7 +313,7 @@ def limited(limits: LimitConfig = FEW) -> tuple[FakeDatabase, httpx.AsyncClient]
     return database, httpx.AsyncClient(transport=transport, base_url="http://n")
 
 
-async def test_one_key_at_its_limit_leaves_another_unharmed(now: list[float]) -> None:
+async def test_one_key_at_its_rate_limit_does_not_affect_another(now: list[float]) -> None:
     _, client = limited()
     async with client:
         statuses = [
@@ -356,7 +358,9 @@ async def test_bytes_are_bounded_for_each_key_before_a_body_is_read(now: list[fl
 
 
 @pytest.mark.parametrize(("method", "path"), [("GET", "/v1/status"), ("POST", "/v1/query")])
-async def test_answers_count_for_the_next_request(now: list[float], method: str, path: str) -> None:
+async def test_response_bytes_count_against_the_rate_limit(
+    now: list[float], method: str, path: str
+) -> None:
     _, client = limited(replace(SMALL, key_bytes_per_s_max=100))
     count = {"query": {"kind": "count", "of": "nodes"}}
     async with client:
@@ -400,7 +404,7 @@ async def test_reads_in_flight_are_bounded_for_each_key(
         assert await ask("reader") == 200
 
 
-async def test_what_is_remembered_for_a_key_is_bounded_and_a_batch_is_one(
+async def test_idempotency_records_are_bounded_per_key_and_a_batch_counts_as_one(
     now: list[float],
 ) -> None:
     _, client = limited()
@@ -433,12 +437,14 @@ async def test_a_socket_with_a_key_in_its_header_is_accepted(gateway: Gateway) -
     await socket.leave()
 
 
-async def test_a_socket_with_a_bad_key_gets_an_http_answer(gateway: Gateway) -> None:
+async def test_a_websocket_with_a_bad_key_gets_an_http_error(gateway: Gateway) -> None:
     socket = Socket(gateway, headers=header("unknown"))
     assert (await socket.next())["status"] == 401
 
 
-async def test_a_browser_sends_its_key_first(gateway: Gateway, database: FakeDatabase) -> None:
+async def test_a_browser_sends_its_key_in_the_first_message(
+    gateway: Gateway, database: FakeDatabase
+) -> None:
     socket = Socket(gateway)
     assert (await socket.next())["type"] == "websocket.accept"
     assert not database.calls
@@ -450,7 +456,7 @@ async def test_a_browser_sends_its_key_first(gateway: Gateway, database: FakeDat
 
 
 @pytest.mark.parametrize("text", ['{"key": "unknown"}', "{}", "[1]", '{"key": 1}', "", "x" * 9999])
-async def test_a_first_message_without_a_good_key_is_the_last(
+async def test_a_first_message_without_a_valid_key_closes_the_websocket(
     gateway: Gateway, caplog: pytest.LogCaptureFixture, text: str
 ) -> None:
     socket = Socket(gateway)
@@ -477,7 +483,7 @@ async def test_revoking_a_key_closes_its_sockets(gateway: Gateway, database: Fak
     assert database.subscription.closed
 
 
-async def test_the_first_key_closes_the_sockets_of_those_without(
+async def test_creating_the_first_key_closes_unauthenticated_websockets(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     keys = dict(database.api_keys)
@@ -508,7 +514,7 @@ def lines(caplog: pytest.LogCaptureFixture) -> list[dict[str, Any]]:
     return [vars(record) for record in caplog.records if record.name == audit.AUDIT_LOG]
 
 
-async def test_refusals_and_administration_are_written_down(
+async def test_refusals_and_admin_actions_are_audited(
     client: httpx.AsyncClient, caplog: pytest.LogCaptureFixture
 ) -> None:
     forwarded = {"x-forwarded-for": "8.8.8.8", "x-real-ip": "8.8.8.8"}
@@ -562,7 +568,9 @@ async def test_late_refusals_and_those_on_a_socket_are_audited_too(
     ]
 
 
-async def test_nobody_forges_a_line(gateway: Gateway, caplog: pytest.LogCaptureFixture) -> None:
+async def test_audit_log_lines_cannot_be_injected(
+    gateway: Gateway, caplog: pytest.LogCaptureFixture
+) -> None:
     await send_http(gateway, http_scope("GET", "/a\n2026 refused \x1b[2J\u202e" + "b" * 9999))
     (line,) = lines(caplog)
     assert line["path"].isascii()
@@ -571,7 +579,7 @@ async def test_nobody_forges_a_line(gateway: Gateway, caplog: pytest.LogCaptureF
 
 
 @pytest.mark.slow
-async def test_a_flood_of_refusals_gives_few_lines_and_one_count(
+async def test_a_flood_of_refusals_is_summarized_in_the_audit_log(
     client: httpx.AsyncClient, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(audit, "WINDOW_S", 0.5)

@@ -22,7 +22,7 @@ EVENTS: list[Event] = [
 ]
 
 
-def test_the_exported_file_is_fresh() -> None:
+def test_the_exported_file_is_up_to_date() -> None:
     assert ASYNCAPI_PATH.read_bytes() == asyncapi_text(), "run: make clients"
 
 
@@ -31,7 +31,7 @@ async def test_the_document_is_served_to_everybody(client: httpx.AsyncClient) ->
     assert answer.json() == orjson.loads(ASYNCAPI_PATH.read_bytes())
 
 
-def test_every_reference_leads_somewhere() -> None:
+def test_every_reference_resolves() -> None:
     document = asyncapi_document()
     waiting: list[Any] = [document]
     while waiting:
@@ -52,7 +52,7 @@ def at(document: dict[str, Any], reference: str) -> Any:
 
 
 @pytest.mark.parametrize("event", EVENTS, ids=lambda event: str(event_json(event)["type"]))
-def test_each_event_is_the_message_that_has_its_name_and_no_other(event: Event) -> None:
+def test_each_event_matches_only_the_message_schema_of_its_name(event: Event) -> None:
     text = orjson.loads(orjson.dumps(event_json(event)))
     components = asyncapi_document()["components"]
     fitting = [

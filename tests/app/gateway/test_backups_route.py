@@ -11,7 +11,7 @@ from kotoba_server.gateway.schemas.backups import BackupJob, BackupJobsAnswer, P
 from tests.app.fake_database import FakeDatabase
 
 
-async def test_a_backup_is_asked_for_listed_and_stopped(client: httpx.AsyncClient) -> None:
+async def test_a_backup_is_started_listed_and_cancelled(client: httpx.AsyncClient) -> None:
     asked = await client.post("/v1/backups", json={"target": "/b", "every_s": 60, "share": 1})
     assert asked.status_code == 202
     job = BackupJob.model_validate(asked.json())
@@ -19,7 +19,7 @@ async def test_a_backup_is_asked_for_listed_and_stopped(client: httpx.AsyncClien
     assert (await client.delete(f"/v1/backups/{job.id}")).json() == asked.json()
 
 
-async def test_a_pin_is_put_found_and_removed(client: httpx.AsyncClient) -> None:
+async def test_a_pin_is_created_listed_and_removed(client: httpx.AsyncClient) -> None:
     pin = (await client.put("/v1/pins/audit", json={})).json()
     assert PinsAnswer.model_validate((await client.get("/v1/pins")).json()).model_dump() == {
         "pins": [pin]
@@ -29,7 +29,7 @@ async def test_a_pin_is_put_found_and_removed(client: httpx.AsyncClient) -> None
     assert (await client.delete("/v1/pins/audit")).json() == pin
 
 
-async def test_a_page_says_how_to_go_on(client: httpx.AsyncClient) -> None:
+async def test_a_page_includes_a_continuation_cursor(client: httpx.AsyncClient) -> None:
     page = await client.get("/v1/archive", params={"partition": 3})
     assert (page.content, page.headers["content-type"]) == (b"a page", "application/zstd")
     further = {"upto": page.headers["kotoba-upto"], "cursor": page.headers["kotoba-cursor"]}
@@ -49,7 +49,7 @@ async def test_a_page_says_how_to_go_on(client: httpx.AsyncClient) -> None:
         ("GET", "/v1/archive?partition=0&upto=1", None),
     ],
 )
-async def test_what_is_wrong_does_not_reach_the_database(
+async def test_invalid_requests_do_not_reach_the_database(
     client: httpx.AsyncClient, database: FakeDatabase, method: str, path: str, body: Any
 ) -> None:
     assert (await client.request(method, path, json=body)).status_code == 422

@@ -79,7 +79,7 @@ async def test_all_operations_go_in_one_call_and_come_back_in_order(
     assert len(database.call[0]) == 3
 
 
-async def test_the_session_is_that_of_the_last_write(client: httpx.AsyncClient) -> None:
+async def test_the_session_token_is_that_of_the_last_write(client: httpx.AsyncClient) -> None:
     answer = await client.post(BATCH, json={"operations": [NODE]})
     assert answer.headers["kotoba-session"] == TIMESTAMP_TEXT
 
@@ -156,21 +156,23 @@ async def test_a_reference_must_name_an_earlier_operation(client: httpx.AsyncCli
     assert "$a names no earlier operation" in document["results"][0]["error"]["detail"]
 
 
-async def test_a_reference_is_given_once_and_stays_with_the_first(
+async def test_a_duplicate_reference_name_stays_with_its_first_operation(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     document = await send(client, {**NODE, "ref": "a"}, {**NODE, "ref": "a"}, edge("$a", "$a"))
     assert codes(document) == ["ok", "invalid_request", "ok"]
 
 
-async def test_lines_are_operations_too(client: httpx.AsyncClient, database: FakeDatabase) -> None:
+async def test_a_batch_can_be_sent_as_ndjson(
+    client: httpx.AsyncClient, database: FakeDatabase
+) -> None:
     lines = [json.dumps({**NODE, "ref": "a"}), "", json.dumps(edge("$a", A)) + "\r", "  "]
     answer = await client.post(BATCH, content="\n".join(lines), headers=NDJSON)
     assert codes(answer.json()) == ["ok", "ok"]
     assert len(database.call[0]) == 2
 
 
-async def test_what_lies_between_lines_is_nothing_however_long() -> None:
+async def test_blank_space_between_lines_is_ignored_at_any_length() -> None:
     blank = b" \r\n" * BYTES_PER_TURN
     line = json.dumps(NODE).encode()
     lines = await read_ndjson_batch(
@@ -180,13 +182,13 @@ async def test_what_lies_between_lines_is_nothing_however_long() -> None:
     assert await read_ndjson_batch(blank, 3, BYTES_MAX, alone()) == []
 
 
-async def test_lines_are_counted_before_one_is_read(client: httpx.AsyncClient) -> None:
+async def test_lines_are_counted_before_any_is_parsed(client: httpx.AsyncClient) -> None:
     answer = await client.post(BATCH, content=b"{\n" * 6, headers=NDJSON)
     assert answer.status_code == 413
     assert (answer.json()["name"], answer.json()["limit"]) == ("batch_operations_max", 5)
 
 
-async def test_large_batches_leave_others_their_turn() -> None:
+async def test_large_batches_yield_the_event_loop() -> None:
     """So does the search for their lines, and the writing of their answer."""
     done = OperationResult(digest_of("a"), digest_of("a'"), 1, TIMESTAMP, True)
     results: list[OperationResult | KotobaError] = [done] * 5_000
@@ -202,7 +204,7 @@ LONG = b" " * SHORT_BYTES
 BYTES_MAX = 1_000_000
 
 
-async def test_a_long_document_is_read_in_pauses() -> None:
+async def test_parsing_a_long_document_yields_the_event_loop() -> None:
     """So that nobody waits for all of it, whether it is fine or refused."""
     body = json.dumps({"operations": [NODE] * 10_000}).encode()
     lines = await while_others_run(read_json_batch(body, 10_000, BYTES_MAX, alone()), turns_min=30)
@@ -220,7 +222,7 @@ async def test_a_long_document_is_read_in_pauses() -> None:
         ("/v1/transactions", "application/json"),
     ],
 )
-async def test_many_that_bring_long_operations_have_their_turns_one_after_another(
+async def test_concurrent_long_operations_are_parsed_one_at_a_time(
     monkeypatch: pytest.MonkeyPatch, path: str, kind: str
 ) -> None:
     turn, parsed = 0, []
@@ -244,7 +246,7 @@ async def test_many_that_bring_long_operations_have_their_turns_one_after_anothe
 
 
 @pytest.mark.parametrize("garbage", [b"1,", b"{},", b"[],", b'"",'])
-async def test_a_document_is_read_no_further_than_it_may_have_operations(garbage: bytes) -> None:
+async def test_parsing_stops_at_the_operation_limit(garbage: bytes) -> None:
     body = b'{"operations": [' + garbage * 1_000_000
     with pytest.raises(TooLarge, match="batch_operations_max"):
         await read_json_batch(body, 5, BYTES_MAX, alone())
@@ -268,7 +270,7 @@ async def test_a_document_is_read_no_further_than_it_may_have_operations(garbage
         b'"\xff"',
     ],
 )
-async def test_long_and_short_documents_mean_the_same(operations: bytes) -> None:
+async def test_long_and_short_documents_parse_identically(operations: bytes) -> None:
     short = b'{"operations": [' + operations + b"]}"
     long = LONG + b'{ "operations" : [ ' + operations + b" ] } "
     assert await outcome(short) == await outcome(long)
@@ -282,13 +284,13 @@ async def outcome(body: bytes) -> Any:
     return [type(line.error) if isinstance(line, Malformed) else line for line in lines]
 
 
-async def test_an_operation_in_a_long_document_has_a_bound() -> None:
+async def test_an_operation_in_a_long_document_has_a_size_limit() -> None:
     body = json.dumps({"operations": [{**NODE, "properties": {"text": "x" * BYTES_MAX}}]})
     with pytest.raises(TooLarge, match="1000000 bytes"):
         await read_json_batch(body.encode(), 5, BYTES_MAX, alone())
 
 
-async def test_a_line_has_the_same_bound_and_fails_alone() -> None:
+async def test_an_oversized_line_fails_alone() -> None:
     long = json.dumps(NODE).encode() + b" " * BYTES_MAX
     first, second = await read_ndjson_batch(long + b"\n{}", 5, BYTES_MAX, alone())
     assert isinstance(first, Malformed)
@@ -310,7 +312,7 @@ def test_very_many_fields_are_refused_before_they_are_parsed() -> None:
             refuse_very_many_values(text.encode())
 
 
-async def test_operations_with_many_values_leave_others_their_turn() -> None:
+async def test_operations_with_many_values_yield_the_event_loop() -> None:
     operations = [{**NODE, "properties": {"a": [1] * 9_000}}] * 20
     body = json.dumps({"operations": operations}).encode()
     lines = await while_others_run(read_json_batch(body, 20, BYTES_MAX, alone()), turns_min=20)
@@ -318,12 +320,12 @@ async def test_operations_with_many_values_leave_others_their_turn() -> None:
     await while_others_run(read_transaction(body, LIMITS, BYTES_MAX, alone()), turns_min=40)
 
 
-def test_a_text_may_have_any_number_of_commas_and_brackets() -> None:
+def test_a_string_may_contain_any_number_of_commas_and_brackets() -> None:
     text = 'a, "b" [c], {d}\\' * VALUES_MAX
     refuse_very_many_values(json.dumps({**NODE, "properties": {"a": text, text: text}}).encode())
 
 
-def test_as_many_links_and_bytes_as_an_entity_may_have_are_no_very_many_values() -> None:
+def test_the_maximum_links_and_bytes_of_an_entity_are_within_the_value_limit() -> None:
     items = [{"/": {"bytes": "AA"}}] * 30_000
     refuse_very_many_values(json.dumps({**NODE, "properties": {"a": items}}).encode())
 
@@ -334,7 +336,7 @@ def test_very_many_objects_in_a_list_are_refused_before_they_are_parsed(item) ->
         refuse_very_many_values(json.dumps({**NODE, "properties": {"a": [item] * 64_000}}).encode())
 
 
-def test_only_the_lists_of_properties_may_be_long() -> None:
+def test_only_property_lists_may_be_long() -> None:
     items = ['{["', 1] * 100_000
     with pytest.raises(TooLarge):
         refuse_very_many_values(json.dumps({"labels": items, "properties": {"a": items}}).encode())
@@ -351,14 +353,14 @@ async def test_a_malformed_line_fails_alone(
     assert len(database.call[0]) == 2
 
 
-async def test_a_repeated_key_spoils_the_whole_document(client: httpx.AsyncClient) -> None:
+async def test_a_duplicate_json_key_rejects_the_whole_document(client: httpx.AsyncClient) -> None:
     body = b'{"operations": [{"op": "create_node", "properties": {"a": 1, "a": 2}}]}'
     answer = await client.post(BATCH, content=body, headers={"content-type": "application/json"})
     assert answer.status_code == 422
     assert "'a' appears twice" in answer.json()["detail"]
 
 
-def test_a_repeated_key_is_found_among_very_many() -> None:
+def test_a_duplicate_json_key_is_detected_among_many() -> None:
     """Of so many, comparing each with each other would not end."""
     keys = ", ".join(f'"{n}": 1' for n in range(200_000))
     with pytest.raises(InvalidRequest, match="'199999' appears twice"):

@@ -29,17 +29,19 @@ async def read(body: bytes, operations_max: int = COUNT) -> Sequence[Line]:
     )
 
 
-async def test_no_operation_is_read_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_operations_are_parsed_in_runs_not_individually(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.delattr(batch, "_texts")
     assert await read(body_with(1)) == BATCH.validate_json(body_with(1)).operations
 
 
 @pytest.mark.parametrize("value", ["},{" * 9, [{"/": {"bytes": ""}}] * 3])
-async def test_a_wrong_guess_changes_nothing(value: object) -> None:
+async def test_a_misguessed_run_boundary_does_not_change_the_result(value: object) -> None:
     assert await read(body_with(value)) == BATCH.validate_json(body_with(value)).operations
 
 
-async def test_what_is_wrong_in_a_later_run_is_found() -> None:
+async def test_an_error_in_a_later_run_is_detected() -> None:
     body, late = body_with(1), b'{"op": "create_node", "properties": {"n": 2000,'
     lines = await read(body.replace(late, late.replace(b"create", b"creat")))
     assert [n for n, line in enumerate(lines) if isinstance(line, Malformed)] == [2_000]

@@ -39,7 +39,7 @@ async def test_blocks_come_as_an_archive_that_other_tools_read(
     assert list(archived_blocks(answer.content)) == list(PAIRS.items())[::-1]
 
 
-async def test_each_block_comes_once_and_what_is_nowhere_is_left_out(
+async def test_blocks_are_deduplicated_and_missing_ones_omitted(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.blocks_here = database.blocks = {DIGESTS[1]: BLOCKS[1]}
@@ -47,7 +47,7 @@ async def test_each_block_comes_once_and_what_is_nowhere_is_left_out(
     assert list(archived_blocks(answer.content)) == [(DIGESTS[1], BLOCKS[1])]
 
 
-async def test_only_what_is_not_here_takes_a_strong_read(
+async def test_only_blocks_missing_locally_need_a_strong_read(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.blocks_here = {DIGESTS[1]: BLOCKS[1]}
@@ -66,7 +66,7 @@ async def test_only_what_is_not_here_takes_a_strong_read(
 
 
 @pytest.mark.parametrize("here", [PAIRS, {}, {DIGESTS[2]: BLOCKS[2]}])
-async def test_an_archive_that_is_cut_says_so_and_tells_all_up_to_its_last_block(
+async def test_a_truncated_archive_is_flagged_and_complete_up_to_its_last_block(
     client: httpx.AsyncClient, database: FakeDatabase, here: dict[bytes, bytes]
 ) -> None:
     database.blocks_here, database.blocks, database.rows_max = here, PAIRS, 1
@@ -79,7 +79,7 @@ async def test_an_archive_that_is_cut_says_so_and_tells_all_up_to_its_last_block
     assert told == DIGESTS
 
 
-async def test_none_at_all_is_not_found(client: httpx.AsyncClient) -> None:
+async def test_finding_no_block_is_not_found(client: httpx.AsyncClient) -> None:
     answer = await ask(client, CIDS)
     assert (answer.status_code, answer.json()["code"]) == (404, "not_found")
 
@@ -99,7 +99,7 @@ async def test_none_at_all_is_not_found(client: httpx.AsyncClient) -> None:
         ({"cids": CIDS, "timeout_ms": 60_001}, "timeout_ms"),
     ],
 )
-async def test_what_is_wrong_is_named(
+async def test_an_invalid_request_names_the_error(
     client: httpx.AsyncClient, database: FakeDatabase, body: dict[str, Any], where: str
 ) -> None:
     answer = await client.post("/v1/blocks", json=body)

@@ -9,7 +9,7 @@ from kotoba_server.gateway.schemas.delete_all import Cleared
 from tests.app.fake_database import FakeDatabase
 
 
-async def test_a_step_says_what_it_did_and_how_to_go_on(
+async def test_a_step_returns_its_counts_and_a_cursor(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     answer = await client.delete("/v1/nodes?label=Person")
@@ -22,13 +22,15 @@ async def test_a_step_says_what_it_did_and_how_to_go_on(
     )
 
 
-async def test_edges_go_alone(client: httpx.AsyncClient, database: FakeDatabase) -> None:
+async def test_edges_can_be_deleted_without_their_nodes(
+    client: httpx.AsyncClient, database: FakeDatabase
+) -> None:
     answer = await client.delete("/v1/edges?label=KNOWS")
     assert answer.json() == {"nodes": 0, "edges": 5, "left": 0, "cursor": None}
     assert database.call[0] == ("delete_edges", "KNOWS")
 
 
-async def test_everything_is_asked_for_in_so_many_words(
+async def test_deleting_everything_takes_an_explicit_all_parameter(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     assert (await client.delete("/v1/nodes?all=true&cursor=a&limit=5")).status_code == 200
@@ -37,7 +39,7 @@ async def test_everything_is_asked_for_in_so_many_words(
 
 
 @pytest.mark.parametrize("query", ["", "?all=false", "?all=true&label=Person", "?labels=Person"])
-async def test_nothing_is_deleted_by_mistake(
+async def test_an_ambiguous_request_deletes_nothing(
     client: httpx.AsyncClient, database: FakeDatabase, query: str
 ) -> None:
     for path in ("/v1/nodes", "/v1/nodes/", "/v1/edges", "/v1/edges/"):

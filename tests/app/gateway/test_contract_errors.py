@@ -66,7 +66,7 @@ TEXTS: list[tuple[str, bytes, str]] = [
 
 
 @pytest.mark.parametrize(("body", "why"), [t[1:] for t in TEXTS], ids=[t[0] for t in TEXTS])
-async def test_a_body_that_is_no_operation_at_all(
+async def test_a_body_that_is_not_an_operation_is_refused(
     client: httpx.AsyncClient, database: FakeDatabase, body: bytes, why: str
 ) -> None:
     problem = check_problem(
@@ -119,7 +119,7 @@ BODIES: list[tuple[str, dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("body", "where"), [b[1:] for b in BODIES], ids=[b[0] for b in BODIES])
-async def test_an_operation_with_a_mistake_says_where_it_is(
+async def test_an_invalid_operation_reports_the_error_location(
     client: httpx.AsyncClient, database: FakeDatabase, body: dict[str, Any], where: str
 ) -> None:
     problem = check_problem(await client.post(OPERATIONS, json=body), 422, "invalid_request")
@@ -167,7 +167,7 @@ QUERIES: list[tuple[str, dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("body", "where"), [q[1:] for q in QUERIES], ids=[q[0] for q in QUERIES])
-async def test_a_query_with_a_mistake_says_where_it_is(
+async def test_an_invalid_query_reports_the_error_location(
     client: httpx.AsyncClient, database: FakeDatabase, body: dict[str, Any], where: str
 ) -> None:
     problem = check_problem(await client.post(QUERY, json=body), 422, "invalid_request")
@@ -175,14 +175,14 @@ async def test_a_query_with_a_mistake_says_where_it_is(
     assert not database.calls
 
 
-async def test_an_unknown_kind_of_query_learns_the_known_ones(client: httpx.AsyncClient) -> None:
+async def test_an_unknown_query_kind_lists_the_known_kinds(client: httpx.AsyncClient) -> None:
     answer = await client.post(QUERY, json={"query": {"kind": "sparql"}})
     why = answer.json()["errors"][0]["why"]
     for kind in ("get", "find_nodes", "find_edges", "count", "traverse", "shortest_path"):
         assert f"'{kind}'" in why
 
 
-async def test_a_condition_deeper_than_the_parser_goes_is_refused(
+async def test_a_condition_beyond_the_parser_depth_is_refused(
     client: httpx.AsyncClient,
 ) -> None:
     where = b'{"not": ' * 300 + b'{"property": "a", "op": "eq"}' + b"}" * 300
@@ -190,7 +190,7 @@ async def test_a_condition_deeper_than_the_parser_goes_is_refused(
     check_problem(await client.post(QUERY, content=body, headers=JSON), 422, "invalid_request")
 
 
-async def test_a_condition_is_measured_before_it_is_converted() -> None:
+async def test_a_condition_is_size_checked_before_it_is_converted() -> None:
     """A mistake in it, which the conversion would find, is not what is told."""
     mistake = {"property": "a", "op": "eq", "value": {}}
     literals: list[Any] = [{}] + [1] * 10_000
@@ -255,7 +255,7 @@ PARAMETERS: list[tuple[str, str, str]] = [
 
 
 @pytest.mark.parametrize(("path", "query", "where"), PARAMETERS)
-async def test_a_parameter_with_a_mistake_says_which(
+async def test_an_invalid_parameter_is_named(
     client: httpx.AsyncClient, database: FakeDatabase, path: str, query: str, where: str
 ) -> None:
     bodies = {OPERATIONS: create(), BATCH: {"operations": []}, QUERY: ask()}
@@ -288,7 +288,7 @@ HEADERS: list[tuple[str, list[tuple[str, bytes]], str]] = [
 @pytest.mark.parametrize(
     ("headers", "where"), [h[1:] for h in HEADERS], ids=[h[0] for h in HEADERS]
 )
-async def test_a_header_with_a_mistake_says_which(
+async def test_an_invalid_header_is_named(
     client: httpx.AsyncClient,
     database: FakeDatabase,
     headers: list[tuple[str, bytes]],
@@ -303,7 +303,7 @@ async def test_a_header_with_a_mistake_says_which(
     assert not database.calls
 
 
-async def test_a_session_that_is_no_timestamp_is_refused_before_anything_is_written(
+async def test_an_invalid_session_token_is_refused_before_anything_is_written(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     headers = {"kotoba-session": "now"}
@@ -319,7 +319,7 @@ async def test_a_session_that_is_no_timestamp_is_refused_before_anything_is_writ
     assert not database.calls
 
 
-async def test_a_session_that_is_no_timestamp_is_refused_on_both_ways(
+async def test_an_invalid_session_token_is_refused_on_both_paths(
     client: httpx.AsyncClient,
 ) -> None:
     for path in (NODE, f"/v1/edges/{ALICE}"):
@@ -328,7 +328,7 @@ async def test_a_session_that_is_no_timestamp_is_refused_on_both_ways(
         assert problem["errors"][0]["where"] == "header.kotoba-session"
 
 
-async def test_creations_and_batches_have_no_if_match(client: httpx.AsyncClient) -> None:
+async def test_creations_and_batches_refuse_if_match(client: httpx.AsyncClient) -> None:
     headers = {"if-match": f'"{ALICE}"'}
     check_problem(
         await client.post(OPERATIONS, json=create(), headers=headers), 422, "invalid_request"
@@ -337,7 +337,7 @@ async def test_creations_and_batches_have_no_if_match(client: httpx.AsyncClient)
     check_problem(await client.post(BATCH, json=body, headers=headers), 422, "invalid_request")
 
 
-async def test_only_a_creation_has_a_nonce(client: httpx.AsyncClient) -> None:
+async def test_only_a_creation_accepts_a_nonce(client: httpx.AsyncClient) -> None:
     body = {"op": "delete_node", "cid": ALICE}
     answer = await client.post(f"{OPERATIONS}?nonce={'0' * 32}", json=body)
     assert check_problem(answer, 422, "invalid_request")["errors"][0]["where"] == "query.nonce"
@@ -356,7 +356,7 @@ async def test_only_a_creation_has_a_nonce(client: httpx.AsyncClient) -> None:
     ],
     ids=["none", "text", "form", "latin-1", "jsonp", "gzip"],
 )
-async def test_a_body_of_another_type_is_refused(
+async def test_an_unsupported_content_type_is_refused(
     client: httpx.AsyncClient, path: str, headers: dict[str, str]
 ) -> None:
     answer = await client.post(path, content=b"{}", headers=headers)
@@ -390,7 +390,7 @@ async def test_a_batch_of_too_many_operations_is_refused(client: httpx.AsyncClie
     "body",
     [b"[]", b"{", b"{}", b'{"operations": {}}', b'{"operations": [], "atomic": true}', b"null"],
 )
-async def test_a_batch_that_is_no_batch_is_refused(client: httpx.AsyncClient, body: bytes) -> None:
+async def test_a_malformed_batch_is_refused(client: httpx.AsyncClient, body: bytes) -> None:
     check_problem(await client.post(BATCH, content=body, headers=JSON), 422, "invalid_request")
 
 
@@ -423,7 +423,7 @@ async def test_an_unknown_path_is_not_found(client: httpx.AsyncClient, path: str
         ("BREW", "/livez", "GET, HEAD"),
     ],
 )
-async def test_another_method_learns_the_right_ones(
+async def test_a_wrong_method_lists_the_allowed_ones(
     client: httpx.AsyncClient, method: str, path: str, allow: str
 ) -> None:
     answer = await client.request(method, path)
@@ -438,7 +438,7 @@ async def test_an_unknown_cid_is_not_found(client: httpx.AsyncClient) -> None:
     check_problem(await client.get("/v1/partitions/64"), 404, "not_found")
 
 
-async def test_an_answer_never_mirrors_megabytes(client: httpx.AsyncClient) -> None:
+async def test_an_error_response_never_echoes_large_input(client: httpx.AsyncClient) -> None:
     for body in (
         create(**{"x" * 3_000: 1}),
         {"op": "x" * 3_000},
@@ -451,7 +451,7 @@ async def test_an_answer_never_mirrors_megabytes(client: httpx.AsyncClient) -> N
         assert len(answer.content) < 3_000
 
 
-async def test_of_many_mistakes_the_first_ones_are_listed(client: httpx.AsyncClient) -> None:
+async def test_only_the_first_of_many_errors_are_listed(client: httpx.AsyncClient) -> None:
     unknown = create(**{f"field{i}": 1 for i in range(100)})
     problem = check_problem(await client.post(OPERATIONS, json=unknown), 422, "invalid_request")
     assert [e["where"] for e in problem["errors"]] == [f"field{i}" for i in range(20)]
@@ -460,5 +460,5 @@ async def test_of_many_mistakes_the_first_ones_are_listed(client: httpx.AsyncCli
     assert len(problem["errors"]) == 20
 
 
-async def test_after_all_of_this_the_node_lives(client: httpx.AsyncClient) -> None:
+async def test_the_server_survives_all_invalid_requests(client: httpx.AsyncClient) -> None:
     assert (await client.post(OPERATIONS, json=create())).status_code == 201

@@ -33,14 +33,14 @@ VALUES: dict[str, Any] = {
 }
 
 
-async def test_values_come_back_as_they_were_given(client: httpx.AsyncClient) -> None:
+async def test_values_round_trip_unchanged(client: httpx.AsyncClient) -> None:
     answer = await client.post(PATH, json={"statement": "RETURN", "parameters": VALUES})
     table = CypherAnswer.model_validate_json(answer.content)
     assert repr(dict(zip(table.columns, table.rows[0], strict=True))) == repr(VALUES)
     assert answer.headers["kotoba-session"] == table.timestamp
 
 
-async def test_the_answer_comes_in_lines_on_request(client: httpx.AsyncClient) -> None:
+async def test_results_are_returned_as_ndjson_on_request(client: httpx.AsyncClient) -> None:
     asked = {"statement": "RETURN", "parameters": {"a": "1\n2"}}
     answer = await client.post(PATH, json=asked, headers={"accept": "application/x-ndjson"})
     columns, row, rest = map(json.loads, answer.text.splitlines())
@@ -59,7 +59,7 @@ async def test_the_answer_comes_in_lines_on_request(client: httpx.AsyncClient) -
         ("[" * (DEPTH_MAX + 1) + "]" * (DEPTH_MAX + 1), "nested"),
     ],
 )
-async def test_what_is_no_parameter_is_refused(
+async def test_invalid_parameters_are_refused(
     client: httpx.AsyncClient, database: FakeDatabase, value: str, why: str
 ) -> None:
     body = f'{{"statement": "RETURN", "parameters": {{"a": {value}}}}}'
@@ -68,7 +68,7 @@ async def test_what_is_no_parameter_is_refused(
     assert why in answer.json()["detail"]
 
 
-async def test_many_parameters_are_read_in_pauses() -> None:
+async def test_parsing_many_parameters_yields_the_event_loop() -> None:
     transport = httpx.ASGITransport(create_app(FakeDatabase()))
     asked = {"statement": "CREATE", "parameters": {"a": [0] * 10_000}, "session": "1.00000"}
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
@@ -76,7 +76,7 @@ async def test_many_parameters_are_read_in_pauses() -> None:
     assert answer.json()["detail"] == "session: applies only to read-only statements"
 
 
-async def test_a_mistake_in_the_statement_says_where_it_is(
+async def test_an_invalid_statement_reports_the_error_position(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failure = syntax_error("UndefinedVariable", "`m` is not defined", 7).locate("RETURN m")
@@ -85,7 +85,7 @@ async def test_a_mistake_in_the_statement_says_where_it_is(
     assert (problem["cypher"]["detail"], problem["cypher"]["column"]) == ("UndefinedVariable", 8)
 
 
-async def test_a_statement_needs_the_role_of_what_it_does(
+async def test_a_statement_requires_the_role_for_its_access_mode(
     client: httpx.AsyncClient, database: FakeDatabase, caplog: pytest.LogCaptureFixture
 ) -> None:
     with caplog.at_level(logging.INFO, AUDIT_LOG):
@@ -101,7 +101,7 @@ async def test_a_statement_needs_the_role_of_what_it_does(
     assert [one.message for one in caplog.records] == ["refused"] * 3 + ["administration"]
 
 
-async def test_only_what_writes_is_remembered_under_its_key(
+async def test_only_writes_are_recorded_under_an_idempotency_key(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     add_key(database, "secret", "writer", name="shop")
@@ -133,7 +133,7 @@ async def test_a_revoked_key_gets_no_further_part_of_a_stream(client, gateway, d
     rest.close.assert_called_once()
 
 
-async def test_an_answer_is_written_in_pauses_and_has_an_end(
+async def test_encoding_a_response_yields_the_event_loop_and_is_bounded(
     gateway: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     doubled: list[Any] = ["a"]

@@ -24,7 +24,9 @@ def page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     "path", ["/", "/dashboard", "/dashboard/index.html", "/dashboard%2Findex.html"]
 )
-async def test_by_no_name_is_it_shown_in_a_frame(client: httpx.AsyncClient, path: str) -> None:
+async def test_the_dashboard_cannot_be_framed_under_any_path(
+    client: httpx.AsyncClient, path: str
+) -> None:
     answer = await client.get(path, headers={"Accept": "text/html"})
     assert answer.text == "the page"
     assert "frame-ancestors 'none'" in answer.headers["content-security-policy"]
@@ -32,11 +34,13 @@ async def test_by_no_name_is_it_shown_in_a_frame(client: httpx.AsyncClient, path
 
 
 @pytest.mark.parametrize("name", ["..%2Fsecret", "%2e%2e/secret", "%00", ""])
-async def test_there_are_no_other_files(client: httpx.AsyncClient, name: str) -> None:
+async def test_no_other_files_are_served(client: httpx.AsyncClient, name: str) -> None:
     assert (await client.get(f"/dashboard/{name}")).status_code == 404
 
 
-async def test_where_it_is_not_built_it_says_how(client: httpx.AsyncClient, page: Path) -> None:
+async def test_an_unbuilt_dashboard_says_how_to_build_it(
+    client: httpx.AsyncClient, page: Path
+) -> None:
     shutil.rmtree(page)
     assert "make dashboard" in (await client.get("/dashboard")).text
     assert (await client.get("/dashboard/main.js")).status_code == 404

@@ -62,7 +62,7 @@ async def answers(client: httpx.AsyncClient, *operations: dict[str, Any]) -> str
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["No space left on device", "Input/output error"])
-async def test_no_answer_says_where_a_broken_disk_is(
+async def test_no_response_reveals_the_path_of_a_failed_disk(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, fault: str
 ) -> None:
     engines: list[RocksEngine] = []
@@ -85,7 +85,7 @@ async def test_no_answer_says_where_a_broken_disk_is(
     assert str(tmp_path) in caplog.text
 
 
-async def test_no_answer_says_where_a_store_is_that_finds_no_room(
+async def test_no_response_reveals_the_path_of_a_full_store(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     def open_engine() -> Engine:

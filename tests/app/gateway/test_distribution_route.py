@@ -22,7 +22,7 @@ async def test_it_returns_the_replicas_and_leaders_of_each_server(
     assert document["variance"] == 0.25
 
 
-async def test_a_member_is_given_another_share_or_given_up(
+async def test_a_member_can_be_reweighted_or_declared_lost(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     answer = await client.patch("/v1/members/node1", json={"virtual_nodes": 200})
@@ -47,7 +47,7 @@ async def test_a_member_is_given_another_share_or_given_up(
         {"zone": "x" * 65},
     ],
 )
-async def test_what_a_member_cannot_become(
+async def test_invalid_member_changes_are_refused(
     client: httpx.AsyncClient, database: FakeDatabase, change: dict[str, Any]
 ) -> None:
     answer = await client.patch("/v1/members/node1", json=change)

@@ -33,7 +33,7 @@ def _graph(database: FakeDatabase) -> None:
 @pytest.mark.parametrize(
     ("path", "version"), [(f"/v1/nodes/{A}", A_VERSION), (f"/v1/edges/{K}", K_VERSION)]
 )
-async def test_an_entity_comes_with_its_version_as_its_tag(
+async def test_an_entity_has_its_version_as_its_etag(
     client: httpx.AsyncClient, path: str, version: str
 ) -> None:
     answer = await client.get(path)
@@ -69,7 +69,7 @@ async def test_head_has_the_headers_of_get_and_no_body(
     assert head.headers == got.headers
 
 
-async def test_one_version_of_a_node_can_be_asked_for(
+async def test_a_specific_version_of_a_node_can_be_read(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     answer = await client.get(f"/v1/nodes/{A}?version={A_VERSION}")
@@ -77,13 +77,15 @@ async def test_one_version_of_a_node_can_be_asked_for(
     assert database.call[0] == Get(cids=(ALICE.version,), exact=True)
 
 
-async def test_a_version_of_something_else_is_not_found(client: httpx.AsyncClient) -> None:
+async def test_a_version_of_another_entity_is_not_found(client: httpx.AsyncClient) -> None:
     answer = await client.get(f"/v1/nodes/{A}?version={cid_text(digest_of('other'))}")
     assert answer.status_code == 404
     assert "has no version" in answer.json()["detail"]
 
 
-async def test_an_edge_is_no_node_and_says_where_it_is(client: httpx.AsyncClient) -> None:
+async def test_an_edge_requested_as_a_node_points_to_the_edge_route(
+    client: httpx.AsyncClient,
+) -> None:
     answer = await client.get(f"/v1/nodes/{K}")
     assert answer.status_code == 404
     assert "/v1/edges" in answer.json()["detail"]
@@ -91,14 +93,14 @@ async def test_an_edge_is_no_node_and_says_where_it_is(client: httpx.AsyncClient
     assert "/v1/nodes" in answer.json()["detail"]
 
 
-async def test_an_edge_takes_the_hint_of_its_source(
+async def test_an_edge_read_accepts_a_source_hint(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     await client.get(f"/v1/edges/{K}?source_cid={A}")
     assert database.call[0] == Get(cids=(KNOWS.digest,), source=ALICE.digest)
 
 
-async def test_the_edges_of_a_node_come_in_pages(
+async def test_the_edges_of_a_node_are_paginated(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.rows, database.cursor = [KNOWS], "next"
@@ -124,14 +126,14 @@ async def test_the_history_of_a_node_includes_its_deletion(
     assert (rows[1]["deleted"], rows[1]["entity"]["cid"]) == (False, A)
 
 
-async def test_the_history_of_an_edge_is_none_of_a_node(
+async def test_edge_history_is_not_served_as_node_history(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.rows = [VersionRow(timestamp=TIMESTAMP, entity=KNOWS)]
     assert (await client.get(f"/v1/nodes/{K}/history")).status_code == 404
 
 
-async def test_a_block_is_bytes_that_may_be_kept_for_ever(
+async def test_a_block_is_served_as_immutable_bytes(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.blocks_here = {ALICE.version: b"\xa0"}
@@ -143,7 +145,7 @@ async def test_a_block_is_bytes_that_may_be_kept_for_ever(
     assert "private" in answer.headers["cache-control"], "others need a key to see it"
 
 
-async def test_a_block_is_read_where_it_is_said_to_be_and_from_any_replica(
+async def test_a_block_is_read_from_any_replica_of_its_hinted_partition(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.blocks_here = {ALICE.version: b"\xa0"}
@@ -154,7 +156,7 @@ async def test_a_block_is_read_where_it_is_said_to_be_and_from_any_replica(
     assert how["consistency"] == "eventual"
 
 
-async def test_only_a_strong_read_says_that_a_block_is_nowhere(
+async def test_only_a_strong_read_reports_a_block_as_missing(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     answer = await client.get(f"/v1/blocks/{A_VERSION}")
@@ -162,7 +164,7 @@ async def test_only_a_strong_read_says_that_a_block_is_nowhere(
     assert [how["consistency"] for _, how in database.calls] == ["eventual", "strong"]
 
 
-async def test_a_block_that_is_not_where_it_is_said_to_be_is_looked_for_everywhere(
+async def test_a_block_missing_from_its_hinted_partition_is_searched_everywhere(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     assert (await client.get(f"/v1/blocks/{A_VERSION}?source_cid={K}")).status_code == 404
@@ -187,7 +189,7 @@ async def test_a_block_that_is_not_where_it_is_said_to_be_is_looked_for_everywhe
         "/",
     ],
 )
-async def test_what_is_said_twice_is_refused_on_every_route(
+async def test_a_repeated_parameter_is_refused_on_every_route(
     client: httpx.AsyncClient, database: FakeDatabase, path: str
 ) -> None:
     name = {"/v1/partitions/of": "key", f"/v1/blocks/{A}": "source_cid"}.get(path, "as_of")
@@ -197,7 +199,7 @@ async def test_what_is_said_twice_is_refused_on_every_route(
     assert not database.calls
 
 
-async def test_a_session_is_given_once(client: httpx.AsyncClient) -> None:
+async def test_a_session_token_may_be_given_only_once(client: httpx.AsyncClient) -> None:
     twice = [("kotoba-session", TIMESTAMP_TEXT)] * 2
     for path in (f"/v1/nodes/{A}", f"/v1/nodes/{A}/edges"):
         answer = await client.get(path, headers=twice)

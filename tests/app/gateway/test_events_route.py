@@ -40,7 +40,7 @@ async def read_all(
     return messages
 
 
-async def test_events_are_json_texts(gateway: Gateway, database: FakeDatabase) -> None:
+async def test_events_are_sent_as_json_text(gateway: Gateway, database: FakeDatabase) -> None:
     resolved = Resolved(timestamp=TIMESTAMP)
     *messages, _ = await read_all(gateway, database, "", FAILED, CHANGE, resolved)
     assert [json.loads(m["text"]) for m in messages] == [
@@ -61,7 +61,7 @@ async def test_events_are_json_texts(gateway: Gateway, database: FakeDatabase) -
     assert database.subscription.closed
 
 
-async def test_changes_come_with_their_entities_where_these_are_asked_for(
+async def test_changes_include_their_entities_on_request(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     block = first_node_block(["Person"], {"name": "Ada"}, bytes(16))
@@ -99,7 +99,7 @@ async def test_without_types_all_events_are_subscribed(
     )
 
 
-async def test_only_what_is_asked_for_is_subscribed_and_sent(
+async def test_only_requested_event_types_are_subscribed_and_sent(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     joined = ClusterEvent(type=EventType.NODE_JOINED, node_id="node3", at="", id="e2")
@@ -110,7 +110,7 @@ async def test_only_what_is_asked_for_is_subscribed_and_sent(
     assert how["changes"] is False
 
 
-async def test_changes_can_be_narrowed(gateway: Gateway, database: FakeDatabase) -> None:
+async def test_changes_can_be_filtered(gateway: Gateway, database: FakeDatabase) -> None:
     await read_all(gateway, database, "types=Change&labels=Person,KNOWS&partitions=1,2")
     assert database.call == (
         {"Change"},
@@ -148,19 +148,17 @@ async def test_a_wrong_parameter_closes_with_4400(
     assert not database.calls
 
 
-async def test_changes_begin_behind_since(gateway: Gateway, database: FakeDatabase) -> None:
+async def test_changes_begin_after_since(gateway: Gateway, database: FakeDatabase) -> None:
     await read_all(gateway, database, f"since={TIMESTAMP_TEXT}")
     assert database.call[1]["since"] == TIMESTAMP
 
 
-async def test_since_may_be_a_time_of_day(gateway: Gateway, database: FakeDatabase) -> None:
+async def test_since_may_be_a_wall_clock_time(gateway: Gateway, database: FakeDatabase) -> None:
     await read_all(gateway, database, "since=2026-11-23T14:36:40.123Z")
     assert wall_of(database.call[1]["since"]) == 1_795_444_600_123
 
 
-async def test_changes_that_are_gone_close_with_4410(
-    gateway: Gateway, database: FakeDatabase
-) -> None:
+async def test_expired_changes_close_with_4410(gateway: Gateway, database: FakeDatabase) -> None:
     gone = HistoryCollected("changes are kept since 1795447000123.00007")
     *_, closing = await read_all(gateway, database, f"since={TIMESTAMP_TEXT}", gone)
     assert (closing["code"], closing["reason"]) == (4410, gone.detail)
@@ -174,7 +172,7 @@ async def test_since_in_the_future_closes_with_4400(
     assert (closing["code"], closing["reason"]) == (4400, "since is in the future")
 
 
-async def test_a_slow_reader_is_closed_with_its_last_resolved(
+async def test_a_slow_reader_is_closed_with_its_last_resolved_timestamp(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     *_, closing = await read_all(gateway, database, "", FAILED, SlowReader(TIMESTAMP))
@@ -205,14 +203,14 @@ async def test_a_slow_subscriber_that_has_already_disconnected_is_no_error(
     assert database.subscription.closed
 
 
-async def test_a_reader_slow_from_the_start_has_no_resolved(
+async def test_a_reader_slow_from_the_start_has_no_resolved_timestamp(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     *_, closing = await read_all(gateway, database, "", SlowReader(None))
     assert (closing["code"], closing["reason"]) == (1013, "")
 
 
-async def test_a_bug_closes_with_its_id(
+async def test_an_internal_error_closes_with_its_error_id(
     gateway: Gateway, database: FakeDatabase, caplog: pytest.LogCaptureFixture
 ) -> None:
     [closing] = await read_all(gateway, database, "", KeyError("secret"))
@@ -220,7 +218,7 @@ async def test_a_bug_closes_with_its_id(
     assert closing["reason"] in caplog.text
 
 
-async def test_a_node_that_cannot_subscribe_says_why(
+async def test_a_server_that_cannot_subscribe_says_why(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     database.failure = Unavailable("not a member yet")
@@ -240,7 +238,7 @@ async def test_a_client_that_leaves_ends_its_subscription(
     assert database.subscription.closed
 
 
-async def test_a_socket_elsewhere_is_refused(gateway: Gateway) -> None:
+async def test_a_websocket_on_another_path_is_refused(gateway: Gateway) -> None:
     socket = Socket(gateway, path="/v1/nowhere")
     assert (await socket.next())["type"] == "websocket.close"
     await socket.task

@@ -65,7 +65,7 @@ async def test_the_router_gives_the_same_answer_behind_a_path_prefix(
         ("/v1/transactions", {"operations": [{"op": "create_node"}]}),
     ],
 )
-async def test_a_write_never_takes_a_session_back(
+async def test_a_write_never_moves_the_session_token_backwards(
     client: httpx.AsyncClient, path: str, content: dict[str, Any]
 ) -> None:
     later = format_timestamp(TIMESTAMP + 1)
@@ -74,7 +74,7 @@ async def test_a_write_never_takes_a_session_back(
     assert answer.headers["kotoba-session"] == later
 
 
-async def test_a_write_takes_an_earlier_session_forward(client: httpx.AsyncClient) -> None:
+async def test_a_write_advances_an_earlier_session_token(client: httpx.AsyncClient) -> None:
     earlier = format_timestamp(TIMESTAMP - 1)
     answer = await client.post(
         "/v1/operations", json={"op": "create_node"}, headers={"Kotoba-Session": earlier}
@@ -97,7 +97,7 @@ async def test_a_body_may_come_in_pieces(gateway: Gateway) -> None:
     assert sent[0]["status"] == 201
 
 
-async def test_a_body_that_says_it_is_too_long_is_not_read(
+async def test_a_body_with_an_excessive_content_length_is_not_read(
     gateway: Gateway, database: FakeDatabase
 ) -> None:
     headers = [(b"content-type", b"application/json"), (b"content-length", b"5000")]
@@ -106,7 +106,7 @@ async def test_a_body_that_says_it_is_too_long_is_not_read(
 
 
 @pytest.mark.parametrize("path", ["/v1/operations", "/v1/keys", "/v1/follow/promote"])
-async def test_an_endless_body_is_cut_while_it_is_read(gateway: Gateway, path: str) -> None:
+async def test_an_endless_body_is_refused_at_the_size_limit(gateway: Gateway, path: str) -> None:
     pieces = [body(b"x" * 1_000, more=True)] * 5
     sent = await send_http(gateway, http_scope("POST", path), *pieces)
     assert sent[0]["status"] == 413
@@ -155,7 +155,7 @@ async def test_every_fast_route_is_documented_and_tested_through_the_router(
         assert (method, path) in {request[:2] for request in FAST_REQUESTS}
 
 
-async def test_no_answer_allows_another_origin(client: httpx.AsyncClient) -> None:
+async def test_no_response_allows_cross_origin_access(client: httpx.AsyncClient) -> None:
     answer = await client.get("/v1/status", headers={"origin": "http://evil.example"})
     assert not [name for name in answer.headers if name.startswith("access-control-allow")]
 

@@ -56,7 +56,7 @@ async def _until(condition: Callable[[], bool], seconds: float = 20.0) -> None:
 
 
 @pytest.mark.slow
-async def test_a_reader_goes_on_at_another_node_and_misses_nothing() -> None:
+async def test_a_reader_resumes_at_another_server_without_missing_changes() -> None:
     with LocalCluster(3, options={"history_retention_ms": 5_000}) as cluster:
         cluster.wait_ready()
         reader = Reader(cluster.urls)

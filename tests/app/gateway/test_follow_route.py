@@ -22,7 +22,7 @@ from kotoba_server.peers.standby_client import FOLLOWERS_PATH, QUESTION_TYPE
         ("POST", "/stop", 202),
     ],
 )
-async def test_each_step_answers_with_the_state(
+async def test_each_step_returns_the_standby_state(
     client: httpx.AsyncClient, method: str, path: str, status: int
 ) -> None:
     answer = await client.request(method, f"/v1/follow{path}")
@@ -35,7 +35,7 @@ async def test_a_source_must_be_named(client: httpx.AsyncClient) -> None:
     assert (await client.post("/v1/follow", json={})).status_code == 422
 
 
-async def test_a_follower_asks_in_few_bytes_and_does_not_fill_the_audit_log(
+async def test_standby_polls_are_size_limited_and_do_not_flood_the_audit_log(
     client: httpx.AsyncClient, caplog: pytest.LogCaptureFixture
 ) -> None:
     headers = {"content-type": QUESTION_TYPE}

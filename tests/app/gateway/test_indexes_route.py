@@ -90,7 +90,7 @@ async def test_a_path_that_is_not_two_names_is_not_found(
         ({**BY_NAME, "properties": ["a", "b"]}, "property"),
     ],
 )
-async def test_a_bad_declaration_says_where(
+async def test_an_invalid_declaration_reports_the_error_location(
     client: httpx.AsyncClient, database: FakeDatabase, body: dict[str, Any], where: str
 ) -> None:
     answer = await client.post("/v1/indexes", json=body)

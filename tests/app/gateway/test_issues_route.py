@@ -10,12 +10,12 @@ from tests.app.fake_database import FakeDatabase
 from tests.cluster_core.server.test_diagnostics import CASES
 
 
-async def test_nothing_is_wrong(client: httpx.AsyncClient) -> None:
+async def test_a_healthy_cluster_has_no_issues(client: httpx.AsyncClient) -> None:
     answer = await client.get("/v1/issues")
     assert (answer.status_code, answer.json()) == (200, {"issues": []})
 
 
-async def test_each_issue_is_as_the_schema_has_it(
+async def test_each_issue_matches_the_schema(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.wrong = [issue for facts, _ in CASES for issue in issues_in(facts)]

@@ -12,7 +12,7 @@ from kotoba_server.gateway.schemas.members import ListedMember, MembersAnswer, R
 from tests.app.fake_database import FakeDatabase
 
 
-async def test_members_are_listed_and_those_that_were_removed_on_demand(
+async def test_removed_members_are_listed_only_on_request(
     client: httpx.AsyncClient,
 ) -> None:
     answer = await client.get("/v1/members")
@@ -27,7 +27,7 @@ async def test_members_are_listed_and_those_that_were_removed_on_demand(
     assert ListedMember.model_validate(everybody[2]).heard is None
 
 
-async def test_a_member_is_let_go_and_taken_back(
+async def test_a_member_removal_can_be_started_and_cancelled(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     answer = await client.delete("/v1/members/node2")
@@ -43,14 +43,14 @@ async def test_a_member_is_let_go_and_taken_back(
     ]
 
 
-async def test_a_member_that_has_the_name_of_another_is_named_by_its_id(
+async def test_a_member_with_a_duplicate_name_is_addressed_by_its_id(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     assert (await client.delete("/v1/members/node2%237")).status_code == 404
     assert database.call[0] == ("remove_member", "node2#7")
 
 
-async def test_what_is_left_out_of_a_change_stays(
+async def test_fields_omitted_from_a_change_are_kept(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     answer = await client.patch("/v1/members/node1", json={"zone": "eu/1"})
@@ -77,7 +77,7 @@ async def test_what_is_left_out_of_a_change_stays(
         ("POST", "/v1/rebalance", {"leader_zones": "eu"}, "leader_zones"),
     ],
 )
-async def test_what_is_asked_wrongly_says_where(
+async def test_an_invalid_request_reports_the_error_location(
     client: httpx.AsyncClient,
     database: FakeDatabase,
     method: str,
@@ -99,7 +99,7 @@ async def test_what_is_asked_wrongly_says_where(
         (NoLeader("no leader is known"), 503),
     ],
 )
-async def test_a_refusal_is_a_sentence(
+async def test_a_refusal_has_a_readable_message(
     client: httpx.AsyncClient, database: FakeDatabase, failure: Exception, status: int
 ) -> None:
     database.failure = failure
@@ -111,7 +111,7 @@ async def test_a_refusal_is_a_sentence(
         assert (answer.status_code, answer.json()["detail"]) == (status, str(failure))
 
 
-async def test_what_moves_is_told_and_can_be_paused(
+async def test_rebalancing_is_reported_and_can_be_paused(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     document = (await client.get("/v1/rebalance")).json()

@@ -42,7 +42,7 @@ def is_valid(document: dict[str, Any], name: str, value: dict[str, Any]) -> bool
 
 
 @pytest.mark.slow
-def test_the_exported_file_is_fresh() -> None:
+def test_the_exported_file_is_up_to_date() -> None:
     assert PATH.read_bytes() == openapi_text(), "run: make clients"
 
 
@@ -61,7 +61,7 @@ def test_every_operation_has_an_id_a_summary_and_a_tag(document: dict[str, Any])
         assert operation["operationId"].isidentifier()
 
 
-def test_every_reference_leads_somewhere(document: dict[str, Any]) -> None:
+def test_every_reference_resolves(document: dict[str, Any]) -> None:
     schemas = document["components"]["schemas"]
 
     def check(value: Any) -> None:
@@ -78,7 +78,7 @@ def test_every_reference_leads_somewhere(document: dict[str, Any]) -> None:
     check(document)
 
 
-def test_operations_are_a_union_told_apart_by_op(document: dict[str, Any]) -> None:
+def test_operations_are_a_union_discriminated_by_op(document: dict[str, Any]) -> None:
     body = document["paths"]["/v1/operations"]["post"]["requestBody"]
     assert body["content"]["application/json"]["schema"] == reference("Operation")
     schema = document["components"]["schemas"]["Operation"]
@@ -89,7 +89,7 @@ def test_operations_are_a_union_told_apart_by_op(document: dict[str, Any]) -> No
     )
 
 
-def test_a_row_has_not_all_that_a_kind_named_before_its_own_requires(
+def test_no_row_schema_matches_an_earlier_union_variant(
     document: dict[str, Any],
 ) -> None:
     """Clients take the first kind that fits, and ignore what they do not know."""
@@ -99,7 +99,7 @@ def test_a_row_has_not_all_that_a_kind_named_before_its_own_requires(
         assert not set(before["required"]) <= kind["properties"].keys(), before["title"]
 
 
-def test_every_choice_between_schemas_has_a_name(document: dict[str, Any]) -> None:
+def test_every_schema_union_is_named(document: dict[str, Any]) -> None:
     """Else a generator makes up one for each place where the choice stands."""
     schemas = document["components"]["schemas"]
 
@@ -120,14 +120,14 @@ def test_every_choice_between_schemas_has_a_name(document: dict[str, Any]) -> No
     check(document["paths"], "paths")
 
 
-def test_names_are_free_in_other_languages(document: dict[str, Any]) -> None:
+def test_schema_names_do_not_collide_in_generated_clients(document: dict[str, Any]) -> None:
     """A class And is a keyword in PHP, and NewKey is what makes a Key in Go."""
     names = document["components"]["schemas"].keys()
     assert not {name.lower() for name in names} & {"and", "or", "not", "list", "object", "string"}
     assert not {f"New{name}" for name in names} & names
 
 
-def test_unbounded_numbers_are_said_to_be_wide(document: dict[str, Any]) -> None:
+def test_unbounded_numbers_declare_a_wide_format(document: dict[str, Any]) -> None:
     """Else generated clients of Go and Java read 32 bits."""
     free = document["components"]["schemas"]["Storage"]["properties"]["disk_free_bytes"]
     assert free["format"] == "int64"
@@ -192,7 +192,7 @@ def test_parameters_have_their_bounds_and_are_never_null(
         ("QueryRequest", {"query": {"kind": "count"}, "as_of": "2026-11-23T14:36:40"}, False),
     ],
 )
-def test_schemas_allow_what_the_server_does(
+def test_schemas_accept_what_the_server_accepts(
     document: dict[str, Any], name: str, value: dict[str, Any], allowed: bool
 ) -> None:
     assert is_valid(document, name, value) is allowed
@@ -206,7 +206,7 @@ def test_schemas_allow_what_the_server_does(
         Resolved(timestamp=1 << 40),
     ],
 )
-def test_events_are_as_their_schemas_say(document: dict[str, Any], event: Event) -> None:
+def test_events_match_their_schemas(document: dict[str, Any], event: Event) -> None:
     message = orjson.loads(orjson.dumps(event_json(event)))
     assert is_valid(document, "EventMessage", message)
     assert not is_valid(document, "EventMessage", {**message, "type": "Other"})
@@ -221,7 +221,7 @@ def test_events_are_as_their_schemas_say(document: dict[str, Any], event: Event)
         (TooLarge("", limit=5), "limit"),
     ],
 )
-def test_problems_are_as_their_schema_says(
+def test_problems_match_their_schema(
     document: dict[str, Any], error: KotobaError, field: str
 ) -> None:
     problem = problem_document(error)
@@ -230,7 +230,7 @@ def test_problems_are_as_their_schema_says(
     assert not is_valid(document, "Problem", {**problem, field: None})
 
 
-def test_every_error_answer_is_a_problem(document: dict[str, Any]) -> None:
+def test_every_error_response_is_a_problem_document(document: dict[str, Any]) -> None:
     problem = {"schema": reference("Problem")}
     for path, methods in document["paths"].items():
         for operation in methods.values():
@@ -239,7 +239,7 @@ def test_every_error_answer_is_a_problem(document: dict[str, Any]) -> None:
                     assert response["content"] == {"application/problem+json": problem}
 
 
-def test_the_codes_of_the_contract_have_their_statuses() -> None:
+def test_error_codes_have_their_documented_statuses() -> None:
     statuses = {code: error.status for code, error in ERRORS_BY_CODE.items()}
     assert statuses == {
         "invalid_request": 422,
@@ -273,7 +273,7 @@ def test_the_codes_of_the_contract_have_their_statuses() -> None:
 
 
 @pytest.mark.parametrize("path", ["/docs", "/redoc"])
-async def test_the_pages_load_nothing_from_elsewhere(client: httpx.AsyncClient, path: str) -> None:
+async def test_the_pages_load_no_external_resources(client: httpx.AsyncClient, path: str) -> None:
     page = await client.get(path)
     assert page.status_code == 200
     assert "default-src 'self'" in page.headers["content-security-policy"]
@@ -295,7 +295,7 @@ async def test_the_document_is_served(client: httpx.AsyncClient, document: dict[
 
 
 @pytest.mark.slow
-async def test_the_document_is_made_beside_the_loop(
+async def test_the_document_is_generated_off_the_event_loop(
     client: httpx.AsyncClient, gateway: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Anybody may ask for it, and it takes half a second, for which heartbeats would wait."""

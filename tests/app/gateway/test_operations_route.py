@@ -64,7 +64,7 @@ ACCEPTED: list[tuple[dict[str, Any], Operation]] = [
 
 
 @pytest.mark.parametrize(("body", "operation"), ACCEPTED)
-async def test_an_operation_reaches_the_database_as_it_was_meant(
+async def test_an_operation_reaches_the_database_unchanged(
     client: httpx.AsyncClient, database: FakeDatabase, body: dict[str, Any], operation: Operation
 ) -> None:
     answer = await client.post(OPERATIONS, json=body)
@@ -72,7 +72,7 @@ async def test_an_operation_reaches_the_database_as_it_was_meant(
     assert database.call[0] == operation
 
 
-async def test_every_type_of_value_is_taken(
+async def test_every_value_type_is_accepted(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     properties = {
@@ -105,7 +105,7 @@ async def test_every_type_of_value_is_taken(
     assert type(database.call[0].properties["float"]) is float
 
 
-async def test_the_answer_is_the_contract_s(client: httpx.AsyncClient) -> None:
+async def test_the_response_matches_the_api_contract(client: httpx.AsyncClient) -> None:
     answer = await client.post(OPERATIONS, json=CREATE)
     version = cid_text(digest_of("version"))
     assert answer.status_code == 201
@@ -121,7 +121,7 @@ async def test_the_answer_is_the_contract_s(client: httpx.AsyncClient) -> None:
     assert answer.headers["cache-control"] == "no-store"
 
 
-async def test_without_options_it_is_strong_and_is_not_forwarded(
+async def test_the_default_is_strong_consistency_without_forwarding(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     await client.post(OPERATIONS, json=CREATE)
@@ -154,7 +154,7 @@ async def test_options_reach_the_database(
     }
 
 
-async def test_a_browser_cannot_follow_to_another_node_and_need_not(
+async def test_browser_requests_are_forwarded_by_default(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     """As /docs sends it."""
@@ -164,7 +164,7 @@ async def test_a_browser_cannot_follow_to_another_node_and_need_not(
     assert [how["forward"] for _, how in database.calls] == [True, False]
 
 
-async def test_a_node_may_forward_by_default(database: FakeDatabase) -> None:
+async def test_a_server_may_forward_by_default(database: FakeDatabase) -> None:
     transport = httpx.ASGITransport(create_app(database, forward_default=True))
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         await client.post(OPERATIONS, json=CREATE)
@@ -187,7 +187,9 @@ async def test_a_media_type_may_name_its_charset(client: httpx.AsyncClient) -> N
     assert answer.status_code == 201
 
 
-async def test_a_colon_in_a_text_is_no_repeated_key(client: httpx.AsyncClient) -> None:
+async def test_a_colon_in_a_string_is_not_taken_for_a_duplicate_key(
+    client: httpx.AsyncClient,
+) -> None:
     body = {"op": "create_node", "properties": {"url": "http://a:b"}}
     assert (await client.post(OPERATIONS, json=body)).status_code == 201
 
@@ -218,7 +220,7 @@ async def test_a_second_redirect_keeps_the_nonce_of_the_first(
     assert answer.headers["location"] == f"http://127.0.0.1:8081/v1/operations?nonce={nonce}"
 
 
-async def test_a_change_is_redirected_as_it_is(
+async def test_an_update_is_redirected_unchanged(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failure = NotLeader("node2 leads", leader=LEADER)
@@ -226,7 +228,7 @@ async def test_a_change_is_redirected_as_it_is(
     assert answer.headers["location"] == "http://127.0.0.1:8081/v1/operations"
 
 
-async def test_a_redirect_to_nobody_is_no_redirect(
+async def test_no_redirect_is_sent_without_a_target(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failure = NotLeader("somebody leads", leader=None)
@@ -248,7 +250,7 @@ async def test_a_redirect_to_nobody_is_no_redirect(
         (StorageFull("no room"), 507, "storage_full"),
     ],
 )
-async def test_what_the_database_refuses_becomes_its_problem(
+async def test_a_database_error_becomes_a_problem_document(
     client: httpx.AsyncClient,
     database: FakeDatabase,
     failure: Exception,
@@ -262,7 +264,7 @@ async def test_what_the_database_refuses_becomes_its_problem(
     assert ("retry-after" in answer.headers) == (status == 503)
 
 
-async def test_an_error_s_own_fields_are_in_the_problem(
+async def test_the_problem_document_includes_the_fields_of_the_error(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failure = PreconditionFailed("changed", version=b"\x01", seen={1})
@@ -273,7 +275,7 @@ async def test_an_error_s_own_fields_are_in_the_problem(
 @pytest.mark.parametrize(
     "bug", [KeyError("secret"), RecursionError(), StorageFailed("disk"), InternalError("deep")]
 )
-async def test_a_bug_is_logged_under_an_id_and_told_without_detail(
+async def test_an_internal_error_is_logged_with_an_id_and_returned_without_detail(
     client: httpx.AsyncClient,
     database: FakeDatabase,
     caplog: pytest.LogCaptureFixture,
@@ -291,7 +293,7 @@ async def test_a_bug_is_logged_under_an_id_and_told_without_detail(
     assert record.exc_info[1] is bug
 
 
-async def test_a_bug_of_another_node_keeps_the_id_of_its_log(
+async def test_an_internal_error_of_another_server_keeps_its_error_id(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failure = InternalError("elsewhere", id="beef")
@@ -302,7 +304,7 @@ LONG: list[Any] = [{}] + [1] * 1_000
 """More items than an entity may have in these tests; the first of them is no value."""
 
 
-async def test_lists_longer_than_an_entity_are_refused_without_a_look_at_them(
+async def test_lists_longer_than_an_entity_allows_are_refused_before_validation(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     bodies = [

@@ -35,7 +35,7 @@ ROUTES = [
         {"origin": "null"},
     ],
 )
-async def test_every_route_refuses_a_foreign_page(
+async def test_every_route_refuses_a_cross_origin_request(
     client: httpx.AsyncClient,
     database: FakeDatabase,
     method: str,
@@ -48,7 +48,7 @@ async def test_every_route_refuses_a_foreign_page(
 
 
 @pytest.mark.parametrize("extensions", [{}, {"websocket.http.response": {}}])
-async def test_a_websocket_of_a_foreign_page_is_refused_before_it_is_accepted(
+async def test_a_cross_origin_websocket_is_refused_before_it_is_accepted(
     gateway: Gateway, database: FakeDatabase, extensions: dict[str, Any]
 ) -> None:
     headers = [(b"host", b"localhost:8080"), (b"origin", EVIL.encode())]
@@ -80,7 +80,7 @@ async def test_a_websocket_of_a_foreign_page_is_refused_before_it_is_accepted(
         ("", False),
     ],
 )
-def test_a_node_knows_its_names(host: str, is_ours: bool) -> None:
+def test_a_server_recognizes_its_own_host_names(host: str, is_ours: bool) -> None:
     """``192.0.2.7`` is where the request came to."""
     browsers = OriginChecks(("Node1",))
     for headers in ([(b"host", host.encode())], [(b"origin", b"http://" + host.encode())]):
@@ -89,7 +89,7 @@ def test_a_node_knows_its_names(host: str, is_ours: bool) -> None:
             assert browsers.is_foreign(scope) is not is_ours
 
 
-def test_what_is_remembered_has_a_bound() -> None:
+def test_the_origin_cache_is_bounded() -> None:
     browsers = OriginChecks(())
     assert not browsers.is_foreign({"headers": [(b"host", b"a" * 60_000 + b".localhost")]})
     assert not browsers._known
@@ -99,7 +99,7 @@ def test_what_is_remembered_has_a_bound() -> None:
 
 
 @pytest.mark.parametrize("path", ["/docs", "/redoc"])
-async def test_a_page_runs_its_own_scripts_only(client: httpx.AsyncClient, path: str) -> None:
+async def test_a_page_may_run_only_its_own_scripts(client: httpx.AsyncClient, path: str) -> None:
     page = await client.get(path)
     policy = dict(
         part.split(" ", 1) for part in page.headers["content-security-policy"].split("; ")
@@ -116,7 +116,7 @@ async def test_a_page_runs_its_own_scripts_only(client: httpx.AsyncClient, path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", [path for method, path in ROUTES if method == "GET"])
-async def test_nothing_is_done_by_get(
+async def test_get_requests_have_no_side_effects(
     client: httpx.AsyncClient, database: FakeDatabase, monkeypatch: pytest.MonkeyPatch, path: str
 ) -> None:
     """Browsers send GET across origins without asking, and without an Origin."""

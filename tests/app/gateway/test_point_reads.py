@@ -119,7 +119,7 @@ def comparable(answer: bytes) -> bytes:
         ({}, "", ("Kotoba-Session: 9000000000000.00001", "Accept: text/html")),
     ],
 )
-async def test_the_answer_is_the_same_to_the_byte(
+async def test_the_fast_path_response_is_byte_identical(
     node: Node, properties: dict[str, Any], query: str, headers: tuple[str, ...]
 ) -> None:
     path, line = await node.create(**properties) + query, await node.connect()
@@ -146,7 +146,7 @@ async def test_the_answer_is_the_same_to_the_byte(
         ("", (), "evil.example", 403),
     ],
 )
-async def test_what_is_not_plain_goes_the_usual_way(
+async def test_other_requests_fall_back_to_the_general_path(
     node: Node, after: str, headers: tuple[str, ...], host: str, status: int
 ) -> None:
     path, line = await node.create() + after, await node.known()
@@ -154,7 +154,7 @@ async def test_what_is_not_plain_goes_the_usual_way(
     assert len(node.tasks) == 1
 
 
-async def test_what_has_changed_is_never_shown_as_it_was(node: Node) -> None:
+async def test_a_changed_entity_is_never_served_stale(node: Node) -> None:
     execute, line = node.cluster.execute_operation, await node.known()
     ada = (await execute(CreateNode((), {"n": 1}))).digest
     edge = (await execute(CreateEdge("E", ada, ada))).digest
@@ -168,7 +168,7 @@ async def test_what_has_changed_is_never_shown_as_it_was(node: Node) -> None:
     assert status_of(await line.get(path)) == 404
 
 
-async def test_a_key_is_asked_for_and_each_request_counts_once(node: Node) -> None:
+async def test_a_key_is_required_and_each_request_counts_once(node: Node) -> None:
     path, line = await node.create(), await node.known()
     await node.cluster.create_key("root", "admin", digest_of("root"))
     key = await node.cluster.create_key("reader", "reader", digest_of("secret"))
@@ -193,7 +193,9 @@ def held(monkeypatch: pytest.MonkeyPatch) -> asyncio.Queue[Any]:
     return rounds
 
 
-async def test_its_timeout_is_not_restarted(node: Node, held: asyncio.Queue[Any]) -> None:
+async def test_the_timeout_of_a_point_read_is_not_restarted(
+    node: Node, held: asyncio.Queue[Any]
+) -> None:
     path, line = await node.create(), await node.known()
     given, execute = [], node.cluster.execute_query
 
@@ -207,7 +209,7 @@ async def test_its_timeout_is_not_restarted(node: Node, held: asyncio.Queue[Any]
     assert node.gateway.metrics._durations["/v1/nodes/{cid}"].sum_s >= 0.04
 
 
-async def test_a_bug_is_answered_and_keeps_no_place(
+async def test_an_internal_error_is_answered_and_releases_its_slot(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, line = await node.create(), await node.known()
@@ -219,7 +221,7 @@ async def test_a_bug_is_answered_and_keeps_no_place(
     assert status_of(await line.get(path, "Authorization: Bearer root")) == 200
 
 
-async def test_a_refusal_for_want_of_a_place_costs_nothing(
+async def test_a_read_refused_for_concurrency_does_not_consume_rate_limit(
     node: Node, held: asyncio.Queue[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, line, other = await node.create(), await node.known(), await node.known()
@@ -247,7 +249,7 @@ async def test_pipelined_requests_are_answered_in_order(
 
 
 @pytest.mark.parametrize("asks_ahead", [False, True])
-async def test_a_node_that_stops_waits_for_it(
+async def test_a_stopping_server_waits_for_a_point_read(
     node: Node, held: asyncio.Queue[Any], monkeypatch: pytest.MonkeyPatch, asks_ahead: bool
 ) -> None:
     path, line = await node.create(name="Ada"), await node.known()

@@ -19,7 +19,7 @@ def client_of(gateway):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kept", ["/graph", ""], ids=["prefix kept", "prefix stripped"])
-async def test_links_have_the_root_path_and_lead_somewhere(database, kept):
+async def test_links_include_the_root_path_and_resolve(database, kept):
     async with client_of(create_app(database, root_path="/graph")) as client:
         links = list((await client.get(f"{kept}/")).json()["links"].values())
         for page in ("docs", "redoc"):
@@ -60,7 +60,9 @@ def test_the_client_is_the_nearest_hop_that_is_not_trusted(sender, forwarded, cl
 
 
 @pytest.mark.parametrize(("trusted", "logged"), [((), "127.0.0.1"), (["127.0.0.1"], "192.0.2.7")])
-async def test_the_audit_log_believes_only_a_trusted_proxy(database, caplog, trusted, logged):
+async def test_the_audit_log_accepts_forwarded_addresses_only_from_a_trusted_proxy(
+    database, caplog, trusted, logged
+):
     caplog.set_level("INFO")
     async with client_of(create_app(database, wants_keys=True, trusted_proxies=trusted)) as client:
         await client.get("/v1/status", headers={"x-forwarded-for": "192.0.2.7"})
@@ -69,7 +71,7 @@ async def test_the_audit_log_believes_only_a_trusted_proxy(database, caplog, tru
 
 
 @pytest.mark.slow
-def test_the_settings_refuse_what_would_be_ambiguous_or_is_malformed():
+def test_ambiguous_or_malformed_proxy_settings_are_refused():
     assert NodeSettings(root_path="/a/b/").root_path == "/a/b"
     routes = [f"/{path.split('/')[1]}" for path in create_api().openapi()["paths"] if path != "/"]
     for path in ("graph", "/a b", "//host", "/a/..", "/docs/a", *set(routes)):

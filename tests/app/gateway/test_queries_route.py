@@ -146,7 +146,7 @@ ACCEPTED: list[tuple[dict[str, Any], Query]] = [
 
 
 @pytest.mark.parametrize(("body", "query"), ACCEPTED, ids=[body["kind"] for body, _ in ACCEPTED])
-async def test_a_query_reaches_the_database_as_it_was_meant(
+async def test_a_query_reaches_the_database_unchanged(
     client: httpx.AsyncClient, database: FakeDatabase, body: dict[str, Any], query: Query
 ) -> None:
     answer = await client.post(QUERY, json={"query": body})
@@ -154,7 +154,7 @@ async def test_a_query_reaches_the_database_as_it_was_meant(
     assert database.call[0] == query
 
 
-async def test_without_options_it_is_strong(
+async def test_the_default_consistency_is_strong(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     await client.post(QUERY, json={"query": {"kind": "find_nodes"}})
@@ -198,7 +198,7 @@ async def test_the_session_may_come_in_the_header(
     assert database.call[1]["session"] == TIMESTAMP
 
 
-async def test_of_two_sessions_the_later_one_counts(
+async def test_the_later_of_two_session_tokens_is_used(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     earlier = format_timestamp(TIMESTAMP - 1)
@@ -208,7 +208,7 @@ async def test_of_two_sessions_the_later_one_counts(
     assert [how["session"] for _, how in database.calls] == [TIMESTAMP, TIMESTAMP]
 
 
-async def test_the_answer_is_the_contract_s(
+async def test_the_response_matches_the_api_contract(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     link = Link(b"\x01\x71\x12\x20" + ALICE)
@@ -270,7 +270,7 @@ ROWS: list[tuple[Row, dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("row", "document"), ROWS)
-async def test_rows_of_other_kinds(
+async def test_other_row_kinds_are_encoded(
     client: httpx.AsyncClient, database: FakeDatabase, row: Row, document: dict[str, Any]
 ) -> None:
     database.rows = [row]
@@ -278,7 +278,9 @@ async def test_rows_of_other_kinds(
     assert answer.json()["rows"] == [document]
 
 
-async def test_rows_of_walks(client: httpx.AsyncClient, database: FakeDatabase) -> None:
+async def test_traversal_rows_are_encoded(
+    client: httpx.AsyncClient, database: FakeDatabase
+) -> None:
     alice, bob = vertex("alice"), vertex("bob")
     database.rows = [
         TraversedVertex(node=alice, depth=0, via=None),
@@ -303,7 +305,7 @@ async def test_a_graph_is_one_row(client: httpx.AsyncClient, database: FakeDatab
     assert [edge["source_cid"] for edge in row["edges"]] == [A]
 
 
-async def test_a_large_graph_leaves_others_their_turn() -> None:
+async def test_a_large_graph_yields_the_event_loop() -> None:
     database = FakeDatabase()
     database.rows = [GraphRow(nodes=[vertex("alice")] * 2_500, edges=[KNOWS] * 2_500)]
     result = await database.execute_query(FindNodes())
@@ -313,7 +315,7 @@ async def test_a_large_graph_leaves_others_their_turn() -> None:
 
 
 @pytest.mark.parametrize("rows", [[vertex("alice")] * 5_000, [vertex("a", a="x" * 300_000)] * 20])
-async def test_rows_that_are_many_or_large_leave_others_their_turn(rows: list[Vertex]) -> None:
+async def test_many_or_large_rows_yield_the_event_loop(rows: list[Vertex]) -> None:
     database = FakeDatabase()
     database.rows = list(rows)
     result = await database.execute_query(FindNodes())
@@ -326,7 +328,7 @@ async def test_rows_that_are_many_or_large_leave_others_their_turn(rows: list[Ve
     assert document["timestamp"] == TIMESTAMP_TEXT
 
 
-async def test_many_answers_are_written_one_piece_after_another(
+async def test_concurrent_responses_are_encoded_one_chunk_at_a_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     turn, written = 0, list[int]()
@@ -378,7 +380,7 @@ async def test_large_queries_are_parsed_one_after_another(monkeypatch: pytest.Mo
     assert all(later - earlier > 5 for earlier, later in pairwise(parsed))
 
 
-async def test_thousands_of_cids_leave_others_their_turn() -> None:
+async def test_thousands_of_cids_yield_the_event_loop() -> None:
     cids = [cid_text(digest_of(str(number))) for number in range(10_000)]
     for query in ({"kind": "get", "cids": cids}, {"kind": "traverse", "start": cids}):
         request = QUERY_REQUEST.validate_json(json.dumps({"query": query}))

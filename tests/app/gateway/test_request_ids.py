@@ -11,7 +11,7 @@ from tests.app.fake_database import FakeDatabase, digest_of
 ALICE = cid_text(digest_of("alice"))
 
 
-async def test_the_id_of_a_request_comes_back(client: httpx.AsyncClient) -> None:
+async def test_the_request_id_is_echoed(client: httpx.AsyncClient) -> None:
     for path in ("/v1/status", f"/v1/nodes/{ALICE}", "/nowhere", "/v1/nodes/x"):
         answer = await client.get(path, headers={"X-Request-Id": "from-the-shop/17"})
         assert answer.headers.get_list("x-request-id") == ["from-the-shop/17"]
@@ -26,7 +26,7 @@ async def test_a_request_that_fails_without_an_id_gets_one(
     assert len(ids) == 2
 
 
-async def test_a_line_of_the_log_names_the_request(
+async def test_a_log_line_includes_the_request_id(
     client: httpx.AsyncClient, database: FakeDatabase, caplog: pytest.LogCaptureFixture
 ) -> None:
     database.failure = KeyError("a bug")

@@ -41,7 +41,7 @@ async def test_an_answer_has_exactly_the_documented_fields(
     assert model.model_validate(document).model_dump(mode="json") == document
 
 
-async def test_a_sick_cluster_is_no_reason_for_503(
+async def test_an_unhealthy_cluster_does_not_cause_503(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.health.is_healthy = False
@@ -56,7 +56,7 @@ async def test_a_sick_cluster_is_no_reason_for_503(
     }
 
 
-async def test_a_node_that_cannot_serve_says_so(
+async def test_a_server_that_cannot_serve_says_so(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.health.can_serve = False
@@ -70,7 +70,7 @@ async def test_a_node_that_cannot_serve_says_so(
     assert (await client.get("/livez")).status_code == 200
 
 
-async def test_a_failing_status_is_a_problem(
+async def test_a_failing_status_call_returns_a_problem_document(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failure = Unavailable("not a member yet")
@@ -79,7 +79,7 @@ async def test_a_failing_status_is_a_problem(
     assert answer.headers["retry-after"] == "1"
 
 
-async def test_a_bug_behind_the_framework_is_logged_once(
+async def test_an_internal_error_in_a_framework_route_is_logged_once(
     client: httpx.AsyncClient, database: FakeDatabase, caplog: pytest.LogCaptureFixture
 ) -> None:
     database.failure = KeyError("secret")
@@ -90,7 +90,7 @@ async def test_a_bug_behind_the_framework_is_logged_once(
     assert answer.json()["id"] in record.getMessage()
 
 
-async def test_the_partition_of_a_key_names_its_nodes(
+async def test_the_partition_of_a_key_lists_its_servers(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     answer = await client.get(f"/v1/partitions/of?key={KEY}")
@@ -99,7 +99,7 @@ async def test_the_partition_of_a_key_names_its_nodes(
     assert (document["key"], document["partition"], document["nodes"]) == (KEY, 5, ["node1"])
 
 
-async def test_the_metrics_count_requests_and_the_cluster_s_work(
+async def test_metrics_count_requests_and_cluster_work(
     client: httpx.AsyncClient,
 ) -> None:
     await client.post("/v1/operations", json={"op": "create_node"})
@@ -132,7 +132,7 @@ async def test_the_metrics_count_requests_and_the_cluster_s_work(
         assert line in lines
 
 
-async def test_prometheus_is_told_of_all_members_but_those_that_are_lost(
+async def test_prometheus_discovery_lists_all_members_except_lost_ones(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.listed["node2"].state = "lost"
@@ -160,7 +160,7 @@ async def test_each_answered_request_is_counted_once(
     ]
 
 
-async def test_a_node_without_status_still_has_metrics(
+async def test_a_server_without_status_still_has_metrics(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
     database.failure = Unavailable("not a member yet")
@@ -170,7 +170,9 @@ async def test_a_node_without_status_still_has_metrics(
     assert "kotoba_ready 0.0" in answer.text
 
 
-async def test_a_leader_is_chosen(client: httpx.AsyncClient, database: FakeDatabase) -> None:
+async def test_a_partition_leader_can_be_chosen(
+    client: httpx.AsyncClient, database: FakeDatabase
+) -> None:
     answer = await client.post("/v1/partitions/7/leader", json={"node_id": "node2"})
     assert answer.status_code == 200
     assert (answer.json()["partition"], answer.json()["leader"]) == (7, "node2")
@@ -188,7 +190,7 @@ async def test_a_leader_is_chosen(client: httpx.AsyncClient, database: FakeDatab
         ("/v1/partitions/64/leader", {"node_id": "node2"}, 404, ""),
     ],
 )
-async def test_a_leader_that_cannot_be_chosen(
+async def test_an_invalid_leader_choice_is_refused(
     client: httpx.AsyncClient, path: str, body: dict[str, Any], status: int, where: str
 ) -> None:
     answer = await client.post(path, json=body)

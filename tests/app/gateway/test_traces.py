@@ -31,7 +31,7 @@ async def traced(spans: InMemorySpanExporter, database: FakeDatabase) -> httpx.A
         ("POST", "/v1/query", "/v1/query", 415),
     ],
 )
-async def test_hot_and_other_routes_have_one_span_in_the_trace_of_the_client(
+async def test_fast_and_regular_routes_add_one_span_to_the_client_trace(
     traced: httpx.AsyncClient,
     spans: InMemorySpanExporter,
     method: str,
@@ -50,7 +50,7 @@ async def test_hot_and_other_routes_have_one_span_in_the_trace_of_the_client(
     assert span.status.is_unset
 
 
-async def test_a_failure_of_ours_is_one_of_the_span(
+async def test_a_server_error_marks_the_span_as_failed(
     traced: httpx.AsyncClient, spans: InMemorySpanExporter, database: FakeDatabase
 ) -> None:
     database.failure = KeyError("a bug")

@@ -75,7 +75,7 @@ async def test_an_update_that_only_guards_a_version_is_an_operation(
         (Conflict("lost"), 409, "conflict"),
     ],
 )
-async def test_the_problem_of_the_first_operation_that_failed_has_its_index(
+async def test_the_error_has_the_index_of_the_first_failed_operation(
     client: httpx.AsyncClient, database: FakeDatabase, error: Any, status: int, code: str
 ) -> None:
     database.failing[1] = error
@@ -96,7 +96,7 @@ async def test_the_problem_of_the_first_operation_that_failed_has_its_index(
         ("text", "operations.1"),
     ],
 )
-async def test_a_malformed_operation_refuses_all_and_says_which(
+async def test_a_malformed_operation_rejects_the_transaction_and_is_identified(
     client: httpx.AsyncClient, database: FakeDatabase, bad: Any, where: str
 ) -> None:
     answer = await send(client, NODE, bad)
@@ -127,7 +127,7 @@ async def test_too_many_operations_are_too_large(
         ({"headers": {"content-type": "application/x-ndjson"}}, 415),
     ],
 )
-async def test_what_a_transaction_does_not_have_is_refused(
+async def test_unsupported_transaction_options_are_refused(
     client: httpx.AsyncClient, database: FakeDatabase, options: dict[str, Any], status: int
 ) -> None:
     answer = await send(client, NODE, **options)

@@ -10,7 +10,7 @@ from kotoba_server.gateway.problems import ClientGone
 from kotoba_server.gateway.requests import UNWATCHED_S, while_connected
 
 
-async def test_a_read_is_given_up_when_its_client_goes() -> None:
+async def test_a_read_is_cancelled_when_its_client_disconnects() -> None:
     gone, work = asyncio.Event(), asyncio.Event().wait()
     gone.set()
     with pytest.raises(ClientGone):
@@ -18,13 +18,13 @@ async def test_a_read_is_given_up_when_its_client_goes() -> None:
 
 
 @pytest.mark.parametrize("seconds", [0, 3 * UNWATCHED_S])
-async def test_nobody_watches_on_after_the_answer(seconds: float) -> None:
+async def test_the_disconnect_watcher_stops_after_the_response(seconds: float) -> None:
     before = asyncio.all_tasks()
     assert await while_connected(asyncio.Event().wait, asyncio.sleep(seconds, 7)) == 7
     await asyncio.sleep(2 * UNWATCHED_S)
     assert asyncio.all_tasks() == before
 
 
-async def test_a_time_out_of_the_read_is_not_taken_for_a_client_that_went() -> None:
+async def test_a_read_timeout_is_not_mistaken_for_a_disconnect() -> None:
     with pytest.raises(TimeoutError):
         await while_connected(asyncio.Event().wait, asyncio.wait_for(asyncio.Event().wait(), 0))

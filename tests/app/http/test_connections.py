@@ -151,7 +151,7 @@ async def either(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
     await one.close()
 
 
-async def test_headers_have_a_bound_together(server: Server) -> None:
+async def test_total_header_size_is_bounded(server: Server) -> None:
     for name in (b"a", b"a" * 1_000):
         lines = b"".join(
             b"%s%d: b\r\n" % (name, n) for n in range(HEAD_BYTES_MAX // len(name) // 4)
@@ -164,7 +164,7 @@ async def test_headers_have_a_bound_together(server: Server) -> None:
         assert json.loads(body)["limit"] == HEAD_BYTES_MAX
 
 
-async def test_headers_without_an_end_are_refused_while_they_come(server: Server) -> None:
+async def test_endless_headers_are_refused_while_they_arrive(server: Server) -> None:
     client = await server.client()
     client.send(b"GET / HTTP/1.1\r\na: ")
     await server.until(lambda connections: len(connections.idle) == 1)
@@ -175,9 +175,7 @@ async def test_headers_without_an_end_are_refused_while_they_come(server: Server
 
 
 @pytest.mark.parametrize("part", [b"a: b\r\n" * 2_000, b"c" * 10_000])
-async def test_headers_after_a_chunked_body_have_the_same_bound(
-    server: Server, part: bytes
-) -> None:
+async def test_chunked_trailers_have_the_same_size_limit(server: Server, part: bytes) -> None:
     client = await server.client()
     client.send(CHUNKED + b"1\r\nx\r\n0\r\na: ")
     await turns()
@@ -245,7 +243,7 @@ async def test_a_connection_without_a_request_is_closed(server: Server) -> None:
     assert await client.is_closed()
 
 
-async def test_a_body_that_trickles_is_closed_but_the_stream_of_a_peer_lasts(
+async def test_a_trickling_body_is_closed_but_a_peer_stream_stays_open(
     server: Server,
 ) -> None:
     client, peer = await server.client(), await server.client()
@@ -315,7 +313,7 @@ async def test_a_subscriber_that_does_not_read_is_closed_silently(
     assert not [record for record in caplog.records if record.exc_info]
 
 
-async def test_the_longest_idle_one_makes_room(
+async def test_the_longest_idle_connection_is_evicted(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connections, "IDLE_S_MIN", 0.0)
@@ -341,7 +339,7 @@ async def test_a_slow_reader_of_a_public_resource_is_evicted(
     assert await (await server.client()).ask() == status
 
 
-async def test_a_request_behind_one_that_makes_room_does_not(
+async def test_a_pipelined_request_protects_its_connection_from_eviction(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connections, "IDLE_S_MIN", 0.0)
@@ -358,7 +356,7 @@ async def test_a_request_behind_one_that_makes_room_does_not(
 
 
 @pytest.mark.parametrize("has_key", [True, False])
-async def test_a_websocket_without_a_key_makes_room(
+async def test_an_unauthenticated_websocket_is_evicted(
     monkeypatch: pytest.MonkeyPatch, has_key: bool
 ) -> None:
     monkeypatch.setattr(connections, "IDLE_S_MIN", 0.0)
@@ -450,7 +448,7 @@ async def test_a_server_that_stops_waits_for_no_handshake(tmp_path: Path) -> Non
     silent.leave()
 
 
-async def test_peers_get_in_where_busy_clients_have_all_places(server: Server) -> None:
+async def test_peers_can_connect_when_busy_clients_hold_all_slots(server: Server) -> None:
     busy = [await server.client() for _ in range(PLACES)]
     for client in busy:
         client.send(POST % (b"", 10) + b"x")
@@ -467,7 +465,7 @@ async def test_peers_get_in_where_busy_clients_have_all_places(server: Server) -
         assert (await client.answer())[0] == 200
 
 
-async def test_nobody_is_a_peer_by_the_path_that_he_asks_for(server: Server) -> None:
+async def test_the_request_path_does_not_make_a_client_a_peer(server: Server) -> None:
     client, other = await server.client(), await server.client()
     assert await client.ask(POST % (b"internal/v1/stream", 1) + b"x") == 200
     assert server.connections.count() == 2
@@ -477,7 +475,7 @@ async def test_nobody_is_a_peer_by_the_path_that_he_asks_for(server: Server) -> 
     await server.until(lambda connections: connections.count() == 0 and not connections.streams)
 
 
-async def test_requests_ahead_of_their_answers_have_a_bound(server: Server) -> None:
+async def test_pipelined_requests_are_bounded(server: Server) -> None:
     client = await server.client()
     client.send(GET % b"" * (PIPELINED_MAX + 2))
     assert await client.is_closed()
@@ -486,7 +484,7 @@ async def test_requests_ahead_of_their_answers_have_a_bound(server: Server) -> N
     assert {(await client.answer())[0] for _ in range(PIPELINED_MAX)} == {200}
 
 
-async def test_a_websocket_does_not_begin_before_the_answer_to_another_request(
+async def test_a_websocket_upgrade_waits_for_the_previous_response(
     server: Server,
 ) -> None:
     client = await server.client()
@@ -496,7 +494,7 @@ async def test_a_websocket_does_not_begin_before_the_answer_to_another_request(
     assert not server.connections.idle
 
 
-def test_a_pace_counts_from_where_it_began() -> None:
+def test_the_minimum_rate_is_measured_from_the_start_of_the_transfer() -> None:
     pace = MinimumRate()
     assert pace.is_kept(0.0, 100, owing=True)
     assert pace.is_kept(GRACE_S, 100, owing=True)

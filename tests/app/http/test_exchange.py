@@ -91,7 +91,7 @@ REQUESTS = st.one_of(
 
 
 @given(REQUESTS)
-def test_what_is_read_at_a_glance_is_what_the_parser_reads(data: bytes) -> None:
+def test_the_fast_parser_agrees_with_the_full_parser(data: bytes) -> None:
     request = read_whole(data)
     if request is None:
         return
@@ -111,12 +111,12 @@ def test_what_is_read_at_a_glance_is_what_the_parser_reads(data: bytes) -> None:
     ],
     ids=["get", "post"],
 )
-def test_what_clients_send_is_plain_and_whole_at_its_end_only(data: bytes) -> None:
+def test_typical_requests_take_the_fast_path_only_once_complete(data: bytes) -> None:
     assert read_whole(data) is not None
     assert not [size for size in range(len(data)) if read_whole(data[:size])]
 
 
-def test_long_headers_are_not_remembered() -> None:
+def test_long_headers_are_not_cached() -> None:
     """Anybody may send them, and they take much more memory than they have bytes."""
     before = exchange._read_again.cache_info().currsize
     headers = b"".join(b"a%d: b\r\n" % number for number in range(200))
@@ -182,7 +182,7 @@ PLAIN = (start((b"content-length", b"2")), part(b"ok"))
     ],
     ids=["plain", "empty", "chunked", "pieces", "close", "short", "injected", "headless"],
 )
-async def test_both_ways_lead_to_the_same_answer(answer: tuple[dict[str, Any], ...]) -> None:
+async def test_both_parsers_lead_to_the_same_response(answer: tuple[dict[str, Any], ...]) -> None:
     asked = b"POST /v1/a/b?c=d&e HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\nX-Y: z z\r\n\r\nhello"
     seen, answers = [], []
     for pieces in ((asked,), (asked[:30], asked[30:])):
@@ -203,7 +203,7 @@ async def test_both_ways_lead_to_the_same_answer(answer: tuple[dict[str, Any], .
     assert answers[0] == answers[1]
 
 
-async def test_requests_behind_a_whole_one_wait_for_its_answer() -> None:
+async def test_pipelined_requests_wait_for_the_previous_response() -> None:
     async def echo(scope: Scope, receive: Receive, send: Send) -> None:
         await asyncio.sleep(0.02)
         path = scope["path"].encode()

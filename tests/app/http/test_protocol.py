@@ -44,7 +44,7 @@ async def nobody(scope: Scope, receive: Receive, send: Send) -> None:
     [("/" + "a" * 9_000, "", b"414"), ("/", "a: b\r\n" * 200, b"431")],
     ids=["long", "many"],
 )
-async def test_a_websocket_that_asks_for_too_much_is_answered(
+async def test_an_oversized_websocket_request_gets_an_error_status(
     path: str, headers: str, status: bytes
 ) -> None:
     """Newer versions of uvicorn send the specific status; for older ones we send 400."""
@@ -119,7 +119,7 @@ class Stuck:
 
 
 @pytest.mark.slow
-async def test_a_server_that_stops_begins_nothing_more_and_waits_for_no_reader() -> None:
+async def test_a_stopping_server_starts_no_request_and_waits_for_no_reader() -> None:
     app = Stuck()
     server = EmbeddedServer(app)
     (port,) = free_ports(1)

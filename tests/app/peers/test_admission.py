@@ -26,7 +26,7 @@ pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
 
 
 @pytest.mark.slow
-async def test_another_secret_is_refused_and_said_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_wrong_secret_is_refused_and_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     a, b = Node("a", secret="one"), Node("b", secret="other")
     async with closing(a, b):
         with caplog.at_level(logging.INFO, "kotoba.transport"):
@@ -46,7 +46,7 @@ EXCHANGE = [("old", ""), ("old", "new"), ("new", "old"), ("new", "")]
 
 
 @pytest.mark.parametrize(("behind", "ahead"), list(pairwise(EXCHANGE)))
-async def test_the_secret_is_exchanged_node_by_node(
+async def test_the_secret_is_rotated_one_server_at_a_time(
     behind: tuple[str, str], ahead: tuple[str, str]
 ) -> None:
     a = Node("a", secret=behind[0], accepted=behind[1])
@@ -75,7 +75,7 @@ async def test_a_secret_may_be_any_text() -> None:
         await until(lambda: a.is_up(b) and b.is_up(a))
 
 
-async def test_a_request_without_the_secret_gets_a_problem() -> None:
+async def test_a_request_without_the_secret_gets_a_problem_document() -> None:
     a = Node("a")
     async with closing(a), httpx.AsyncClient(trust_env=False) as client:
         await a.start()
@@ -87,7 +87,7 @@ async def test_a_request_without_the_secret_gets_a_problem() -> None:
         assert not {"a", "c1", "store of a"} & set(response.text.split())
 
 
-async def test_a_web_page_can_ask_nothing_also_where_there_is_no_secret() -> None:
+async def test_browser_requests_are_refused_even_without_a_secret() -> None:
     a = Node("a", secret="")  # and nobody answers calls: one that arrived would fail otherwise
     async with closing(a), httpx.AsyncClient(trust_env=False) as client:
         await a.start()
@@ -122,7 +122,7 @@ async def test_another_cluster_is_refused(caplog: pytest.LogCaptureFixture) -> N
 
 
 @pytest.mark.slow
-async def test_a_peer_that_is_gone_is_told_of_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_lost_peer_is_reported_once(caplog: pytest.LogCaptureFixture) -> None:
     """However its loss shows: a stream that ends, then connections that are refused."""
     caplog.set_level(logging.INFO, "kotoba.transport")
     a, b = Node("a"), Node("b")
@@ -139,7 +139,7 @@ async def test_a_peer_that_is_gone_is_told_of_once(caplog: pytest.LogCaptureFixt
         assert "is unreachable" in said[0] or "is silent" in said[0]
 
 
-async def test_whose_address_another_one_has_is_out_of_reach(
+async def test_a_peer_whose_address_was_taken_over_is_unreachable(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """As of a node that was lost, and whose successor is where it was."""
@@ -170,7 +170,9 @@ async def test_another_store_under_a_known_name_is_refused(
         assert "store of b" not in caplog.text
 
 
-async def test_a_stranger_is_refused_until_it_is_a_peer(caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_unknown_server_is_refused_until_it_is_a_peer(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     a, b = Node("a"), Node("b")
     async with closing(a, b):
         await a.start()
@@ -219,7 +221,7 @@ class Impostor:
         await self.client.aclose()
 
 
-async def test_what_is_no_hello_is_refused() -> None:
+async def test_a_malformed_hello_is_refused() -> None:
     a, b = Node("a"), Node("b")
     async with closing(a), httpx.AsyncClient(trust_env=False) as client:
         await a.start(b)
@@ -251,7 +253,7 @@ async def test_frames_of_an_older_stream_are_dropped() -> None:
 
 
 @pytest.mark.slow
-async def test_hellos_of_somebody_else_part_nobody() -> None:
+async def test_impostor_hellos_do_not_disconnect_peers() -> None:
     async with pair() as (a, b):
         member, wiped, stranger = (
             Impostor(a),
@@ -271,7 +273,7 @@ async def test_hellos_of_somebody_else_part_nobody() -> None:
             await impostor.close()
 
 
-async def test_a_hello_is_judged_by_the_certificate_too() -> None:
+async def test_a_hello_is_also_checked_against_the_certificate() -> None:
     a, b = Node("a"), Node("b")
     asgi = a.transport.asgi
 
@@ -287,7 +289,7 @@ async def test_a_hello_is_judged_by_the_certificate_too() -> None:
         await impostor.close()
 
 
-async def test_what_was_seen_on_the_wire_is_of_no_use() -> None:
+async def test_captured_traffic_cannot_be_replayed() -> None:
     """Somebody who has heard a call and its proof sends both again, there and elsewhere."""
     b, c = Node("b"), Node("c")
     heard: list[tuple[str, dict[str, str], bytes]] = []
@@ -333,7 +335,7 @@ async def test_the_responder_must_know_the_secret_too() -> None:
             await a.transport.call(b.address, "forming", b"", timeout=1)
 
 
-async def test_a_frame_beyond_the_bound_ends_the_stream() -> None:
+async def test_an_oversized_frame_ends_the_stream() -> None:
     a, b = Node("a"), Node("b")
     async with closing(a):
         await a.start(b)
@@ -346,7 +348,9 @@ async def test_a_frame_beyond_the_bound_ends_the_stream() -> None:
         assert a.frames == []
 
 
-async def test_a_later_version_comes_in_node_by_node(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_newer_version_rolls_out_one_server_at_a_time(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     caplog.set_level("INFO")
     a, b, c = Node("a"), Node("b"), Node("c")
     async with closing(a, b, c):
@@ -366,7 +370,7 @@ async def test_a_later_version_comes_in_node_by_node(caplog: pytest.LogCaptureFi
         assert sorted(agreed) == [("a", old), ("b", old), ("b", new), ("c", new)]
 
 
-async def test_a_frame_beyond_the_bound_ends_a_stream_that_has_stood_for_a_while() -> None:
+async def test_an_oversized_frame_ends_an_established_stream() -> None:
     """By then the server hands its pieces on by itself."""
     a, b = Node("a"), Node("b")
     async with closing(a):

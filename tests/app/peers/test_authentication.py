@@ -9,7 +9,7 @@ SECRET = ClusterSecret("known to all of us")
 PATH = "/internal/v1/call/x"
 
 
-def test_a_proof_is_admitted_once() -> None:
+def test_a_proof_is_accepted_only_once() -> None:
     door = PeerAuthenticator(SECRET)
     proof = SECRET.ask(door.challenge, PATH, b"body")
     asked = door.admit(proof, PATH)
@@ -19,7 +19,7 @@ def test_a_proof_is_admitted_once() -> None:
     assert door.admit(proof, PATH) is None
 
 
-def test_a_proof_is_for_its_path_its_node_and_its_secret() -> None:
+def test_a_proof_is_bound_to_its_path_server_and_secret() -> None:
     door, other = PeerAuthenticator(SECRET), PeerAuthenticator(SECRET)
     assert door.admit(SECRET.ask(door.challenge, PATH, b""), PATH + "y") is None
     assert door.admit(SECRET.ask(other.challenge, PATH, b""), PATH) is None
@@ -38,7 +38,7 @@ def test_no_part_of_a_proof_can_be_changed() -> None:
     assert door.admit(proof, PATH) is not None
 
 
-def test_what_is_remembered_is_bounded_and_nothing_under_way_is_refused() -> None:
+def test_the_replay_cache_is_bounded_and_accepts_calls_in_flight() -> None:
     door = PeerAuthenticator(SECRET)
     first = door.challenge
     late, too_late = SECRET.ask(first, PATH, b""), SECRET.ask(first, PATH, b"")
@@ -53,7 +53,7 @@ def test_what_is_remembered_is_bounded_and_nothing_under_way_is_refused() -> Non
     assert len(door._seen) == 2
 
 
-def test_an_answer_is_for_its_request_and_whole() -> None:
+def test_a_response_is_authenticated_in_full_and_bound_to_its_request() -> None:
     proof = SECRET.ask(b"challenge", PATH, b"")
     expected = SECRET.answer(proof, 200, b"yes")
     assert expected != SECRET.answer(proof, 200, b"no")

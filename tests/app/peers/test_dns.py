@@ -13,7 +13,7 @@ import pytest
 from kotoba_server.daemon.serve import _loop_factory
 
 
-def test_a_name_that_hangs_is_asked_for_once_and_holds_up_nothing(
+def test_a_hanging_lookup_is_issued_once_and_blocks_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     hanging: list[threading.Thread] = []

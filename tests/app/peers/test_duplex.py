@@ -11,5 +11,5 @@ from kotoba_server.peers.duplex import port_of
 @pytest.mark.parametrize(
     ("url", "port"), [("https://a:443/", 443), ("http://a:80/", 80), ("https://a:80/", 80)]
 )
-def test_a_peer_may_have_the_usual_port_of_its_scheme(url: str, port: int) -> None:
+def test_a_peer_may_use_the_default_port_of_its_scheme(url: str, port: int) -> None:
     assert port_of(httpx.URL(url)) == port

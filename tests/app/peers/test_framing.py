@@ -15,7 +15,7 @@ def stream_of(frames: list[bytes]) -> bytes:
 
 
 @given(st.lists(st.binary(min_size=1, max_size=40), max_size=20), st.data())
-def test_frames_come_out_as_they_went_in_however_the_stream_is_cut(
+def test_frames_round_trip_under_any_fragmentation(
     frames: list[bytes], data: st.DataObject
 ) -> None:
     stream = stream_of(frames)
@@ -31,10 +31,10 @@ def test_a_chunk_gives_all_its_frames_at_once() -> None:
     assert FrameReader().feed(stream_of([b"a", b"bc", b"def"])) == [b"a", b"bc", b"def"]
 
 
-def test_keep_alives_are_not_handed_on() -> None:
+def test_keep_alives_are_not_delivered() -> None:
     assert FrameReader().feed(KEEP_ALIVE + stream_of([b"a"]) + KEEP_ALIVE) == [b"a"]
 
 
-def test_a_frame_beyond_the_bound_is_refused_by_its_header() -> None:
+def test_an_oversized_frame_is_refused_by_its_header() -> None:
     with pytest.raises(TooLarge):
         FrameReader().feed((FRAME_BYTES_MAX + 1).to_bytes(4, "big"))

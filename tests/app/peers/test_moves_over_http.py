@@ -82,7 +82,7 @@ def keys_of(one: KotobaCluster, group: GroupId) -> list[bytes]:
 
 
 @pytest.mark.slow
-async def test_a_node_is_emptied_under_writes_and_stays_empty(tmp_path: Path) -> None:
+async def test_a_server_is_drained_under_writes_and_stays_empty(tmp_path: Path) -> None:
     addresses = free_addresses(4)
     nodes = [node(number, addresses, tmp_path) for number in (1, 2, 3, 4)]
     await asyncio.gather(*(one.start(at) for one, at in zip(nodes, addresses, strict=True)))

@@ -86,7 +86,7 @@ def trusting(folder: Path, stem: str | None = None) -> ssl.SSLContext:
 
 @pytest.mark.slow
 @on_both_loops
-async def test_nodes_meet_and_call_each_other(folder: Path) -> None:
+async def test_servers_connect_and_call_each_other(folder: Path) -> None:
     a, b = TlsNode("a", folder), TlsNode("b", folder)
 
     async def answer(method: str, body: bytes) -> bytes:
@@ -112,7 +112,7 @@ async def test_each_address_serves_its_own_paths(folder: Path) -> None:
         assert (await http.post(f"https://{a.address}/v1/x")).is_client_error
 
 
-async def test_any_certificate_of_the_authority_is_not_enough_for_a_peer(folder: Path) -> None:
+async def test_a_certificate_from_the_ca_alone_does_not_make_a_peer(folder: Path) -> None:
     authority = Authority.read(folder)
     client = x509.UniformResourceIdentifier("kotoba://kotoba/clients/a")
     authority.issue(folder, "client", [client])
@@ -143,7 +143,7 @@ async def test_a_stalled_handshake_is_evicted_for_a_peer(
 
 
 @pytest.mark.slow
-async def test_a_member_cannot_be_another_one(
+async def test_a_member_cannot_impersonate_another(
     folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     a, b = TlsNode("a", folder), TlsNode("b", folder)
@@ -159,7 +159,7 @@ async def test_a_member_cannot_be_another_one(
 
 
 @pytest.mark.slow
-async def test_nothing_is_sent_to_a_member_at_the_place_of_another(
+async def test_nothing_is_sent_to_the_wrong_member_at_an_address(
     folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -172,7 +172,7 @@ async def test_nothing_is_sent_to_a_member_at_the_place_of_another(
 
 
 @pytest.mark.slow
-async def test_certificate_and_authority_are_exchanged_under_load(
+async def test_certificate_and_ca_are_rotated_under_load(
     folder: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     """Both authorities are trusted, then the new certificates come, then the old authority goes."""

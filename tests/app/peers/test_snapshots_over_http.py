@@ -50,7 +50,7 @@ async def write(cluster: KotobaCluster, count: int) -> list[bytes]:
 
 
 @pytest.mark.slow
-async def test_a_node_that_was_away_for_too_long_gets_one(tmp_path: Path) -> None:
+async def test_a_server_that_was_down_too_long_gets_a_snapshot(tmp_path: Path) -> None:
     addresses = free_addresses(3)
     nodes = [node(number, addresses, tmp_path) for number in (1, 2, 3)]
     await asyncio.gather(*(one.start(at) for one, at in zip(nodes, addresses, strict=True)))

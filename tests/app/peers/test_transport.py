@@ -40,7 +40,7 @@ on_both_loops = pytest.mark.asyncio(loop_factories=["uvloop", "asyncio"])
 AT_ONCE_S = 0.2
 
 
-async def test_a_stream_takes_no_place_of_a_client() -> None:
+async def test_a_peer_stream_uses_no_client_slot() -> None:
     async with pair() as (a, b):
         for node in (a, b):
             assert node.transport._internal is not None
@@ -60,7 +60,7 @@ async def test_frames_arrive_in_order_in_both_directions() -> None:
         assert b.events == ["a up"]
 
 
-async def test_what_is_sent_in_one_turn_of_the_loop_arrives_as_one_batch() -> None:
+async def test_frames_sent_in_one_loop_iteration_arrive_as_one_batch() -> None:
     async with pair() as (a, b):
         for number in range(100):
             a.transport.send("b", b"%d" % number)
@@ -78,7 +78,7 @@ async def test_large_frames_arrive_whole_among_small_ones() -> None:
         assert [frame for _, frame in b.frames] == [b"before", large, b"after"]
 
 
-async def test_three_nodes_form_a_mesh() -> None:
+async def test_three_servers_form_a_mesh() -> None:
     nodes = [Node("a"), Node("b"), Node("c")]
     async with closing(*nodes):
         for node in nodes:
@@ -98,7 +98,7 @@ async def test_idle_streams_stay_up() -> None:
 
 
 @pytest.mark.slow
-async def test_a_busy_process_does_not_take_its_peers_for_silent() -> None:
+async def test_a_busy_process_does_not_mistake_its_peers_for_silent() -> None:
     async with pair() as (a, b):
         time.sleep(0.5)  # noqa: ASYNC251 (the loop stands still: that is the point)
         await asyncio.sleep(0.1)
@@ -107,7 +107,7 @@ async def test_a_busy_process_does_not_take_its_peers_for_silent() -> None:
 
 
 @on_both_loops
-async def test_the_end_of_a_peer_is_noticed_at_once_and_once_and_its_return_too() -> None:
+async def test_peer_loss_and_return_are_each_reported_promptly_and_once() -> None:
     a, b = Node("a", config=PATIENT), Node("b", config=PATIENT)
     again = Node("b", b.address, config=PATIENT)
     async with closing(a, again):
@@ -189,7 +189,7 @@ async def test_a_cut_connection_is_noticed_by_both_ends_and_restored() -> None:
 
 @pytest.mark.slow
 @on_both_loops
-async def test_a_peer_that_is_silent_is_down_and_what_it_said_before_is_dropped() -> None:
+async def test_a_silent_peer_is_marked_down_and_its_earlier_frames_are_dropped() -> None:
     a, b = Node("a"), Node("b")
     async with closing(a, b), Cuttable(a.address) as to_a, Cuttable(b.address) as to_b:
         await a.start()
@@ -220,7 +220,7 @@ async def test_frames_for_a_peer_that_is_not_connected_are_dropped() -> None:
         await until(lambda: b.frames == [("a", b"sent")])
 
 
-async def test_a_peer_that_cannot_answer_is_not_up_although_frames_reach_it() -> None:
+async def test_a_peer_with_one_way_connectivity_is_not_up() -> None:
     a, b = Node("a"), Node("b")
     async with closing(a, b), Cuttable(a.address) as to_a:
         await b.start()
@@ -246,7 +246,7 @@ async def test_a_full_queue_drops_the_newest_frames() -> None:
     assert outbox.put(half)
 
 
-async def test_a_full_queue_has_some_room_for_what_is_small() -> None:
+async def test_a_full_queue_reserves_room_for_small_frames() -> None:
     outbox = Outbox(lambda: None)
     assert outbox.put(bytes(QUEUE_BYTES_MAX))
     assert not outbox.put(bytes(SMALL_BYTES + 1))
@@ -268,7 +268,7 @@ async def test_a_removed_peer_is_down_and_its_streams_end() -> None:
 
 
 @on_both_loops
-async def test_a_call_answers_or_raises_what_the_other_side_raised() -> None:
+async def test_a_call_returns_the_remote_result_or_raises_the_remote_error() -> None:
     a, b = Node("a"), Node("b")
 
     async def answer(method: str, body: bytes) -> bytes:
@@ -292,7 +292,7 @@ async def test_a_call_answers_or_raises_what_the_other_side_raised() -> None:
 
 
 @pytest.mark.slow
-async def test_a_call_to_nobody_and_to_somebody_slow_is_unreachable() -> None:
+async def test_a_call_to_an_absent_or_slow_peer_raises_unreachable() -> None:
     a, b = Node("a"), Node("b")
 
     async def answer(method: str, body: bytes) -> bytes:
@@ -310,7 +310,7 @@ async def test_a_call_to_nobody_and_to_somebody_slow_is_unreachable() -> None:
         assert time.monotonic() - began < 1
 
 
-async def test_something_else_at_an_address_is_unreachable() -> None:
+async def test_a_foreign_service_at_a_peer_address_is_unreachable() -> None:
     a, b = Node("a"), Node("b")
     b.transport.asgi = _website  # type: ignore[method-assign]
     async with closing(a, b):
@@ -373,7 +373,7 @@ async def test_an_address_in_use_is_a_clear_error() -> None:
         await Node("c", "8080").start()
 
 
-async def test_a_stopped_node_can_listen_again_at_its_address() -> None:
+async def test_a_stopped_server_can_rebind_its_address() -> None:
     a = Node("a")
     await a.start()
     await a.transport.close()
@@ -382,7 +382,7 @@ async def test_a_stopped_node_can_listen_again_at_its_address() -> None:
         await again.start()
 
 
-async def test_a_node_that_has_started_again_can_be_asked_something_large() -> None:
+async def test_a_restarted_server_accepts_a_large_call() -> None:
     async def answer(method: str, body: bytes) -> bytes:
         return method.encode()
 
@@ -401,7 +401,7 @@ async def test_a_node_that_has_started_again_can_be_asked_something_large() -> N
 
 
 @pytest.mark.slow
-async def test_a_node_stops_although_a_client_holds_a_request_open() -> None:
+async def test_a_server_stops_although_a_client_holds_a_request_open() -> None:
     a = Node("a")
 
     asked = asyncio.Event()

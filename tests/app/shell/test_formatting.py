@@ -34,7 +34,7 @@ def test_values_are_written_as_in_cypher() -> None:
     assert literal([None, 1.0, {"/": {"float": "NaN"}}, {"a": []}]) == "[null, 1.0, NaN, {a: []}]"
 
 
-def test_the_last_line_says_what_was_changed() -> None:
+def test_the_summary_line_reports_update_counts() -> None:
     assert shown() == ["nothing changed, 1.0 ms"]
     changes = {"nodes_created": 2, "properties_set": 1, "labels_added": 0}
     assert shown(columns=["n"], rows=[["a\x1b"]], changes=changes) == [
@@ -45,7 +45,7 @@ def test_the_last_line_says_what_was_changed() -> None:
     ]
 
 
-def test_a_plan_is_a_tree_whose_first_input_stands_below() -> None:
+def test_a_plan_prints_as_a_tree_with_the_first_input_below_its_parent() -> None:
     plan = step("Apply", step("Scan", rows=1_000), step("Expand", step("Argument")), rows=2)
     assert shown(plan=plan)[:5] == [
         "operator     details    rows",
@@ -65,7 +65,7 @@ def test_a_profile_shows_the_time_of_each_operator() -> None:
     ]
 
 
-def test_a_mistake_is_pointed_at_also_behind_wide_letters_and_in_long_lines() -> None:
+def test_the_error_caret_aligns_after_wide_characters_and_in_long_lines() -> None:
     assert pointer("WITH 1\n'言葉' + m", 2, 8) == "  '言葉' + m\n           ^"
     text, mark = pointer("a" * 500 + "m" + "a" * 500, 1, 501).splitlines()
     assert text[mark.index("^")] == "m"

@@ -60,7 +60,7 @@ def runner(asked: object) -> Iterator[Runner]:
         yield Runner(node, {}, as_json=False)
 
 
-def test_a_script_ends_at_its_first_mistake_and_points_at_it(
+def test_a_script_stops_at_its_first_error_and_shows_the_position(
     asked: list[Any], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin", io.StringIO("RETURN 1;\n\nRETURN\n  wrong;\nRETURN 3"))
@@ -81,7 +81,7 @@ def test_a_parameter_is_json_or_else_a_string(asked: list[Any]) -> None:
     assert len(asked) == 1
 
 
-def test_the_prompt_waits_for_a_semicolon_goes_on_after_a_mistake_and_remembers(
+def test_the_prompt_waits_for_a_semicolon_survives_errors_and_keeps_history(
     runner: Runner, asked: list[Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -106,7 +106,7 @@ def test_the_prompt_waits_for_a_semicolon_goes_on_after_a_mistake_and_remembers(
         ("MATCH (n) ret", ["RETURN"]),
     ],
 )
-def test_what_is_completed_follows_from_its_place(
+def test_completion_depends_on_the_cursor_context(
     runner: Runner, typed: str, offered: list[str]
 ) -> None:
     found = Names(runner).get_completions(Document(typed), CompleteEvent())

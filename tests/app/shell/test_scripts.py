@@ -23,6 +23,6 @@ def test_a_semicolon_ends_a_statement_unless_it_is_quoted_or_in_a_comment() -> N
 
 
 @pytest.mark.parametrize("typed", ["RETURN 1", "RETURN 1; RETURN", "RETURN 'a;", "RETURN 1 /* ;"])
-def test_the_prompt_waits_for_the_end(typed: str) -> None:
+def test_the_prompt_waits_for_a_complete_statement(typed: str) -> None:
     assert is_open(typed)
     assert not is_open(f"{typed} */ '' ; // done".replace("'a;", "'a;'"))

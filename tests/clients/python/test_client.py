@@ -61,7 +61,7 @@ def line(db: Client, label: str) -> list[str]:
 
 
 @pytest.mark.slow
-def test_an_entity_is_changed_and_remembered(db: Client) -> None:
+def test_an_entity_is_updated_and_keeps_its_history(db: Client) -> None:
     ann = db.create_node("Person", {"name": "Ann", "photo": b"\x00", "nick": "A"})
     changed = db.update_node(ann.cid, {"nick": None, "age": 30}, labels=["Person", "Admin"])
     node = db.get_node(ann.cid)
@@ -81,7 +81,7 @@ def test_an_entity_is_changed_and_remembered(db: Client) -> None:
 
 
 @pytest.mark.slow
-def test_an_edge_is_changed_with_and_without_its_source(db: Client, line: list[str]) -> None:
+def test_an_edge_is_updated_with_and_without_a_source_hint(db: Client, line: list[str]) -> None:
     made = db.create_edge("LIKES", line[0], line[2], {"much": 1})
     db.update_edge(made.cid, {"much": 2})
     db.update_edge(made.cid, {"more": 3}, source=line[0])
@@ -94,13 +94,13 @@ def test_an_edge_is_changed_with_and_without_its_source(db: Client, line: list[s
         db.get_edge(made.cid)
 
 
-def test_the_same_key_writes_once(db: Client) -> None:
+def test_the_same_idempotency_key_writes_once(db: Client) -> None:
     first = db.create_node("Once", idempotency_key="once-1")
     assert db.create_node("Once", idempotency_key="once-1") == first
     assert db.find_nodes("Once").count() == 1
 
 
-def test_rows_come_page_by_page(db: Client, label: str, line: list[str]) -> None:
+def test_rows_are_paginated(db: Client, label: str, line: list[str]) -> None:
     found = db.find_nodes(label, order_by="-at", where=prop("at") > 0)
     assert [node.properties["at"] for node in found] == [4, 3, 2, 1]
     first = found.page(rows=3)
@@ -141,14 +141,14 @@ def test_a_traversal_gives_nodes_edges_a_graph_and_their_number(
     assert db.shortest_path(line[4], line[0]) is None
 
 
-def test_a_transaction_happens_wholly_or_not_at_all(db: Client, line: list[str]) -> None:
+def test_a_transaction_is_atomic(db: Client, line: list[str]) -> None:
     with pytest.raises(HasEdges) as caught:
         db.transact([UpdateNode(line[0], {"at": 9}), DeleteNode(line[1])])
     assert caught.value.problem.index == 1
     assert db.get_node(line[0]).properties == {"at": 0}
 
 
-def test_of_many_operations_each_has_its_own_outcome(db: Client, line: list[str]) -> None:
+def test_each_batch_operation_has_its_own_outcome(db: Client, line: list[str]) -> None:
     operations = [UpdateNode(line[0], {"at": 7}), DeleteNode(line[1]), CreateNode("Many")]
     good, bad, made = db.write_many(operations, batch_size=2)
     assert [type(good), type(bad), type(made)] == [type(made), HasEdges, type(good)]
@@ -171,7 +171,7 @@ def test_indexes_are_declared_and_dropped(db: Client) -> None:
     db.drop_index("Person", "a/b")
 
 
-def test_anything_else_can_be_asked_for(db: Client) -> None:
+def test_arbitrary_endpoints_can_be_requested(db: Client) -> None:
     assert len(db.request("GET", "/v1/members")["members"]) == 3
 
 
@@ -183,7 +183,7 @@ def test_a_session_reads_its_own_writes_in_another_process(
         assert other.using(consistency="read_your_writes").get_node(made.cid).labels == ["Seen"]
 
 
-def test_dead_addresses_are_passed_over(cluster: LocalCluster) -> None:
+def test_dead_addresses_are_skipped(cluster: LocalCluster) -> None:
     dead = [f"127.0.0.1:{port}" for port in free_ports(2)]
     with Client(*dead, cluster.urls[0]) as db:
         for _ in range(6):
@@ -193,7 +193,7 @@ def test_dead_addresses_are_passed_over(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.slow
-def test_another_cluster_at_an_address_that_nodes_name_is_left_alone(db: Client) -> None:
+def test_another_cluster_at_an_advertised_address_is_not_used(db: Client) -> None:
     """This happens behind a tunnel, where 127.0.0.1 means a different machine."""
     with LocalCluster(1, options={"partition_count": 64}) as other:
         other.wait_ready(START_S)
@@ -208,7 +208,7 @@ def test_another_cluster_at_an_address_that_nodes_name_is_left_alone(db: Client)
 
 
 @pytest.mark.slow
-def test_a_key_stands_wherever_a_cid_does(db: Client, label: str) -> None:
+def test_a_node_key_is_accepted_wherever_a_cid_is(db: Client, label: str) -> None:
     db.create_index(label, "name", unique=True)
     ann = ByKey(label, {"name": "Ann"})
     made = db.merge_node(ann.label, ann.key)
@@ -218,7 +218,7 @@ def test_a_key_stands_wherever_a_cid_does(db: Client, label: str) -> None:
     assert db.get_edge(edge.cid, source=ann).source_cid == made.cid
 
 
-def test_one_label_may_stand_by_itself(db: Client, label: str, line: list[str]) -> None:
+def test_a_single_label_need_not_be_in_a_list(db: Client, label: str, line: list[str]) -> None:
     assert db.traverse(line[0], f"{label}_to").count() == 1
     assert db.shortest_path(line[0], line[1], f"{label}_to") is not None
     since, made = db.session, db.create_node(label)
@@ -239,7 +239,7 @@ def test_a_key_that_cannot_be_sent_is_refused_and_not_shown(db: Client) -> None:
 
 
 @pytest.mark.slow
-def test_cypher_writes_once_and_gives_values_of_python(db: Client, label: str) -> None:
+def test_cypher_writes_once_and_returns_python_values(db: Client, label: str) -> None:
     statement = f"CREATE p = (a:{label} {{raw: $raw}})-[:TO]->() RETURN a, p, $odd AS odd"
     parameters = {"raw": b"\0", "odd": [float("-inf"), {"/": 1}, {"a": (1.0,)}]}
     (row,), again = (db.cypher(statement, parameters, idempotency_key=label) for _ in range(2))

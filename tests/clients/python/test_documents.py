@@ -23,26 +23,26 @@ SCHEMAS: dict[str, Any] = json.loads((ROOT / "openapi" / "openapi.json").read_te
 
 
 @pytest.mark.slow
-def test_what_is_generated_is_fresh(tmp_path: Path) -> None:
+def test_generated_code_is_up_to_date(tmp_path: Path) -> None:
     subprocess.run([sys.executable, PACKAGE / "generate.py", tmp_path], check=True)
     fresh = {path.relative_to(tmp_path): path.read_text() for path in tmp_path.rglob("*.py")}
     ours = {path: (PACKAGE / "kotoba_client" / path).read_text() for path in fresh}
     assert [str(path) for path in fresh if ours[path] != fresh[path]] == [], "run: make clients"
 
 
-def test_every_code_of_a_problem_has_a_class_named_after_it() -> None:
+def test_every_error_code_has_a_class_named_after_it() -> None:
     for code in SCHEMAS["ProblemCode"]["enum"]:
         name = "".join(word.capitalize() for word in code.split("_"))
         assert getattr(kotoba_client, name).code == code
 
 
-def test_the_tree_of_errors_is_drawn_as_it_is() -> None:
+def test_the_documented_error_hierarchy_is_current() -> None:
     assert errors.__doc__ is not None
     for name in errors.__all__:
         assert name in errors.__doc__ or name.startswith("error_of")
 
 
-def test_operations_have_the_fields_that_they_have_in_the_document() -> None:
+def test_operations_have_the_fields_of_the_openapi_document() -> None:
     documented = {
         schema["properties"]["op"]["const"]: set(schema["properties"]) - {"op"}
         for name, schema in SCHEMAS.items()

@@ -35,7 +35,7 @@ def times(events: list[Event]) -> list[str]:
     return [getattr(event, "timestamp", "") for event in events]
 
 
-def test_changes_are_held_until_they_are_certain() -> None:
+def test_changes_are_buffered_until_they_are_resolved() -> None:
     feed = Feed(None)
     assert feed.receive(change(1)) == []
     assert feed.receive(change(2)) == []
@@ -43,7 +43,7 @@ def test_changes_are_held_until_they_are_certain() -> None:
     assert feed.since == "3"
 
 
-def test_a_new_stream_begins_behind_the_last_resolved() -> None:
+def test_a_new_stream_resumes_after_the_last_resolved_timestamp() -> None:
     feed = Feed(None)
     feed.receive(resolved(3))
     feed.receive(change(4))
@@ -53,7 +53,7 @@ def test_a_new_stream_begins_behind_the_last_resolved() -> None:
     assert times(feed.receive(resolved(5))) == ["4", "5"]
 
 
-def test_what_happens_in_the_cluster_is_told_at_once() -> None:
+def test_cluster_events_are_delivered_immediately() -> None:
     event = {"type": "SomethingNew", "node_id": "n", "at": "2026-01-01T00:00:00Z", "id": "1"}
     feed = Feed(None)
     feed.receive(change(1))
@@ -72,5 +72,5 @@ def test_what_happens_in_the_cluster_is_told_at_once() -> None:
         (4503, Unavailable),
     ],
 )
-def test_a_close_code_is_an_error_of_its_class(code: int, kind: type[Exception]) -> None:
+def test_a_close_code_maps_to_its_error_class(code: int, kind: type[Exception]) -> None:
     assert type(error_of_close(code, "why")) is kind

@@ -34,7 +34,7 @@ class Worked:
             self.most = max(self.most, self.now)
 
 
-async def test_with_asyncio() -> None:
+async def test_results_keep_their_order_with_asyncio() -> None:
     worked = Worked()
 
     async def work(item: int) -> int:
@@ -53,7 +53,7 @@ async def test_with_asyncio() -> None:
     assert worked.taken == 2 * AT_ONCE, "who takes no results gets no work done"
 
 
-def test_with_threads() -> None:
+def test_results_keep_their_order_with_threads() -> None:
     worked = Worked()
 
     def work(item: int) -> int:
@@ -70,7 +70,7 @@ def test_with_threads() -> None:
     assert worked.taken == 2 * AT_ONCE, "who takes no results gets no work done"
 
 
-async def test_the_first_failure_ends_it() -> None:
+async def test_the_first_failure_stops_the_iteration() -> None:
     async def work(item: int) -> int:
         if item == 3:
             raise ValueError(item)

@@ -42,7 +42,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 
 @pytest.mark.slow
-def test_with_threads(cluster: LocalCluster) -> None:
+def test_the_threaded_client_survives_a_killed_server(cluster: LocalCluster) -> None:
     first, second, _ = cluster.nodes.values()
     followed: list[Change] = []
 
@@ -77,7 +77,7 @@ def test_with_threads(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.slow
-async def test_with_asyncio(cluster: LocalCluster) -> None:
+async def test_the_asyncio_client_survives_a_killed_server(cluster: LocalCluster) -> None:
     first, second, _ = cluster.nodes.values()
     async with AsyncClient(first.address, second.address, timeout_s=60) as db:
         events = db.events("Change", labels=["Load"])

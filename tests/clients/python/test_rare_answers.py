@@ -37,7 +37,9 @@ def failed(code: str) -> dict[str, Any]:
     return {"error": {"type": "", "title": "", "status": 500, "detail": "", "code": code}}
 
 
-def test_a_count_that_was_cut_is_not_the_count(db: Client, respx_mock: respx.MockRouter) -> None:
+def test_a_truncated_count_is_not_returned_as_exact(
+    db: Client, respx_mock: respx.MockRouter
+) -> None:
     statistics = dict.fromkeys(("partitions", "cluster_nodes", "scanned", "elapsed_ms"), 1)
     respx_mock.post(path="/v1/query").respond(
         json={
@@ -55,7 +57,7 @@ def test_a_count_that_was_cut_is_not_the_count(db: Client, respx_mock: respx.Moc
         db.find_nodes().count_by("city")
 
 
-def test_a_repeated_batch_forgets_nothing_that_was_or_may_have_been_written(
+def test_a_batch_retry_keeps_successful_and_unknown_outcomes(
     db: Client, respx_mock: respx.MockRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bulk, "pause_s", lambda tries: 3_600 * tries)  # time for one repetition
@@ -67,13 +69,13 @@ def test_a_repeated_batch_forgets_nothing_that_was_or_may_have_been_written(
     assert [type(one) for one in outcomes] == [OperationAnswer, Timeout, OperationAnswer]
 
 
-async def test_no_batch_at_once_is_refused() -> None:
+async def test_a_batch_concurrency_of_zero_is_refused() -> None:
     async with AsyncClient("a:1") as db:
         with pytest.raises(ValueError, match="at_once"):
             db.write_many([CreateNode()], at_once=0)
 
 
-def test_a_stream_that_breaks_after_a_quiet_hour_goes_on(
+def test_a_stream_that_breaks_after_an_idle_hour_resumes(
     db: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = 0.0

@@ -54,13 +54,13 @@ def known_cluster(*addresses: str) -> Cluster:
     return cluster
 
 
-def test_a_client_knows_where_the_database_keeps_a_node() -> None:
+def test_the_client_computes_the_same_partition_as_the_database() -> None:
     for _ in range(100):
         digest = random.randbytes(32)
         assert partition_of(cid_text(digest), 64) == database_partition_of(digest, 64)
 
 
-def test_nodes_are_asked_in_turn_and_the_silent_ones_later() -> None:
+def test_servers_are_tried_round_robin_and_unresponsive_ones_last() -> None:
     cluster = Cluster(["a:8080", "b:8080", "https://c:8080/"])
     assert {cluster.any(0) for _ in range(3)} == {A, B, "https://c:8080"}
     cluster.was_silent(A, now=10)
@@ -68,7 +68,7 @@ def test_nodes_are_asked_in_turn_and_the_silent_ones_later() -> None:
     assert A in {cluster.any(11) for _ in range(3)}
 
 
-def test_when_all_given_nodes_are_silent_those_are_asked_that_they_have_named() -> None:
+def test_discovered_servers_are_tried_when_all_seeds_are_unresponsive() -> None:
     cluster = Cluster(["a:8080"])
     cluster.name("b:8080")
     assert cluster.any(0) == A
@@ -78,7 +78,7 @@ def test_when_all_given_nodes_are_silent_those_are_asked_that_they_have_named() 
     assert {cluster.any(0) for _ in range(2)} == {A, B}
 
 
-def test_much_work_is_for_all_nodes() -> None:
+def test_bulk_work_is_spread_over_all_servers() -> None:
     cluster = Cluster(["a:8080"])
     cluster.name("b:8080")
     assert {cluster.any(0, everywhere=True) for _ in range(2)} == {A, B}
@@ -96,7 +96,7 @@ def test_a_redirect_is_followed_at_once_and_the_leader_remembered() -> None:
     assert Attempts(cluster, WRITE, 30, now=1).place(1).url == B
 
 
-def test_two_nodes_that_name_each_other_are_not_asked_without_a_pause() -> None:
+def test_a_redirect_loop_backs_off() -> None:
     attempts = Attempts(known_cluster("a:8080"), WRITE, 30, now=0)
     attempts.place(0)
     assert attempts.refused(problem(NotLeader, "b:8080"), now=0) == 0
@@ -104,7 +104,7 @@ def test_two_nodes_that_name_each_other_are_not_asked_without_a_pause() -> None:
     assert attempts.refused(problem(NotLeader, "a:8080"), now=0) > 0
 
 
-def test_a_leader_out_of_reach_gets_what_others_forward_for_a_while() -> None:
+def test_writes_for_an_unreachable_leader_are_forwarded_for_a_while() -> None:
     cluster = known_cluster("a:8080")
     attempts = Attempts(cluster, WRITE, 30, now=0)
     attempts.place(0)
@@ -117,7 +117,7 @@ def test_a_leader_out_of_reach_gets_what_others_forward_for_a_while() -> None:
     assert (place.url, place.forward) == (A, True)
 
 
-def test_where_something_new_belongs_is_left_to_the_nodes() -> None:
+def test_placement_of_creations_is_left_to_the_servers() -> None:
     assert Attempts(known_cluster("a:8080"), CREATION, 30, now=0).place(0).forward
 
 
@@ -130,7 +130,7 @@ def test_an_unavailable_server_is_skipped() -> None:
     assert attempts.refused(problem(Unavailable, retry_after_s=1.0), now=0) == 1.0
 
 
-def test_retry_after_is_heeded_until_there_is_no_time_left() -> None:
+def test_retry_after_is_honored_until_the_deadline() -> None:
     attempts = Attempts(known_cluster("a:8080"), WRITE, 10, now=0)
     attempts.place(0)
     assert attempts.refused(problem(Conflict, retry_after_s=3.0), now=0) == 3.0
@@ -150,14 +150,14 @@ def test_an_unknown_outcome_says_how_to_resolve_it() -> None:
     assert caught.value.retry_with == "k"
 
 
-def test_a_node_gets_more_time_when_it_needed_more() -> None:
+def test_the_timeout_grows_for_a_slow_server() -> None:
     attempts = Attempts(known_cluster("a:8080"), WRITE, 60, now=0)
     assert attempts.place(0).answer_s == 5
     attempts.refused(problem(Timeout), now=5)
     assert attempts.place(5).answer_s == 10
 
 
-def test_what_must_not_happen_twice_is_repeated_only_if_it_has_not_happened() -> None:
+def test_a_non_idempotent_request_is_retried_only_if_it_was_not_executed() -> None:
     attempts = Attempts(known_cluster("a:8080", "b:8080"), ONCE, 30, now=0)
     attempts.place(0)
     assert attempts.unanswered(GONE, 0, sent=False) == 0
@@ -166,21 +166,21 @@ def test_what_must_not_happen_twice_is_repeated_only_if_it_has_not_happened() ->
         attempts.unanswered(GONE, 0, sent=True)
 
 
-def test_what_is_wrong_stays_wrong() -> None:
+def test_a_permanent_error_is_not_retried() -> None:
     attempts = Attempts(known_cluster("a:8080"), WRITE, 30, now=0)
     attempts.place(0)
     with pytest.raises(NotFound):
         attempts.refused(problem(NotFound), now=0)
 
 
-def test_requests_that_fail_together_count_as_one_silence() -> None:
+def test_concurrent_failures_count_once_against_a_server() -> None:
     cluster = Cluster(["a:8080"])
     for _ in range(100):
         cluster.was_silent(A, now=0)
     assert cluster.answers(A, now=1)
 
 
-def test_a_node_may_be_dead_for_days() -> None:
+def test_backoff_handles_a_server_that_is_down_for_days() -> None:
     cluster = Cluster(["a:8080"])
     for minute in range(3_000):
         assert cluster.answers(A, now=60 * minute)
@@ -188,5 +188,5 @@ def test_a_node_may_be_dead_for_days() -> None:
     assert pause_s(3_000) <= 2
 
 
-def test_what_is_no_cid_goes_to_any_node_which_says_so() -> None:
+def test_an_invalid_cid_is_sent_to_any_server_for_rejection() -> None:
     assert known_cluster("a:8080").leader("ann@example.org") is None

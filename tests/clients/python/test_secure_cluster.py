@@ -33,7 +33,9 @@ def cluster(certs: Path) -> Iterator[LocalCluster]:
         yield three
 
 
-def test_writes_reads_and_events(cluster: LocalCluster, certs: Path) -> None:
+def test_writes_reads_and_events_work_on_a_secure_cluster(
+    cluster: LocalCluster, certs: Path
+) -> None:
     with Client(cluster.urls[0], api_key=KEY, tls=certs / "ca.crt") as db:
         events = db.events("Change")
         assert isinstance(next(events), Resolved)
@@ -59,7 +61,7 @@ def test_a_missing_or_insufficient_key_is_refused(cluster: LocalCluster, certs: 
             reader.create_node()
 
 
-def test_a_cluster_of_another_authority_is_not_trusted(cluster: LocalCluster) -> None:
+def test_a_cluster_with_another_ca_is_not_trusted(cluster: LocalCluster) -> None:
     with (
         Client(cluster.urls[0], api_key=KEY) as db,
         pytest.raises(Unreachable, match="certificate"),

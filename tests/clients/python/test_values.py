@@ -23,7 +23,7 @@ VALUES: dict[str, Value] = {
 }
 
 
-def test_values_come_back_as_they_were() -> None:
+def test_values_round_trip_unchanged() -> None:
     assert properties_from_json(json.loads(to_json(VALUES))) == VALUES
 
 
@@ -32,12 +32,12 @@ def test_bytes_and_links_are_written_as_dag_json() -> None:
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), Decimal(1), object()])
-def test_what_no_property_can_hold_is_refused_before_it_is_sent(value: object) -> None:
+def test_an_unsupported_property_value_is_refused_before_it_is_sent(value: object) -> None:
     with pytest.raises((ValueError, TypeError)):
         to_json({"value": value})
 
 
-def test_an_operation_says_only_what_it_was_told() -> None:
+def test_an_operation_serializes_only_the_given_fields() -> None:
     assert json.loads(to_json(CreateNode("Person"))) == {"op": "create_node", "labels": ["Person"]}
     assert json.loads(to_json(UpdateNode("c", labels=[]))) == {
         "op": "update_node",
@@ -52,7 +52,7 @@ def test_an_operation_says_only_what_it_was_told() -> None:
     }
 
 
-def test_conditions_are_those_of_the_api() -> None:
+def test_conditions_serialize_to_the_api_format() -> None:
     condition = (prop("age") >= 18) & ~(prop("name") == "Bob") | prop("tags").contains("x")
     assert isinstance(condition, Condition)
     assert condition.json == {
@@ -68,12 +68,12 @@ def test_conditions_are_those_of_the_api() -> None:
     }
 
 
-def test_conditions_are_not_joined_by_and() -> None:
+def test_a_condition_cannot_be_used_as_a_boolean() -> None:
     with pytest.raises(TypeError, match="combine"):
         bool(prop("age") >= 18)
 
 
-def test_models_are_made_as_they_are_read() -> None:
+def test_models_can_be_constructed_from_python_values() -> None:
     node = Node(
         cid="c",
         version="c",
@@ -97,11 +97,11 @@ def test_models_are_made_as_they_are_read() -> None:
         timedelta(seconds=-0.5),
     ],
 )
-def test_pythons_own_times_come_back_from_the_database_as_they_were(native: object) -> None:
+def test_python_temporal_values_round_trip_through_the_database(native: object) -> None:
     stored = values.value_from_json(json.loads(to_json(native)))
     assert str(value_from_json(values.value_to_json(stored)).to_native()) == str(native)
 
 
-def test_months_are_no_timedelta() -> None:
+def test_a_duration_with_months_is_not_a_timedelta() -> None:
     with pytest.raises(ValueError, match="no timedelta"):
         Temporal("duration", "P1M").to_native()

@@ -22,7 +22,7 @@ SHUT = replace(OPEN, keys=KeyConfig(admin=FOUNDER))
 SHOP = sha256(b"shop").digest()
 
 
-async def test_a_cluster_without_keys_is_open_until_the_first_which_is_an_admins() -> None:
+async def test_a_cluster_is_open_until_its_first_key_which_must_be_an_admin_key() -> None:
     async with single_node(OPEN) as node:
         assert node.identify(None) is ANONYMOUS
         assert node.identify(SHOP) is ANONYMOUS
@@ -36,7 +36,7 @@ async def test_a_cluster_without_keys_is_open_until_the_first_which_is_an_admins
         assert node.identify(None) is None
 
 
-async def test_a_cluster_founded_with_a_key_knows_no_other() -> None:
+async def test_a_cluster_bootstrapped_with_a_key_accepts_no_other() -> None:
     async with single_node(SHUT) as node:
         assert node.identify(None) is None
         assert node.identify(SHOP) is None
@@ -45,7 +45,7 @@ async def test_a_cluster_founded_with_a_key_knows_no_other() -> None:
         assert (founder.name, founder.role, founder.id) == ("admin", "admin", FOUNDER[:8].hex())
 
 
-async def test_before_there_is_a_cluster_the_founders_key_is_asked_for() -> None:
+async def test_the_bootstrap_key_is_required_before_the_cluster_forms() -> None:
     node = KotobaCluster("node1", SHUT)
     assert node.identify(None) is None
     assert node.identify(FOUNDER) is not None
@@ -54,12 +54,12 @@ async def test_before_there_is_a_cluster_the_founders_key_is_asked_for() -> None
     assert KotobaCluster("node1", OPEN).identify(None) is ANONYMOUS
 
 
-async def test_a_hash_that_only_begins_alike_is_another_key() -> None:
+async def test_a_hash_with_only_a_matching_prefix_is_another_key() -> None:
     async with single_node(SHUT) as node:
         assert node.identify(FOUNDER[:8] + bytes(24)) is None
 
 
-async def test_the_last_admin_key_that_does_not_expire_stays() -> None:
+async def test_the_last_non_expiring_admin_key_cannot_be_revoked() -> None:
     async with single_node(SHUT) as node:
         founder = node.identify(FOUNDER)
         assert founder is not None
@@ -88,7 +88,7 @@ async def test_a_key_expires() -> None:
         assert node.identify(SHOP) is None
 
 
-async def test_a_name_is_for_several_keys_and_a_key_for_one() -> None:
+async def test_keys_may_share_a_name_but_a_key_has_one_name() -> None:
     async with single_node(SHUT) as node:
         await node.create_key("shop", "reader", SHOP)
         await node.create_key("shop", "reader", sha256(b"its next one").digest())
@@ -99,7 +99,7 @@ async def test_a_name_is_for_several_keys_and_a_key_for_one() -> None:
 
 
 @pytest.mark.slow
-async def test_a_cluster_that_is_founded_keeps_its_keys_whatever_a_node_is_given(
+async def test_an_existing_cluster_keeps_its_keys_despite_server_settings(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     for founded_with, given_now, said in (

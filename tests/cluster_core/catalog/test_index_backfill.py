@@ -58,7 +58,7 @@ async def count(cluster: KotobaCluster, age: int) -> tuple[int, str | None]:
     return cast("CountRow", result.rows[0]).count, result.statistics.index
 
 
-async def test_what_was_there_and_what_comes_is_found(cluster: KotobaCluster) -> None:
+async def test_existing_and_new_entities_are_indexed(cluster: KotobaCluster) -> None:
     people: list[Operation] = [CreateNode(("Person",), {"age": n % 10}) for n in range(400)]
     await execute(cluster, people)
     status, is_new = await cluster.declare_index("Person", "age")
@@ -70,7 +70,7 @@ async def test_what_was_there_and_what_comes_is_found(cluster: KotobaCluster) ->
 
 
 @pytest.mark.slow
-async def test_writes_go_on_while_it_is_built(cluster: KotobaCluster) -> None:
+async def test_writes_continue_during_a_backfill(cluster: KotobaCluster) -> None:
     digests = await execute(cluster, [CreateNode(("Person",), {"age": 1}) for _ in range(600)])
     changed = asyncio.create_task(
         execute(cluster, [UpdateNode(digest, {"age": 2}) for digest in digests[::2]])
@@ -91,7 +91,9 @@ async def test_writes_go_on_while_it_is_built(cluster: KotobaCluster) -> None:
     assert result.statistics.index == "KNOWS.since"
 
 
-async def test_a_time_before_it_was_ready_is_read_without_it(cluster: KotobaCluster) -> None:
+async def test_a_read_from_before_the_index_was_ready_does_not_use_it(
+    cluster: KotobaCluster,
+) -> None:
     await execute(cluster, [CreateNode(("Person",), {"age": 1}) for _ in range(20)])
     before = cluster.now()
     await cluster.declare_index("Person", "age")
@@ -140,7 +142,7 @@ def entries(cluster: KotobaCluster) -> list[bytes]:
     ]
 
 
-async def test_dropping_what_is_not_there_is_not_found(cluster: KotobaCluster) -> None:
+async def test_dropping_a_missing_index_is_not_found(cluster: KotobaCluster) -> None:
     with pytest.raises(NotFound):
         await cluster.drop_index("Person", "age")
 
@@ -149,7 +151,7 @@ async def test_dropping_what_is_not_there_is_not_found(cluster: KotobaCluster) -
     ("label", "name", "where"),
     [("", "age", "label"), ("Person", "a\0b", "property"), ("x" * 300, "age", "label")],
 )
-async def test_names_that_no_entity_has_are_refused(
+async def test_invalid_label_and_property_names_are_refused(
     cluster: KotobaCluster, label: str, name: str, where: str
 ) -> None:
     with pytest.raises(InvalidRequest) as refused:
@@ -157,7 +159,7 @@ async def test_names_that_no_entity_has_are_refused(
     assert [problem["where"] for problem in refused.value.extra["errors"]] == [where]
 
 
-async def test_there_is_a_bound_on_how_many(
+async def test_the_number_of_indexes_is_bounded(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(index_table, "INDEXES_MAX", 2)

@@ -34,7 +34,7 @@ def test_every_group_has_its_replicas_and_they_are_numbered_by_preference() -> N
             assert len(set(table.members.values())) == 3
 
 
-def test_a_small_cluster_has_as_many_replicas_as_nodes() -> None:
+def test_a_small_cluster_has_as_many_replicas_as_servers() -> None:
     assert all(len(table.voters) == 2 for table in partition_table(initial_cluster(2)).values())
 
 
@@ -44,14 +44,14 @@ def test_the_meta_group_is_everywhere_and_has_at_most_five_voters() -> None:
     assert len(meta.voters) == VOTERS_MAX
 
 
-def test_a_witness_learns_from_every_group_and_votes_in_none() -> None:
+def test_a_witness_is_a_learner_in_every_group() -> None:
     for table in partition_table(initial_cluster(3, witnesses=1)).values():
         learners = [node for replica, node in table.members.items() if replica not in table.voters]
         assert learners == ["witness1"]
         assert table.members[1] != "witness1"
 
 
-def test_a_cluster_keeps_its_places_whatever_a_later_version_computes(
+def test_a_cluster_keeps_its_placement_across_versions(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     kept = msgspec.msgpack.encode(initial_cluster(5))
@@ -61,7 +61,7 @@ def test_a_cluster_keeps_its_places_whatever_a_later_version_computes(
     assert partition_table(msgspec.msgpack.decode(kept, type=InitialCluster)) == before
 
 
-def test_all_nodes_compute_the_same_table() -> None:
+def test_all_servers_compute_the_same_table() -> None:
     members = initial_cluster(5, witnesses=1).members
     again = InitialCluster.of(reversed(members), ClusterConfig())
     assert partition_table(again) == partition_table(initial_cluster(5, witnesses=1))

@@ -66,7 +66,7 @@ def test_another_format_is_refused_untouched(
 
 
 @pytest.mark.parametrize("left", ["*.sst", "*.log"])
-def test_a_part_of_a_store_is_left_as_it_is(tmp_path: Path, left: str) -> None:
+def test_a_partial_store_is_left_untouched(tmp_path: Path, left: str) -> None:
     """RocksDB refuses it once, and at the next start begins anew and removes the rest."""
     engine = RocksEngine(tmp_path)
     batch = engine.batch()
@@ -87,7 +87,7 @@ def test_a_part_of_a_store_is_left_as_it_is(tmp_path: Path, left: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_node_says_it_in_one_line(tmp_path: Path) -> None:
+def test_a_server_reports_an_unsupported_format_in_one_line(tmp_path: Path) -> None:
     folder = folder_of(tmp_path / "node1", NEWER)
     before = contents(folder)
     command = [sys.executable, "-m", "kotoba_server", "--node-id=node1", f"--data-dir={folder}"]
@@ -98,7 +98,7 @@ def test_a_node_says_it_in_one_line(tmp_path: Path) -> None:
     assert contents(folder) == before
 
 
-def test_a_full_disk_is_told_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_full_disk_is_reported_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The node then waits for room, and begins again."""
 
     def full(_: int) -> None:
@@ -112,7 +112,7 @@ def test_a_full_disk_is_told_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyP
     check_folder(tmp_path)
 
 
-def test_an_earlier_format_that_is_read_becomes_ours_before_anything_else(
+def test_an_older_readable_format_is_upgraded_before_anything_else(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = folder_of(tmp_path, b'{"format":%d,"program":"0.0.9"}' % OLDEST_READ)
@@ -131,7 +131,7 @@ def test_an_earlier_format_that_is_read_becomes_ours_before_anything_else(
     assert not (folder / "FORMAT.new").exists()
 
 
-def test_a_folder_without_data_is_begun_again(tmp_path: Path) -> None:
+def test_a_folder_without_data_is_reinitialized(tmp_path: Path) -> None:
     """The power may fail between the two."""
     (tmp_path / "FORMAT").write_bytes(b"")
     begin_folder(tmp_path)

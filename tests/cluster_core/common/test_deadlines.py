@@ -17,7 +17,7 @@ def run(scenario: Coroutine[Any, Any, None]) -> None:
         runner.run(scenario)
 
 
-def test_looks_that_begin_together_fall_together() -> None:
+def test_tickers_that_start_together_stay_aligned() -> None:
     async def scenario() -> None:
         clock = asyncio.get_running_loop().time
         seen: dict[float, list[float]] = {0.1: [], 0.2: [], 0.5: []}
@@ -44,7 +44,7 @@ def test_looks_that_begin_together_fall_together() -> None:
     run(scenario())
 
 
-def test_what_was_missed_is_not_made_up_for() -> None:
+def test_missed_ticks_are_skipped() -> None:
     async def scenario() -> None:
         clock = asyncio.get_running_loop().time
         looks, began = Ticker(0.1), clock()
@@ -57,7 +57,7 @@ def test_what_was_missed_is_not_made_up_for() -> None:
     run(scenario())
 
 
-def test_a_timer_that_is_early_does_not_look_twice() -> None:
+def test_an_early_timer_does_not_tick_twice() -> None:
     async def scenario() -> None:
         clock = asyncio.get_running_loop().time
         looks, began = Ticker(0.1), clock()

@@ -39,7 +39,7 @@ def running(wall: Wall, *, ceiling: int = 0, ahead_ms: int = 3_000) -> HybridClo
     return clock
 
 
-def test_time_follows_the_wall() -> None:
+def test_time_follows_the_wall_clock() -> None:
     wall = Wall()
     clock = running(wall)
     assert clock.now() == NOW_MS << 16
@@ -47,12 +47,12 @@ def test_time_follows_the_wall() -> None:
     assert clock.now() == (NOW_MS + 1) << 16
 
 
-def test_a_wall_that_stands_still_is_counted_over() -> None:
+def test_the_counter_advances_when_the_wall_clock_stalls() -> None:
     clock = running(Wall())
     assert [clock.now() - (NOW_MS << 16) for _ in range(3)] == [0, 1, 2]
 
 
-def test_a_wall_that_goes_back_is_counted_over() -> None:
+def test_the_counter_advances_when_the_wall_clock_goes_back() -> None:
     wall = Wall()
     clock = running(wall)
     before = clock.now()
@@ -60,7 +60,7 @@ def test_a_wall_that_goes_back_is_counted_over() -> None:
     assert clock.now() == before + 1
 
 
-def test_a_wall_that_jumps_ahead_is_followed_once_the_ceiling_is_durable() -> None:
+def test_a_forward_wall_clock_jump_is_followed_once_the_ceiling_is_durable() -> None:
     wall = Wall()
     clock = running(wall)
     wall.ms += 10**9
@@ -76,7 +76,7 @@ def test_the_counter_carries_into_the_milliseconds() -> None:
     assert clock.now() == hlc.first_of_ms(NOW_MS + 1)
 
 
-def test_an_empty_disk_gives_no_time_before_its_first_ceiling() -> None:
+def test_no_timestamp_is_issued_before_the_first_durable_ceiling() -> None:
     clock = HybridClock(Wall())
     with pytest.raises(Unavailable) as caught:
         clock.now()
@@ -86,7 +86,7 @@ def test_an_empty_disk_gives_no_time_before_its_first_ceiling() -> None:
     assert clock.now() == NOW_MS << 16
 
 
-def test_a_ceiling_is_wanted_when_half_of_the_way_is_used() -> None:
+def test_a_new_ceiling_is_requested_when_half_of_the_window_is_used() -> None:
     wall = Wall()
     clock = running(wall, ahead_ms=1_000)
     assert clock.ceiling == (NOW_MS + 1_000) << 16
@@ -116,7 +116,7 @@ def test_a_merge_above_the_ceiling_is_remembered_and_not_covered() -> None:
     assert clock.now() == peer + 1
 
 
-def test_the_end_of_time_is_refused_and_not_wrapped() -> None:
+def test_timestamp_overflow_is_refused_and_does_not_wrap() -> None:
     clock = running(Wall())
     clock.merge(hlc.TIMESTAMP_MAX)
     persist(clock)
@@ -143,7 +143,7 @@ def test_a_timestamp_far_ahead_is_refused_and_changes_nothing(
         clock.merge(hlc.first_of_ms(NOW_MS + hlc.AHEAD_MS_MAX + 1))
 
 
-def test_what_is_too_far_ahead_is_not_for_ever() -> None:
+def test_a_timestamp_too_far_ahead_is_accepted_once_time_catches_up() -> None:
     wall = Wall()
     clock = running(wall)
     clock.vouch(NOW_MS)
@@ -155,7 +155,7 @@ def test_what_is_too_far_ahead_is_not_for_ever() -> None:
     assert clock.latest == later
 
 
-def test_a_clock_that_starts_ahead_of_the_wall_goes_on_from_there_with_its_peers() -> None:
+def test_a_clock_that_starts_ahead_of_wall_time_continues_with_its_peers() -> None:
     ceiling = hlc.first_of_ms(NOW_MS + 3_600_000)
     clock = running(Wall(), ceiling=ceiling)
     clock.vouch(NOW_MS)
@@ -163,7 +163,7 @@ def test_a_clock_that_starts_ahead_of_the_wall_goes_on_from_there_with_its_peers
     assert clock.latest > ceiling
 
 
-def test_restarts_do_not_take_the_clock_away_from_the_wall() -> None:
+def test_restarts_do_not_drift_the_clock_from_wall_time() -> None:
     wall = Wall(0)  # not believed yet, as in every new process
     ceiling = hlc.first_of_ms(NOW_MS)
     for _ in range(100):
@@ -189,7 +189,7 @@ steps = st.lists(
 
 @given(steps)
 @example([("wall", 0), ("now", 0)])
-def test_time_only_grows_whatever_the_wall_the_peers_and_restarts_do(
+def test_time_is_monotonic_under_any_wall_clock_peers_and_restarts(
     steps: list[tuple[str, int]],
 ) -> None:
     wall = Wall()
@@ -230,19 +230,19 @@ timestamps = st.integers(0, hlc.TIMESTAMP_MAX)
 
 
 @given(timestamps)
-def test_a_text_stands_for_its_timestamp(timestamp: int) -> None:
+def test_a_timestamp_round_trips_through_text(timestamp: int) -> None:
     assert parse_timestamp(format_timestamp(timestamp)) == timestamp
 
 
 @given(st.lists(st.integers(0, 10**13 - 1), max_size=20), st.lists(st.integers(0, 65535)))
 @example([9, 10, 999_999_999_999, 1_000_000_000_000], [0, 9, 10, 65535])
-def test_texts_sort_as_their_timestamps(milliseconds: list[int], counters: list[int]) -> None:
+def test_text_form_sorts_in_timestamp_order(milliseconds: list[int], counters: list[int]) -> None:
     ordered = sorted(ms << 16 | counter for ms in milliseconds for counter in counters)
     texts = [format_timestamp(timestamp) for timestamp in ordered]
     assert texts == sorted(texts)
 
 
-def test_the_text_is_that_of_the_contract() -> None:
+def test_the_text_format_matches_the_api_contract() -> None:
     assert format_timestamp(NOW_MS << 16) == "1795447000123.00000"
     assert format_timestamp(NOW_MS << 16 | 65535) == "1795447000123.65535"
 
@@ -267,7 +267,7 @@ def test_rfc_3339_times_are_understood(text: str, wall_ms: int) -> None:
     assert hlc.wall_of(parse_timestamp(text)) == wall_ms
 
 
-def test_a_time_after_the_year_9999_is_shown_as_its_end() -> None:
+def test_a_time_after_the_year_9999_is_clamped_for_display() -> None:
     assert hlc.rfc3339(hlc.TIMESTAMP_MAX) == "9999-12-31T23:59:59.999Z"
 
 
@@ -296,7 +296,7 @@ def test_a_time_after_the_year_9999_is_shown_as_its_end() -> None:
         "yesterday",
     ],
 )
-def test_anything_else_is_an_invalid_request(text: str) -> None:
+def test_a_malformed_timestamp_is_an_invalid_request(text: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
         parse_timestamp(text, where="as_of")
     assert caught.value.extra["errors"][0]["where"] == "as_of"

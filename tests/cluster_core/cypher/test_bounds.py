@@ -46,7 +46,7 @@ async def node(request: pytest.FixtureRequest) -> AsyncIterator[KotobaCluster]:
         f"WITH range(1, 30000) AS l {ENDLESS} WITH l WHERE l <> l RETURN 1",
     ],
 )
-async def test_what_has_no_end_lets_others_run_and_is_ended(
+async def test_an_endless_statement_yields_the_event_loop_and_times_out(
     node: KotobaCluster, statement: str
 ) -> None:
     with pytest.raises(OutcomeUnknown, match="timeout_ms"):
@@ -68,12 +68,14 @@ async def test_what_has_no_end_lets_others_run_and_is_ended(
     ],
     ids=lambda text: text[-40:],
 )
-async def test_what_holds_too_much_is_refused(node: KotobaCluster, statement: str) -> None:
+async def test_a_statement_over_the_memory_limit_is_refused(
+    node: KotobaCluster, statement: str
+) -> None:
     with pytest.raises(TooLarge, match="cypher_memory_bytes_max"):
         await rows_of(node, statement)
 
 
-async def test_what_only_passes_through_holds_nothing(node: KotobaCluster) -> None:
+async def test_streamed_rows_do_not_count_against_the_memory_limit(node: KotobaCluster) -> None:
     many = "UNWIND range(1, 30000) AS i"
     assert await value_of(node, f"{many} RETURN [i] ORDER BY -i LIMIT 1") == [30000]
     shared = "WITH range(1, 3000) AS l UNWIND l AS i WITH l, i ORDER BY i RETURN count(*)"
@@ -82,7 +84,7 @@ async def test_what_only_passes_through_holds_nothing(node: KotobaCluster) -> No
     assert await value_of(node, "MATCH (a {i: 1})-[*]-(b) RETURN count(DISTINCT b)") == 12
 
 
-async def test_a_long_answer_is_cut_unless_the_statement_writes(node: KotobaCluster) -> None:
+async def test_a_long_result_is_truncated_unless_the_statement_writes(node: KotobaCluster) -> None:
     result = await node.execute_cypher(f"{ENDLESS} RETURN i")
     assert (len(result.rows), result.bound) == ((1 << 20) // 32, "bytes")
     with pytest.raises(TooLarge, match="query_bytes_max"):
@@ -90,7 +92,7 @@ async def test_a_long_answer_is_cut_unless_the_statement_writes(node: KotobaClus
     assert await value_of(node, "MATCH (n:Lost) RETURN count(n)") == 0
 
 
-async def test_one_expression_cannot_take_long_without_a_pause(node: KotobaCluster) -> None:
+async def test_one_expression_cannot_block_the_event_loop(node: KotobaCluster) -> None:
     with pytest.raises(TooLarge, match="split it"):
         await rows_of(node, f"RETURN {' AND '.join(['$s = $s'] * 50)}", s="x" * (8 << 20))
     with pytest.raises(TooLarge, match="characters"):
@@ -110,7 +112,9 @@ async def test_one_expression_cannot_take_long_without_a_pause(node: KotobaClust
         ("COUNT { CALL { RETURN ", " AS x } RETURN DISTINCT x + 1 AS y ORDER BY y }"),
     ],
 )
-async def test_nesting_is_answered_or_refused(node: KotobaCluster, before: str, after: str) -> None:
+async def test_deep_nesting_is_evaluated_or_refused(
+    node: KotobaCluster, before: str, after: str
+) -> None:
     """Just below the bound Python's own is not reached, in no step."""
     for depth in range(
         1 + NESTING_MAX // (1 + 5 * before.count("COUNT") + 5 * before.count("CALL")), 0, -1

@@ -45,7 +45,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("marked", "reason"), REFUSED, ids=[text[:50] for text, _ in REFUSED])
-async def test_it_is_refused(marked: str, reason: str) -> None:
+async def test_an_invalid_statement_is_refused(marked: str, reason: str) -> None:
     with pytest.raises(CypherError) as caught:
         await prepare(marked.replace("»", ""), LimitConfig())
     error = caught.value
@@ -60,7 +60,7 @@ async def test_it_is_refused(marked: str, reason: str) -> None:
         ("CALL db.label()", "db.labels"),
     ],
 )
-async def test_a_slip_of_the_finger_gets_a_suggestion(statement: str, meant: str) -> None:
+async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
     with pytest.raises(CypherError, match=f"did you mean `{meant}`"):
         await prepare(statement, LimitConfig())
 
@@ -92,7 +92,7 @@ async def test_unsupported_neo4j_syntax_gets_a_hint(statement: str, advice: str)
     assert advice in caught.value.detail
 
 
-async def test_stars_cannot_multiply_the_work(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_star_projection_expansion_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(projections, "MENTIONS_MAX", 100)
     many = "WITH " + ", ".join(f"1 AS a{i}" for i in range(10))
     await prepare(f"{many}{' WITH *' * 10} RETURN 1", LimitConfig())
@@ -112,9 +112,11 @@ async def test_stars_cannot_multiply_the_work(monkeypatch: pytest.MonkeyPatch) -
         ("DROP INDEX i", "schema"),
     ],
 )
-async def test_the_text_tells_what_a_statement_may_do(statement: str, access: str) -> None:
+async def test_the_access_mode_is_derived_from_the_statement_text(
+    statement: str, access: str
+) -> None:
     assert (await prepare(statement, LimitConfig())).access == access
 
 
-async def test_a_text_is_understood_once() -> None:
+async def test_a_statement_is_prepared_only_once() -> None:
     assert await prepare("RETURN $x", LimitConfig()) is await prepare("RETURN $x", LimitConfig())

@@ -31,24 +31,24 @@ def _agree(one: Datum, other: Datum) -> None:
     assert sort_key(one) < sort_key(other) or not less(one, other)
 
 
-def test_they_agree_at_the_edges() -> None:
+def test_comparisons_agree_on_edge_cases() -> None:
     values = [*EDGES, *([each] for each in EDGES), *({"a": each} for each in EDGES)]
     for one, other in itertools.product(values, repeat=2):
         _agree(one, other)
 
 
 @given(st.tuples(data, data))
-def test_they_agree_everywhere(pair: tuple[Datum, Datum]) -> None:
+def test_comparisons_agree_on_arbitrary_values(pair: tuple[Datum, Datum]) -> None:
     _agree(*pair)
 
 
-def test_one_is_not_true_though_python_says_so() -> None:
+def test_one_does_not_equal_true() -> None:
     assert equal([1], [True]) is False
     assert is_in(1, [True]) is False
     assert len({equivalence_key(each) for each in (1, 1.0, True, [1], [True])}) == 4
 
 
-def test_null_is_unknown_unless_something_else_decides() -> None:
+def test_null_follows_three_valued_logic() -> None:
     assert equal([1, None], [1, 2]) is None
     assert equal([None, 1], [2, 3]) is False
     assert is_in("a", ["b", None]) is None

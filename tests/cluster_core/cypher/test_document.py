@@ -11,7 +11,7 @@ from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT, blocks_of
 
 
-async def test_the_examples_answer_what_is_shown() -> None:
+async def test_the_examples_return_the_documented_results() -> None:
     text = "".join(blocks_of(ROOT / "docs/use/cypher.md", "cypher"))
     examples = re.findall(r"(.+?);\n((?://[^\n]*\n)*)", text, re.DOTALL)
     assert len(examples) == text.count(";\n") > 0

@@ -77,7 +77,7 @@ def _outcome(function: Callable[..., Datum], *arguments: Any) -> Datum:
 
 
 @pytest.mark.slow
-def test_a_function_gives_what_its_signature_says_or_refuses() -> None:
+def test_a_function_returns_its_declared_type_or_raises() -> None:
     chance = random.Random(0)
     for name, function in FUNCTIONS.items():
         for _ in range(60):
@@ -94,13 +94,13 @@ def test_a_function_gives_what_its_signature_says_or_refuses() -> None:
 @pytest.mark.parametrize(
     "name", ["add", "subtract", "multiply", "divide", "modulo", "power", "item_of"]
 )
-def test_an_operator_answers_or_refuses(name: str) -> None:
+def test_an_operator_returns_a_value_or_raises(name: str) -> None:
     for left in VALUES:
         for right in VALUES:
             kind_of(_outcome(getattr(operators, name), left, right))
 
 
-def test_arithmetic_is_not_pythons() -> None:
+def test_arithmetic_follows_cypher_not_python_semantics() -> None:
     assert (operators.divide(-7, 2), operators.modulo(-7, 2)) == (-3, -1)
     assert operators.divide(-1, 0.0) == -math.inf == operators.power(-10, 999)
     assert math.isnan(operators.power(-8, 0.5))
@@ -140,18 +140,18 @@ def test_arithmetic_is_not_pythons() -> None:
         ("duration.between", [TIMES[0], TIMES[5]], "P2MT1H30M"),
     ],
 )
-def test_a_function_gives(name: str, arguments: list[Datum], text: str) -> None:
+def test_functions_return_the_expected_values(name: str, arguments: list[Datum], text: str) -> None:
     assert str(call(name, *arguments)) == text
 
 
-def test_a_day_is_not_24_hours_where_clocks_are_changed() -> None:
+def test_a_day_is_not_24_hours_across_a_dst_change() -> None:
     day, hours = call("duration", "P1D"), call("duration", "PT24H")
     assert str(operators.add(TIMES[5], day)).startswith("2024-04-01T01:30+02:00")
     assert str(operators.add(TIMES[5], hours)).startswith("2024-04-01T02:30+02:00")
     assert str(operators.divide(call("duration", "P1M1D"), 2)) == "P15DT17H14M33S"
 
 
-def test_aggregates_pass_over_null() -> None:
+def test_aggregates_skip_null() -> None:
     assert aggregate("sum", [INT_MAX, None, 1, -2]) == INT_MAX - 1
     assert aggregate("avg", [None]) is None
     assert str(aggregate("avg", [call("duration", "PT1H"), call("duration", "PT2H")])) == "PT1H30M"

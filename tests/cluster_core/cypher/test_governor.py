@@ -16,7 +16,7 @@ HEAVY = "RETURN range(1, 40000) = range(1, 40000)"
 
 
 @pytest.mark.slow
-async def test_heavy_pieces_of_many_statements_do_not_add_up(
+async def test_heavy_steps_of_concurrent_statements_do_not_add_up_to_a_stall(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     of_turns, charge = [0], ExecutionContext.charge
@@ -38,7 +38,7 @@ async def test_heavy_pieces_of_many_statements_do_not_add_up(
     assert max(of_turns) < 2 * of_one
 
 
-async def test_who_has_waited_longest_goes_first() -> None:
+async def test_the_longest_waiting_statement_runs_first() -> None:
     scheduler, order = FairScheduler(), []
 
     async def work(name: str) -> None:
@@ -52,7 +52,7 @@ async def test_who_has_waited_longest_goes_first() -> None:
 
 
 @pytest.mark.slow
-async def test_all_together_hold_no_more_than_a_few_of_the_largest() -> None:
+async def test_total_memory_of_concurrent_statements_is_bounded() -> None:
     sorting = "UNWIND range(1, 12000) AS x WITH x ORDER BY -x RETURN count(x)"
     limits = LimitConfig(cypher_memory_bytes_max=4 << 20)
     async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:

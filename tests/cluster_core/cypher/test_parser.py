@@ -42,15 +42,15 @@ def expression(text: str) -> expressions.Expression:
         ("(a)-[:T]->{2,}()", "(a)-[:T*2..]->()"),
     ],
 )
-def test_it_means_what_the_other_spells_out(text: str, meaning: str) -> None:
+def test_an_expression_parses_like_its_explicit_form(text: str, meaning: str) -> None:
     assert expression(text) == expression(meaning)
 
 
-def test_true_one_and_one_point_zero_are_three_things() -> None:
+def test_true_one_and_one_point_zero_are_distinct_literals() -> None:
     assert expression("true") != expression("1") != expression("1.0")
 
 
-def test_commands_about_the_schema() -> None:
+def test_schema_commands_are_parsed() -> None:
     assert parse("create index for ()-[r:T]-() on (r.a)").body == CreateIndex(
         None, "T", ["a"], False, False, True
     )
@@ -83,13 +83,13 @@ def test_commands_about_the_schema() -> None:
     ],
     ids=lambda text: text[:30],
 )
-def test_a_mistake_is_told_with_its_place(marked: str, said: str) -> None:
+def test_a_syntax_error_reports_its_position(marked: str, said: str) -> None:
     with pytest.raises(CypherError) as caught:
         parse(marked.replace("»", ""))
     assert said in caught.value.detail
     assert caught.value.offset == marked.index("»")
 
 
-def test_a_statement_has_so_many_tokens() -> None:
+def test_the_token_count_of_a_statement_is_limited() -> None:
     with pytest.raises(TooLarge, match="parameters"):
         parse("RETURN " + "1," * (TOKENS_MAX // 2))

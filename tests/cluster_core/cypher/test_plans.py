@@ -55,7 +55,9 @@ PLANS = [
 
 
 @pytest.mark.parametrize(("statement", "first"), PLANS, ids=[first for _, first in PLANS])
-async def test_it_begins_with(node: KotobaCluster, statement: str, first: str) -> None:
+async def test_the_plan_starts_with_the_expected_operator(
+    node: KotobaCluster, statement: str, first: str
+) -> None:
     step = (await plan_of(node, f"EXPLAIN {statement}"))[0]
     assert f"{step.name} {step.details}".startswith(first)
 
@@ -71,7 +73,9 @@ async def test_it_begins_with(node: KotobaCluster, statement: str, first: str) -
         (", (b:Person) WHERE b.id = a.size RETURN b", "NodeJoin"),
     ],
 )
-async def test_it_goes_on_with(node: KotobaCluster, rest: str, operator: str) -> None:
+async def test_the_plan_contains_the_expected_operator(
+    node: KotobaCluster, rest: str, operator: str
+) -> None:
     if node.config.storage.column_cache_bytes_max:  # it groups node numbers, and needs no id sets
         operator = {"CountReach": "Reach", "CountEnds": "Expand"}.get(operator, operator)
     assert operator in [step.name for step in await plan_of(node, f"EXPLAIN MATCH (a:Club){rest}")]
@@ -86,12 +90,14 @@ async def test_it_goes_on_with(node: KotobaCluster, rest: str, operator: str) ->
         "RETURN EXISTS { (:Person)-[:T*]-() }",
     ],
 )
-async def test_it_reads_a_small_part(node: KotobaCluster, statement: str) -> None:
+async def test_the_plan_reads_a_small_part_of_the_graph(
+    node: KotobaCluster, statement: str
+) -> None:
     whole = 2 * PEOPLE  # a label scan of the store reads an entry and a record for each
     assert (await node.execute_cypher(statement)).scanned < whole / 3
 
 
-async def test_it_reads_a_hundredth_of_what_the_written_order_would(node: KotobaCluster) -> None:
+async def test_reordering_reads_a_hundredth_of_the_written_order(node: KotobaCluster) -> None:
     rest = "(p)-[:T*0..2]->()-[:IN]->(:Club {id: 1}) RETURN p.id"
     chosen = await node.execute_cypher(f"MATCH (p:Person) MATCH {rest}")
     written = await node.execute_cypher(f"MATCH (p:Person) WITH p MATCH {rest}")
@@ -102,7 +108,7 @@ async def test_it_reads_a_hundredth_of_what_the_written_order_would(node: Kotoba
 @pytest.mark.parametrize(
     "order", ["rank, p.id DESC", "rank DESC, p.id", "mixed, p.id", "mixed DESC, p.id"]
 )
-async def test_the_first_along_an_index_are_the_first_of_all(
+async def test_an_index_ordered_limit_returns_a_prefix_of_the_full_order(
     node: KotobaCluster, order: str
 ) -> None:
     statement = f"MATCH (p:Person) WHERE p.id % 5 <> 0 RETURN p.id ORDER BY p.{order}"
@@ -111,7 +117,7 @@ async def test_the_first_along_an_index_are_the_first_of_all(
         assert await rows_of(node, f"{statement} LIMIT $count", count=count) == everything[:count]
 
 
-async def test_profile_tells_what_each_operator_gave_and_read(node: KotobaCluster) -> None:
+async def test_profile_reports_rows_and_reads_per_operator(node: KotobaCluster) -> None:
     statement = (
         "PROFILE MATCH (a:Person {rank: 5}) OPTIONAL MATCH (a)-[:T]->(b {id: 12}) RETURN b.id"
     )

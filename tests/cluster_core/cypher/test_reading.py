@@ -131,12 +131,14 @@ ANSWERS: list[tuple[str, list[Any]]] = [
 
 
 @pytest.mark.parametrize(("statement", "values"), ANSWERS, ids=range(len(ANSWERS)))
-async def test_it_answers(town: KotobaCluster, statement: str, values: list[Any]) -> None:
+async def test_read_statements_return_the_expected_rows(
+    town: KotobaCluster, statement: str, values: list[Any]
+) -> None:
     found = [value for (value,) in await rows_of(town, statement)]
     assert sorted(map(repr, found)) == sorted(map(repr, values))
 
 
-async def test_rows_are_sorted_across_batches_and_equal_ones_keep_their_order(
+async def test_sorting_is_stable_across_batches(
     town: KotobaCluster,
 ) -> None:
     expected = sorted(range(2500), key=lambda x: (-(x % 7), x % 3))
@@ -151,18 +153,18 @@ async def test_an_optional_match_keeps_the_order_of_its_rows(town: KotobaCluster
     assert await value_of(town, statement) == ["Di", "Cy", "Bob", "Ada"]
 
 
-async def test_an_error_of_a_run_has_its_line_and_column(town: KotobaCluster) -> None:
+async def test_a_runtime_error_has_its_line_and_column(town: KotobaCluster) -> None:
     with pytest.raises(CypherError) as caught:
         await rows_of(town, "MATCH (a:Cook)\nRETURN 1 + a.age / $zero", zero=0)
     assert (caught.value.extra["cypher"]["line"], caught.value.extra["cypher"]["column"]) == (2, 12)
 
 
-async def test_a_parameter_is_missed_before_anything_runs(town: KotobaCluster) -> None:
+async def test_a_missing_parameter_is_reported_before_execution(town: KotobaCluster) -> None:
     with pytest.raises(CypherError, match=r"\$name was not given"):
         await rows_of(town, "MATCH (a:Nobody) RETURN $name")
 
 
-async def test_a_procedure_of_ones_own_is_called_until_it_is_taken_away(
+async def test_a_custom_procedure_is_callable_until_it_is_unregistered(
     town: KotobaCluster,
 ) -> None:
     async def halves(store: Store, whole: float) -> list[list[float]]:
@@ -178,7 +180,7 @@ async def test_a_procedure_of_ones_own_is_called_until_it_is_taken_away(
 
 
 @pytest.mark.parametrize("arrow", ["-[*]->", "<-[*..2]-", "-[*]-", "-[:KNOWS*2..]-"])
-async def test_the_shortest_paths_are_the_shortest_of_all(town: KotobaCluster, arrow: str) -> None:
+async def test_shortest_paths_have_minimal_length(town: KotobaCluster, arrow: str) -> None:
     ends = "MATCH (a), (b) WHERE a <> b"
     every = await rows_of(town, f"{ends} MATCH p = (a){arrow}(b) RETURN [a, b], length(p), p")
     least = {tuple(pair): length for pair, length, _ in sorted(every, key=lambda row: -row[1])}

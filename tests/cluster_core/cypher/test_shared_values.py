@@ -34,7 +34,7 @@ def spy(owner: object, name: str) -> Any:
     return patch.object(owner, name, autospec=True, side_effect=getattr(owner, name))
 
 
-async def test_large_values_are_sought_a_few_at_a_time(node: KotobaCluster) -> None:
+async def test_large_values_are_looked_up_in_small_batches(node: KotobaCluster) -> None:
     text = "x" * 200_000
     await rows_of(node, "UNWIND [1, 7, 20] AS i CREATE (:A {k: $k, i: i})", k=text)
     with spy(WriteOverlay, "seek") as seek:
@@ -42,7 +42,7 @@ async def test_large_values_are_sought_a_few_at_a_time(node: KotobaCluster) -> N
     assert max(weight(list(map(list, call.args[3]))) for call in seek.mock_calls) < 1 << 20
 
 
-async def test_what_fits_no_node_is_not_sent_to_the_store(node: KotobaCluster) -> None:
+async def test_a_value_too_large_for_any_node_is_not_sent_to_the_store(node: KotobaCluster) -> None:
     text = "x" * (3 << 20)
     with spy(WriteOverlay, "seek") as seek, spy(WriteOverlay, "scan") as scan:
         assert await value_of(node, JOIN, k=text) == 0
@@ -50,7 +50,7 @@ async def test_what_fits_no_node_is_not_sent_to_the_store(node: KotobaCluster) -
     assert (seek.call_count, scan.call_args.args[1].where) == (0, None)
 
 
-async def test_what_many_rows_find_is_put_together_once(node: KotobaCluster) -> None:
+async def test_a_lookup_shared_by_many_rows_is_computed_once(node: KotobaCluster) -> None:
     statement = """UNWIND range(1, 20) AS i CREATE (:A {k: 1})
         WITH i / i AS k MATCH (n:A {k: k}) RETURN count(*)"""
     with spy(WriteOverlay, "_with_own_writes") as asked:
@@ -58,14 +58,14 @@ async def test_what_many_rows_find_is_put_together_once(node: KotobaCluster) -> 
     assert asked.call_count == 1
 
 
-async def test_what_a_join_finds_is_bounded(node: KotobaCluster) -> None:
+async def test_join_matches_are_bounded(node: KotobaCluster) -> None:
     for _ in range(3):
         await rows_of(node, "CREATE (:A {k: 1, i: 1, list: range(1, 1000)})")
     with pytest.raises(TooLarge, match="query_held_max"):
         await rows_of(node, JOIN, k=1)
 
 
-async def test_a_node_that_was_changed_often_is_looked_at_once(node: KotobaCluster) -> None:
+async def test_a_repeatedly_updated_node_is_examined_once(node: KotobaCluster) -> None:
     statement = """CREATE (:B) MERGE (n:A {k: 0}) FOREACH (i IN range(1, 50) | SET n.k = i)
         WITH n UNWIND [0, 49, 50] AS k MATCH (m:A {k: k}) RETURN collect(k)"""
     with spy(write_buffer, "values_key") as keyed:
@@ -88,7 +88,7 @@ async def test_a_node_that_was_changed_often_is_looked_at_once(node: KotobaClust
         ),
     ],
 )
-async def test_work_on_large_nodes_lets_others_run(
+async def test_work_on_large_nodes_yields_the_event_loop(
     node: KotobaCluster, statement: str, owner: object, name: str
 ) -> None:
     with spy(owner, name) as work:

@@ -64,7 +64,7 @@ def expanded(monkeypatch):
         ("shortestPath((a)<-[*]-(b:Tree))", 0),
     ],
 )
-async def test_many_ends_take_a_few_reads(node, expanded, pattern, paths):
+async def test_many_endpoints_need_few_reads(node, expanded, pattern, paths):
     statement = f"MATCH (a:Tree {{i: 0}}) MATCH p = {pattern} WHERE a <> b RETURN count(p)"
     assert await value_of(node, statement) == paths
     assert len(expanded) < 40

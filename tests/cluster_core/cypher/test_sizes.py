@@ -14,7 +14,7 @@ EMOJI = "\U0001f600"
 
 
 @pytest.mark.parametrize(("last", "width"), [("x", 1), ("é", 1), ("語", 2), (EMOJI, 4)])
-def test_a_string_weighs_its_bytes_in_memory_wherever_it_is(last, width):
+def test_a_string_is_accounted_by_its_memory_size_everywhere(last, width):
     text = "x" * 9_999 + last
     msgspec.json.encode(text)  # caches a UTF-8 form, which must not change the weight
     assert sizes.text_bytes(text) == 10_000 * width

@@ -24,7 +24,7 @@ async def node() -> AsyncIterator[KotobaCluster]:
         yield node
 
 
-async def test_an_index_has_them_in_the_order_of_their_instants(node: KotobaCluster) -> None:
+async def test_an_index_orders_temporal_values_by_instant(node: KotobaCluster) -> None:
     await node.execute_cypher("CREATE INDEX FOR (e:Event) ON (e.at)")
     await node.execute_cypher("CALL db.awaitIndexes(60)", timeout_ms=60_000)
     await node.execute_cypher("UNWIND $times AS at CREATE (:Event {at: at})", {"times": TIMES})
@@ -38,7 +38,7 @@ async def test_an_index_has_them_in_the_order_of_their_instants(node: KotobaClus
     assert [str(row.properties["at"]) for row in found.rows if isinstance(row, Vertex)] == TIMES
 
 
-async def test_one_is_a_unique_key(node: KotobaCluster) -> None:
+async def test_a_temporal_value_can_be_a_unique_key(node: KotobaCluster) -> None:
     constraint = "CREATE CONSTRAINT FOR (d:Day) REQUIRE d.day IS UNIQUE"
     await node.execute_cypher(constraint, timeout_ms=60_000)
     for written, created in (("2024-02-29", 1), ("2024-W09-4", 0)):

@@ -28,7 +28,9 @@ async def node() -> AsyncIterator[KotobaCluster]:
         ("'a' =~ $text", "may have at most 4096 characters"),
     ],
 )
-async def test_too_much_is_refused(node: KotobaCluster, expression: str, said: str) -> None:
+async def test_excessive_non_yielding_work_is_refused(
+    node: KotobaCluster, expression: str, said: str
+) -> None:
     parameters = {"text": "c" * 25_000, "pattern": "[ab]*a[ab]{999}"}
     with pytest.raises(TooLarge, match=said):
         await node.execute_cypher(f"RETURN {expression}", parameters, timeout_ms=60_000)

@@ -56,7 +56,9 @@ LEFT: list[tuple[str, list[Any]]] = [
 
 
 @pytest.mark.parametrize(("statement", "values"), LEFT, ids=range(len(LEFT)))
-async def test_it_leaves(node: KotobaCluster, statement: str, values: list[Any]) -> None:
+async def test_write_statements_leave_the_expected_graph(
+    node: KotobaCluster, statement: str, values: list[Any]
+) -> None:
     await node.execute_cypher(statement)
     assert await value_of(node, VALUES) == values
 
@@ -76,7 +78,7 @@ async def test_it_leaves(node: KotobaCluster, statement: str, values: list[Any])
         ("MATCH (a:A) DELETE a.v", "InvalidArgumentType"),
     ],
 )
-async def test_one_that_fails_leaves_nothing(
+async def test_a_failed_statement_writes_nothing(
     node: KotobaCluster, statement: str, reason: str
 ) -> None:
     with pytest.raises(CypherError) as caught:
@@ -85,7 +87,7 @@ async def test_one_that_fails_leaves_nothing(
     assert await value_of(node, VALUES) == [1, 2]
 
 
-async def test_transactions_before_the_one_that_fails_stay(node: KotobaCluster) -> None:
+async def test_batches_committed_before_a_failure_persist(node: KotobaCluster) -> None:
     with pytest.raises(CypherError):
         await node.execute_cypher(
             "UNWIND [2, 3, 6, 0] AS x CALL (x) { CREATE ({v: 18 / x}) } IN TRANSACTIONS OF 2 ROWS"
@@ -93,7 +95,9 @@ async def test_transactions_before_the_one_that_fails_stay(node: KotobaCluster) 
     assert await value_of(node, VALUES) == [1, 2, 6, 9]
 
 
-async def test_what_transactions_return_is_seen_behind_them(node: KotobaCluster) -> None:
+async def test_rows_returned_by_batched_transactions_reach_later_clauses(
+    node: KotobaCluster,
+) -> None:
     statement = """MATCH (a:A) UNWIND [5, 6, 5] AS v
         CALL (a, v) { MERGE (c:C {v: v}) CREATE (a)-[:S]->(c) RETURN c } IN TRANSACTIONS OF 2 ROWS
         RETURN c.v, COUNT { (a)-->(c) }"""
@@ -108,7 +112,7 @@ async def test_awaiting_an_index_with_duplicates_fails(node: KotobaCluster) -> N
     await node.drop_index("Twice", "v", unique=True)
 
 
-async def test_an_index_and_a_constraint_come_and_go(node: KotobaCluster) -> None:
+async def test_an_index_and_a_constraint_are_created_and_dropped(node: KotobaCluster) -> None:
     await node.execute_cypher("CREATE INDEX FOR (n:X) ON (n.a)")
     await node.execute_cypher("CREATE CONSTRAINT one FOR (n:X) REQUIRE n.b IS UNIQUE")
     await node.execute_cypher("CREATE INDEX IF NOT EXISTS FOR (n:X) ON (n.a)")

@@ -38,7 +38,7 @@ def without_nulls(drawn: dict[str, Value]) -> dict[str, Value]:
 
 
 @given(labels, properties, nonces)
-def test_a_vertex_survives_its_block(
+def test_a_vertex_round_trips_through_its_block(
     drawn_labels: tuple[str, ...], drawn: dict[str, Value], nonce: bytes
 ) -> None:
     block = first_node_block(drawn_labels, drawn, nonce)
@@ -50,7 +50,7 @@ def test_a_vertex_survives_its_block(
 
 
 @given(names, digests, digests, properties, nonces)
-def test_an_edge_survives_its_block(
+def test_an_edge_round_trips_through_its_block(
     label: str, source: bytes, target: bytes, drawn: dict[str, Value], nonce: bytes
 ) -> None:
     content = decode_block(first_edge_block(label, source, target, drawn, nonce))
@@ -62,7 +62,7 @@ def test_an_edge_survives_its_block(
 
 @pytest.mark.slow
 @given(labels, properties, st.randoms(use_true_random=False))
-def test_the_order_of_the_request_makes_no_difference(
+def test_field_order_in_the_request_does_not_affect_the_block(
     drawn_labels: tuple[str, ...], drawn: dict[str, Value], random: object
 ) -> None:
     shuffled = list(drawn.items())
@@ -106,7 +106,7 @@ def test_bytes_that_parse_as_a_cid_stay_bytes_and_forge_no_link() -> None:
     assert block.count(b"\xd8\x2a\x58\x25\x00" + raw) == 2, "CBOR tag 42 only where a link is"
 
 
-def test_a_later_version_names_the_first_and_its_predecessor() -> None:
+def test_a_later_version_links_to_the_first_and_its_predecessor() -> None:
     first = first_edge_block("L", bytes(32), bytes(32), {"a": 1}, NONCE)
     entity, prev = digest_of(first), digest_of(b"prev")
     content = decode_block(next_block(decode_block(first) | {"properties": {}}, entity, prev))
@@ -121,7 +121,7 @@ def test_a_later_version_names_the_first_and_its_predecessor() -> None:
     }
 
 
-def test_a_nonce_makes_equal_vertices_two() -> None:
+def test_a_nonce_distinguishes_equal_vertices() -> None:
     one = first_node_block(("A",), {"x": 1}, NONCE)
     assert one != first_node_block(("A",), {"x": 1}, bytes(16))
 
@@ -135,7 +135,7 @@ simple = st.dictionaries(names, st.text() | st.booleans() | st.integers(INT_MIN,
 
 
 @given(labels, names, digests, properties | simple)
-def test_what_is_joined_from_pieces_is_what_the_encoder_writes(
+def test_a_block_assembled_from_pieces_equals_the_encoder_output(
     drawn_labels: tuple[str, ...], label: str, end: bytes, drawn: dict[str, Value]
 ) -> None:
     kept, ordered = without_nulls(drawn), sorted(set(drawn_labels))
@@ -153,7 +153,7 @@ def test_what_is_joined_from_pieces_is_what_the_encoder_writes(
 
 
 @pytest.mark.parametrize("count", [1, 64, 5_000])
-def test_a_vertex_is_steered_by_its_nonce_alone(count: int) -> None:
+def test_only_the_nonce_is_varied_to_place_a_vertex_in_a_partition(count: int) -> None:
     block, digest = steer(first_node_block(("A",), {"x": 1}, NONCE), (count - 1,), count)
     assert block == first_node_block(("A",), {"x": 1}, block[NODE_NONCE])
     assert (digest, partition_of(digest, count)) == (digest_of(block), count - 1)

@@ -26,13 +26,13 @@ EMPTY_MAP = "bafyreigbtj4x7ip5legnfznufuopl4sg4knzc2cof6duas4b3q2fy6swua"
 """The well-known CID of an empty map in DAG-CBOR."""
 
 
-def test_the_text_is_what_other_ipld_tools_write() -> None:
+def test_cid_text_matches_other_ipld_tools() -> None:
     assert cid_text(DIGEST) == EMPTY_MAP
     assert parse_cid(EMPTY_MAP) == DIGEST
 
 
 @given(digests)
-def test_a_digest_survives_its_text(digest: bytes) -> None:
+def test_a_digest_round_trips_through_text(digest: bytes) -> None:
     text = cid_text(digest)
     assert text == "b" + b32encode(cid_bytes(digest)).decode().lower().rstrip("=")
     assert parse_cid(text) == digest
@@ -60,7 +60,7 @@ def test_a_digest_survives_its_text(digest: bytes) -> None:
         "x" * 100_000,
     ],
 )
-def test_any_other_text_is_refused_and_the_field_named(text: str) -> None:
+def test_invalid_cid_text_is_refused_and_the_field_named(text: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
         parse_cid(text, "operations.0.cid")
     (problem,) = caught.value.extra["errors"]
@@ -76,7 +76,7 @@ def test_no_text_breaks_the_parsers(text: str) -> None:
 
 
 @given(links.map(bytes))
-def test_any_cid_survives_its_text(raw: bytes) -> None:
+def test_any_cid_round_trips_through_text(raw: bytes) -> None:
     assert is_cid(raw)
     assert parse_any_cid(any_cid_text(raw)) == raw
 
@@ -105,5 +105,5 @@ def test_cids_of_version_0_and_in_other_bases_are_read_as_links() -> None:
         b"\x01" + b"\xff" * 12,
     ],
 )
-def test_bytes_that_are_not_exactly_one_cid_are_none(raw: bytes) -> None:
+def test_bytes_that_are_not_exactly_one_cid_are_rejected(raw: bytes) -> None:
     assert not is_cid(raw)

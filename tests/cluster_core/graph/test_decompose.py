@@ -49,7 +49,7 @@ def two_together(graph: SmallGraph) -> tuple[Digest, Digest]:
             return first, second
 
 
-def test_a_new_vertex_is_one_part_where_its_digest_puts_it() -> None:
+def test_a_new_vertex_is_one_part_in_the_partition_of_its_digest() -> None:
     graph = SmallGraph()
     ((partition, part),) = graph.parts(CreateNode(("B", "A", "B"), {"x": 1}))
     assert isinstance(part, PutVertex)
@@ -73,7 +73,7 @@ def test_an_edge_within_one_partition_has_both_halves_there() -> None:
     assert len({partition for partition, _ in graph.parts(CreateEdge("L", source, target))}) == 1
 
 
-def test_an_edge_that_was_created_before_has_only_the_half_that_knows() -> None:
+def test_a_repeated_edge_creation_has_only_the_source_half() -> None:
     graph = SmallGraph()
     source, target = two_apart(graph)
     operation, nonce = CreateEdge("L", source, target), bytes(16)
@@ -83,7 +83,7 @@ def test_an_edge_that_was_created_before_has_only_the_half_that_knows() -> None:
     assert isinstance(part, PutEdge)
 
 
-def test_updates_are_one_part_at_home() -> None:
+def test_an_update_is_one_part_in_the_home_partition() -> None:
     graph = SmallGraph()
     source, target = two_apart(graph)
     edge = graph.edge(source, "L", target)
@@ -94,7 +94,7 @@ def test_updates_are_one_part_at_home() -> None:
     assert home == partition_of(source, graph.partition_count)
 
 
-def test_the_deletion_of_an_edge_reads_where_its_target_is() -> None:
+def test_an_edge_deletion_looks_up_its_target() -> None:
     graph = SmallGraph()
     source, target = two_apart(graph)
     edge = graph.edge(source, "L", target)
@@ -105,7 +105,7 @@ def test_the_deletion_of_an_edge_reads_where_its_target_is() -> None:
 
 
 @pytest.mark.parametrize("gone", ["unknown", "deleted", "a vertex"])
-def test_the_deletion_of_no_edge_is_left_to_the_evaluation(gone: str) -> None:
+def test_deleting_a_missing_edge_is_left_to_evaluation(gone: str) -> None:
     graph = SmallGraph()
     source, target = two_apart(graph)
     digest = {"unknown": b"x" * 32, "a vertex": source}.get(gone)
@@ -148,7 +148,7 @@ def test_detaching_has_a_bound() -> None:
     assert caught.value.extra == {"limit": 2, "name": "detach_edges_max"}
 
 
-def test_a_vertex_with_many_edges_is_deleted_in_chunks_for_which_every_partition_holds_it() -> None:
+def test_a_chunked_detach_locks_the_vertex_in_every_partition() -> None:
     graph = SmallGraph(limits=LimitConfig(detach_step_edges_max=2))
     vertex, other = two_apart(graph)
     for _ in range(3):
@@ -160,7 +160,7 @@ def test_a_vertex_with_many_edges_is_deleted_in_chunks_for_which_every_partition
     assert rest == [(partition, HoldEdges(vertex)) for partition in others]
 
 
-def test_among_other_operations_all_edges_are_deleted_at_once_or_it_is_refused() -> None:
+def test_a_detach_among_other_operations_is_unchunked_or_refused() -> None:
     limits = LimitConfig(detach_step_edges_max=1, transaction_detach_edges_max=2)
     graph = SmallGraph(limits=limits)
     vertex, other = two_apart(graph)

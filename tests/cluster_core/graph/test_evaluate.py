@@ -90,7 +90,7 @@ def test_an_edge_is_seen_from_both_of_its_ends(graph: SmallGraph) -> None:
     assert graph.changes[-1] == Change("create_edge", digest, digest, ("KNOWS",))
 
 
-def test_a_loop_is_an_edge_like_others(graph: SmallGraph) -> None:
+def test_a_self_loop_is_an_ordinary_edge(graph: SmallGraph) -> None:
     node = graph.node()
     digest = graph.edge(node, "L", node)
     assert graph.out_edges(node) == graph.in_edges(node) == [("L", id_of(node), id_of(digest))]
@@ -108,7 +108,7 @@ def test_an_edge_needs_both_of_its_ends_and_says_which_is_missing(graph: SmallGr
     assert graph.out_edges(node) == graph.in_edges(node) == []
 
 
-def test_an_edge_is_no_end_of_an_edge(graph: SmallGraph) -> None:
+def test_an_edge_cannot_be_an_endpoint(graph: SmallGraph) -> None:
     node = graph.node()
     digest = graph.edge(node, "L", node)
     with pytest.raises(NotFound):
@@ -116,7 +116,7 @@ def test_an_edge_is_no_end_of_an_edge(graph: SmallGraph) -> None:
 
 
 @pytest.mark.parametrize("later", ["nothing", "an update"])
-def test_a_creation_that_comes_again_gives_the_first_answer_and_writes_nothing(
+def test_a_repeated_creation_returns_the_first_result_and_writes_nothing(
     graph: SmallGraph, later: str
 ) -> None:
     operation = CreateNode(("A",), {"x": 1})
@@ -130,7 +130,7 @@ def test_a_creation_that_comes_again_gives_the_first_answer_and_writes_nothing(
     assert again.answer == Answer(first.digest, first.version, created=True, timestamp=at)
 
 
-def test_an_edge_that_comes_again_gives_the_first_answer_also_after_its_deletion(
+def test_a_repeated_edge_creation_returns_the_first_result_after_deletion(
     graph: SmallGraph,
 ) -> None:
     source, target = graph.node(), graph.node()
@@ -162,7 +162,7 @@ def test_a_new_edge_that_exists_or_existed_meanwhile_is_decomposed_again(graph: 
 
 
 @pytest.mark.parametrize("forgetful", ["source", "target"])
-def test_whether_an_edge_is_new_is_decided_where_its_source_is(forgetful: str) -> None:
+def test_the_source_partition_decides_whether_an_edge_is_new(forgetful: str) -> None:
     graph = SmallGraph(64)
     source, target = graph.node(), graph.node()
     assert graph.view_of(source) is not graph.view_of(target)
@@ -194,7 +194,7 @@ def test_an_update_merges_and_removes_and_keeps_the_labels(graph: SmallGraph) ->
     assert vertex(graph, digest).created_at == created
 
 
-def test_labels_of_an_update_replace(graph: SmallGraph) -> None:
+def test_labels_in_an_update_replace_the_old_ones(graph: SmallGraph) -> None:
     digest = graph.node("A")
     graph.execute(UpdateNode(digest, {}, ("C", "B", "C")))
     found = vertex(graph, digest)
@@ -231,7 +231,7 @@ def test_an_edge_keeps_its_label_and_ends(graph: SmallGraph) -> None:
     assert graph.changes[-1] == Change("update_edge", digest, found.version, ("L",), ("L",))
 
 
-def test_an_update_that_changes_nothing_answers_with_the_version_that_is(
+def test_a_no_op_update_returns_the_current_version(
     graph: SmallGraph,
 ) -> None:
     digest = graph.node("A", x=1)
@@ -253,14 +253,14 @@ def test_an_update_that_changes_nothing_answers_with_the_version_that_is(
 
 
 @pytest.mark.parametrize(("before", "after"), [(1, 1.0), (1, True), ([1], [True]), ("a", b"a")])
-def test_another_type_is_another_value(before: Value, after: Value) -> None:
+def test_values_of_different_types_are_different(before: Value, after: Value) -> None:
     graph = SmallGraph()
     digest = graph.node(x=before)
     assert graph.execute(UpdateNode(digest, {"x": after})).writes
 
 
 @pytest.mark.parametrize("operation", [UpdateNode, DeleteNode])
-def test_what_is_not_there_is_not_found(operation: Any, graph: SmallGraph) -> None:
+def test_a_missing_entity_is_not_found(operation: Any, graph: SmallGraph) -> None:
     gone, source = graph.node(), graph.node()
     graph.execute(DeleteNode(gone))
     link = graph.edge(source, "L", source)
@@ -274,7 +274,7 @@ def test_what_is_not_there_is_not_found(operation: Any, graph: SmallGraph) -> No
 
 
 @pytest.mark.parametrize("operation", [UpdateEdge, DeleteEdge])
-def test_an_edge_that_is_not_there_is_not_found(operation: Any, graph: SmallGraph) -> None:
+def test_a_missing_edge_is_not_found(operation: Any, graph: SmallGraph) -> None:
     source = graph.node()
     gone = graph.edge(source, "L", source)
     graph.execute(DeleteEdge(gone, source))
@@ -330,7 +330,7 @@ def test_a_deleted_vertex_is_gone(graph: SmallGraph) -> None:
 
 
 @pytest.mark.parametrize("direction", ["out", "in", "loop"])
-def test_a_vertex_with_edges_stays(graph: SmallGraph, direction: str) -> None:
+def test_a_vertex_with_edges_cannot_be_deleted(graph: SmallGraph, direction: str) -> None:
     node, other = graph.node(), graph.node()
     source, target = {"out": (node, other), "in": (other, node), "loop": (node, node)}[direction]
     link = graph.edge(source, "L", target)
@@ -353,7 +353,7 @@ def test_a_deleted_edge_is_gone_at_both_of_its_ends(graph: SmallGraph) -> None:
     assert graph.changes[-1] == Change("delete_edge", link, None, ("L",), ("L",))
 
 
-def test_detaching_takes_all_edges_along_and_tells_of_each(graph: SmallGraph) -> None:
+def test_detaching_deletes_all_edges_and_emits_a_change_for_each(graph: SmallGraph) -> None:
     node, *others = (graph.node() for _ in range(4))
     links = [graph.edge(node, "OUT", other) for other in others]
     links += [graph.edge(other, "IN", node) for other in others]
@@ -372,7 +372,7 @@ def test_detaching_takes_all_edges_along_and_tells_of_each(graph: SmallGraph) ->
 # What changed between decomposition and evaluation
 
 
-def test_detaching_is_decomposed_again_when_an_edge_came_or_went(graph: SmallGraph) -> None:
+def test_a_detach_is_decomposed_again_when_its_edges_changed(graph: SmallGraph) -> None:
     node, other = graph.node(), graph.node()
     operation = DeleteNode(node, detach=True)
     parts = graph.parts(operation)

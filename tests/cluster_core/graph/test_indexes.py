@@ -115,7 +115,7 @@ def test_an_update_that_keeps_a_value_writes_no_entry() -> None:
 
 
 @given(st.lists(st.text(max_size=3).map(lambda text: LONG[:505] + text), min_size=2, max_size=4))
-def test_cut_values_keep_their_order_and_none_begins_another(texts: list[str]) -> None:
+def test_truncated_values_keep_their_order_and_are_prefix_free(texts: list[str]) -> None:
     cut = [value_key(text) for text in sorted(set(texts))]
     assert all(len(key) <= VALUE_BYTES_MAX for key in cut)
     assert cut == sorted(cut)
@@ -123,7 +123,7 @@ def test_cut_values_keep_their_order_and_none_begins_another(texts: list[str]) -
         assert not any(other != one and other.startswith(one) for other in cut)
 
 
-def test_what_is_maintained_follows_from_the_states() -> None:
+def test_index_states_determine_which_indexes_are_maintained() -> None:
     definitions = [
         IndexDefinition(number, "A", f"p{number}", state, 7)
         for number, state in enumerate(IndexState, start=1)
@@ -131,6 +131,6 @@ def test_what_is_maintained_follows_from_the_states() -> None:
     assert maintained(definitions) == {"A": (("p1", 1), ("p2", 2))}
 
 
-def test_a_definition_is_read_as_it_was_written() -> None:
+def test_an_index_definition_round_trips() -> None:
     definition = IndexDefinition(3, "Person", "näme", IndexState.READY, 1 << 60)
     assert decode_definition(encode_definition(definition)) == definition

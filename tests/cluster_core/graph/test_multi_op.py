@@ -160,7 +160,7 @@ def operations_of(
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(plan=plans(), partition_count=st.sampled_from([1, 3, 16]))
-def test_together_is_the_same_as_one_after_the_other(
+def test_a_transaction_equals_its_operations_applied_in_sequence(
     plan: list[tuple[str, int, int, int]], partition_count: int
 ) -> None:
     apart, together = SmallGraph(partition_count), SmallGraph(partition_count)
@@ -211,7 +211,7 @@ def test_locks_are_the_strongest_of_all_parts(plan: list[tuple[str, int, int, in
         assert all(strongest[digest] >= kind for digest, kind in locks_of_parts([part]))
 
 
-def test_what_comes_and_goes_leaves_nothing_behind() -> None:
+def test_an_entity_created_and_deleted_together_leaves_nothing() -> None:
     graph = SmallGraph(1)
     (vertex,) = [graph.node()]
     node = CreateNode(("L",), {})
@@ -236,7 +236,7 @@ def test_what_comes_and_goes_leaves_nothing_behind() -> None:
     ]
 
 
-def test_what_changes_twice_is_told_as_it_was_before_both() -> None:
+def test_an_entity_changed_twice_reports_its_original_before_image() -> None:
     graph = SmallGraph(1)
     changed, deleted = graph.node("A"), graph.node("A")
     parts: list[Part] = [ChangeVertex(each, {}, ("B",)) for each in (changed, deleted)]
@@ -265,7 +265,7 @@ def folded(*operations: BatchOperation) -> list[tuple[Operation, int]]:
     return [(one.operation, worker) for one, worker in fold_updates(operations)]
 
 
-def test_an_update_of_what_is_created_becomes_part_of_the_creation() -> None:
+def test_an_update_of_a_new_entity_is_folded_into_its_creation() -> None:
     result = folded(
         BatchOperation(CreateNode(("A",), {"x": 1, "y": 2}), "n"),
         BatchOperation(UpdateNode(b"", {"x": 3, "y": None}, ("B",)), "again", {"cid": "n"}),
@@ -275,7 +275,7 @@ def test_an_update_of_what_is_created_becomes_part_of_the_creation() -> None:
     assert [worker for _, worker in result] == [0, 0, 0]
 
 
-def test_an_update_behind_a_deletion_is_not_folded() -> None:
+def test_an_update_after_a_deletion_is_not_folded() -> None:
     for deletion in (
         BatchOperation(DeleteEdge(b""), None, {"cid": "e"}),
         BatchOperation(DeleteNode(b"", detach=True), None, {"cid": "n"}),

@@ -46,7 +46,7 @@ KEY = ("principal", "key", 0)
 
 
 @given(operations)
-def test_an_operation_survives_the_way_between_nodes(operation: Operation) -> None:
+def test_an_operation_round_trips_over_the_wire(operation: Operation) -> None:
     travelled = message_decoder(Operation)(encode_message(operation))
     assert type(travelled) is type(operation)
     assert fields(travelled) == fields(operation)
@@ -57,13 +57,13 @@ def fields(operation: Operation) -> list[object]:
     return [exact(getattr(operation, name)) for name in operation.__struct_fields__]
 
 
-def test_a_result_survives_the_way_between_nodes() -> None:
+def test_a_result_round_trips_over_the_wire() -> None:
     result = OperationResult(A, B, 3, 1 << 63, created=True)
     assert decode_result(encode_result(result)) == result
 
 
 @given(operations)
-def test_what_is_drawn_passes_the_check(operation: Operation) -> None:
+def test_generated_operations_pass_validation(operation: Operation) -> None:
     check_operation(operation, LimitConfig())
 
 
@@ -94,13 +94,13 @@ def test_what_is_drawn_passes_the_check(operation: Operation) -> None:
         (DeleteEdge(A, None, b"short"), "if_version"),
     ],
 )
-def test_what_is_wrong_is_told_with_its_place(operation: Operation, where: str) -> None:
+def test_a_validation_error_reports_its_location(operation: Operation, where: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
         check_operation(operation, LIMITS, "operations.4")
     assert [p["where"] for p in caught.value.extra["errors"]] == [f"operations.4.{where}"]
 
 
-def test_all_that_is_wrong_is_told_at_once() -> None:
+def test_all_validation_errors_are_reported_together() -> None:
     bad: dict[str, Any] = {"x": object(), "": 1}
     with pytest.raises(InvalidRequest) as caught:
         check_operation(CreateEdge("", b"", B, bad), LIMITS)
@@ -117,7 +117,7 @@ def test_a_field_whose_ref_is_not_known_yet_may_be_empty() -> None:
 # Batches
 
 
-def test_refs_are_replaced_by_what_they_name() -> None:
+def test_refs_are_replaced_by_their_targets() -> None:
     item = BatchOperation(CreateEdge("L", b"", b""), refs={"source_cid": "a", "target_cid": "b"})
     assert resolve_refs(item, {"a": A, "b": B}) == CreateEdge("L", A, B)
     plain = BatchOperation(DeleteNode(A))
@@ -126,7 +126,7 @@ def test_refs_are_replaced_by_what_they_name() -> None:
     assert resolve_refs(update, {"a": A}) == UpdateNode(A, {"x": 1})
 
 
-def test_what_names_a_failed_operation_fails_with_it() -> None:
+def test_an_operation_that_refers_to_a_failed_one_fails() -> None:
     item = BatchOperation(DeleteNode(b""), refs={"cid": "a"})
     with pytest.raises(DependencyFailed) as caught:
         resolve_refs(item, {"a": None})
@@ -147,7 +147,7 @@ def test_a_ref_must_name_an_earlier_operation_and_only_one() -> None:
         assert [p["where"] for p in caught.value.extra["errors"]] == [where]
 
 
-def test_a_batch_has_a_bound() -> None:
+def test_batch_size_is_limited() -> None:
     with pytest.raises(TooLarge) as caught:
         check_batch([BatchOperation(CreateNode())] * 3, LimitConfig(batch_operations_max=2))
     assert caught.value.extra == {"limit": 2, "name": "batch_operations_max"}
@@ -189,7 +189,7 @@ def test_a_fingerprint_ignores_order_and_hints_and_nothing_else() -> None:
 
 @pytest.mark.slow
 @given(creations, st.integers(1, 32), st.text(max_size=5), st.integers(0, 9))
-def test_every_retry_under_a_key_makes_the_same_entity(
+def test_every_retry_under_an_idempotency_key_creates_the_same_entity(
     operation: CreateNode | CreateEdge, partition_count: int, key: str, index: int
 ) -> None:
     made = place_creation(operation, "p", key, index, partition_count)
@@ -214,7 +214,7 @@ def test_keys_are_spread_over_the_partitions() -> None:
     assert used == set(range(16))
 
 
-def test_the_nonce_depends_on_each_of_its_parts_and_their_borders() -> None:
+def test_the_nonce_depends_on_each_input_and_on_their_boundaries() -> None:
     nonces = [
         entity_nonce(*KEY, 0),
         entity_nonce(*KEY, 1),
@@ -227,12 +227,12 @@ def test_the_nonce_depends_on_each_of_its_parts_and_their_borders() -> None:
     assert all(len(nonce) == 16 for nonce in nonces)
 
 
-def test_the_nonce_of_a_placed_creation_is_one_of_its_keys_sequence() -> None:
+def test_a_placed_creation_uses_a_nonce_derived_from_its_idempotency_key() -> None:
     made = place_creation(CreateNode(), *KEY, 8)
     assert made.nonce in [entity_nonce(*KEY, attempt) for attempt in range(1_000)]
 
 
-def test_an_edge_belongs_to_its_source_and_without_a_hint_nobody_knows_where() -> None:
+def test_an_edge_is_routed_by_its_source_and_needs_a_hint() -> None:
     home = partition_of(A, 7)
     assert home_partition(CreateEdge("L", A, B), bytes(16), 7) == home
     assert home_partition(UpdateEdge(B, {}, A), None, 7) == home
@@ -244,12 +244,12 @@ def test_an_edge_belongs_to_its_source_and_without_a_hint_nobody_knows_where() -
 
 
 @pytest.mark.parametrize("value", ["a" * 101, [b"a" * 50, "a" * 51]])
-def test_texts_that_fit_into_no_block_are_refused_before_one_is_made(value: Any) -> None:
+def test_strings_too_large_for_a_block_are_refused_before_encoding(value: Any) -> None:
     with pytest.raises(TooLarge, match="entity_bytes_max"):
         check_operation(CreateNode((), {"a": value}), LimitConfig(entity_bytes_max=100))
 
 
-def test_many_or_long_values_are_as_much_work_as_many_operations() -> None:
+def test_many_or_long_values_are_costed_like_many_operations() -> None:
     assert work_of(CreateNode()) == work_of(DeleteNode(b"d" * 32)) == 1
     assert work_of(CreateNode((), {"a": [1] * 10_000})) > 500
     assert work_of(CreateNode((), dict.fromkeys(map(str, range(1_000)), 1))) > 50

@@ -49,23 +49,25 @@ PARTS: list[Part] = [
 
 
 @pytest.mark.parametrize("part", PARTS, ids=lambda part: type(part).__name__)
-def test_a_part_survives_the_way_between_nodes(part: Part) -> None:
+def test_a_part_round_trips_over_the_wire(part: Part) -> None:
     assert decode_part(encode_message(part)) == part
 
 
-def test_many_parts_travel_together() -> None:
+def test_many_parts_round_trip_together() -> None:
     assert message_decoder(list[Part])(encode_message(PARTS)) == PARTS
 
 
 @given(digests, properties)
-def test_the_values_of_a_change_survive_the_way(digest: bytes, drawn: dict[str, Value]) -> None:
+def test_the_values_of_a_change_round_trip_over_the_wire(
+    digest: bytes, drawn: dict[str, Value]
+) -> None:
     travelled = decode_part(encode_message(ChangeVertex(digest, drawn)))
     assert isinstance(travelled, ChangeVertex)
     assert exact(travelled.properties) == exact(drawn)
 
 
 @given(digests, digests, labels, labels)
-def test_a_change_survives_the_feed(
+def test_a_change_round_trips_through_the_feed(
     entity: bytes, version: bytes, drawn: tuple[str, ...], before: tuple[str, ...]
 ) -> None:
     for change in (
@@ -76,7 +78,7 @@ def test_a_change_survives_the_feed(
         assert decode_change(id_of(entity), encode_change(change)) == change
 
 
-def test_a_new_edge_shares_its_vertices_and_what_stands_for_all_like_it() -> None:
+def test_a_new_edge_takes_shared_locks_on_its_endpoints_and_duplicate_key() -> None:
     edge = (EDGE, LockKind.EXCLUSIVE)
     *ends, between = locks_of(PutEdge(E, "L", S, T, b""))
     assert ends == [edge, (SOURCE, LockKind.SHARED)]
@@ -85,14 +87,14 @@ def test_a_new_edge_shares_its_vertices_and_what_stands_for_all_like_it() -> Non
     assert locks_of(PutEdgeIn(E, "L", S, T)) == [edge, (TARGET, LockKind.SHARED)]
 
 
-def test_an_edge_that_goes_changes_the_adjacency_of_its_vertices() -> None:
+def test_an_edge_deletion_changes_the_adjacency_of_its_vertices() -> None:
     edge = (EDGE, LockKind.EXCLUSIVE)
     assert locks_of(DropEdge(E, "L", S, T)) == [edge, (SOURCE, LockKind.SHARED)]
     assert locks_of(DropEdgeIn(E, "L", S, T)) == [edge, (TARGET, LockKind.SHARED)]
     assert locks_of(DropEdge(E)) == [edge]
 
 
-def test_a_deletion_in_chunks_holds_the_vertex_in_every_partition_and_is_the_only_one() -> None:
+def test_a_chunked_deletion_locks_the_vertex_exclusively_in_every_partition() -> None:
     held = [(LARGE_DETACH, LockKind.EXCLUSIVE), (SOURCE, LockKind.EXCLUSIVE)]
     assert locks_of(DropVertex(S, chunked=True)) == held
     assert locks_of(HoldEdges(S)) == held
@@ -113,7 +115,7 @@ def test_depending_on_an_edge_locks_the_vertex_at_its_far_end() -> None:
     assert guards_of([ChangeVertex(S, {}), DropVertex(S, chunked=True), HoldEdges(S)], home) == []
 
 
-def test_vertices_appear_and_go_alone_and_updates_write() -> None:
+def test_vertex_creation_and_deletion_lock_exclusively_and_updates_write_lock() -> None:
     assert locks_of(PutVertex(S, (), b"")) == [(SOURCE, LockKind.EXCLUSIVE)]
     assert locks_of(DropVertex(S)) == [(SOURCE, LockKind.EXCLUSIVE)]
     assert locks_of(ChangeVertex(S, {})) == [(SOURCE, LockKind.WRITE)]

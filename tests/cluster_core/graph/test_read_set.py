@@ -40,7 +40,9 @@ conditions: st.SearchStrategy[Where] = st.recursive(
 
 @pytest.mark.slow
 @given(st.lists(conditions, min_size=1, max_size=3), st.dictionaries(names, values))
-def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], found: Any) -> None:
+def test_every_match_of_a_search_conflicts_with_its_read_set(
+    searches: list[Where], found: Any
+) -> None:
     notes = ReadTracker(1)
     for where in searches:
         notes.search(VERTEX, ("A",), where)
@@ -63,13 +65,15 @@ def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], fou
         (keys.between(1, HUB, "T", HUB), False),
     ],
 )
-def test_an_edge_touches_the_lists_that_it_is_in(prefix: bytes, is_touched: bool) -> None:
+def test_an_edge_write_conflicts_with_reads_of_its_adjacency_lists(
+    prefix: bytes, is_touched: bool
+) -> None:
     footprint = ReadSetMatcher(ReadSet(1, lists=[prefix]))
     written = keys.out_edge(1, HUB, "T", FAR, EDGE)
     assert footprint.is_touched(written, b"\1", lambda _: b"") == is_touched
 
 
 @pytest.mark.parametrize("fields", [[2**64 - 1], [1, [b""]], [1, [], [b""]], [1, [], [bytes(20)]]])
-def test_what_no_node_would_say_cannot_be_read(fields: list[Any]) -> None:
+def test_a_malformed_read_set_fails_to_decode(fields: list[Any]) -> None:
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(msgspec.msgpack.encode([13, *fields]), type=ReadSet)

@@ -39,7 +39,7 @@ decode_entity = message_decoder(Entity)
 
 
 @given(labels, properties, timestamps)
-def test_a_new_vertex_survives_its_record(
+def test_a_new_vertex_round_trips_through_its_record(
     drawn_labels: tuple[str, ...], drawn: dict[str, Value], timestamp: int
 ) -> None:
     block = first_node_block(drawn_labels, drawn, NONCE)
@@ -59,7 +59,7 @@ def test_a_new_vertex_survives_its_record(
 
 @pytest.mark.slow
 @given(names, digests, digests, properties, timestamps)
-def test_a_new_edge_survives_its_record(
+def test_a_new_edge_round_trips_through_its_record(
     label: str, source: bytes, target: bytes, drawn: dict[str, Value], timestamp: int
 ) -> None:
     block = first_edge_block(label, source, target, drawn, NONCE)
@@ -77,7 +77,7 @@ def test_a_new_edge_survives_its_record(
 
 @pytest.mark.slow
 @given(names, digests, digests, digests, properties, timestamps, timestamps)
-def test_a_later_version_knows_its_entity_and_when_that_was_created(
+def test_a_later_version_stores_its_entity_and_creation_time(
     label: str,
     entity: bytes,
     source: bytes,
@@ -117,7 +117,7 @@ def test_a_block_that_another_encoder_wrote_is_stored_whole(kind: int) -> None:
 
 
 @pytest.mark.parametrize(("count", "length"), [(255, 256), (256, 3), (512, 3), (2_000, 250)])
-def test_as_many_labels_as_another_limit_allows_are_kept(count: int, length: int) -> None:
+def test_labels_written_under_a_higher_limit_are_kept(count: int, length: int) -> None:
     drawn = tuple(sorted("x" * length + str(number) for number in range(count)))
     block = first_node_block(drawn, {"a": 1}, NONCE)
     record = first_record(VERTEX, digest_of(block), block)
@@ -125,7 +125,7 @@ def test_as_many_labels_as_another_limit_allows_are_kept(count: int, length: int
     assert record_labels(record) == drawn
 
 
-def test_an_id_collision_is_another_entity() -> None:
+def test_an_id_collision_is_detected_as_a_different_entity() -> None:
     block = first_node_block((), {}, NONCE)
     digest = digest_of(block)
     record = first_record(VERTEX, digest, block)

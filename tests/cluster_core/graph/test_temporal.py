@@ -19,12 +19,12 @@ from tests.cluster_core.graph.strategies import temporals
 
 
 @given(temporals)
-def test_a_value_is_read_from_its_text(value: Temporal) -> None:
+def test_a_temporal_value_is_parsed_from_its_text(value: Temporal) -> None:
     assert from_text(value.name, str(value)) == value == from_stored_text(value.name, str(value))
 
 
 @given(st.dates(), st.integers(DAYS_MIN, DAYS_MAX))
-def test_the_calendar_is_pythons_and_goes_on_beyond_it(day: date, days: int) -> None:
+def test_the_calendar_matches_python_and_extends_beyond_its_range(day: date, days: int) -> None:
     assert str(Date((day - date(1970, 1, 1)).days)) == day.isoformat()
     assert days_of(*civil(days)) == days
 
@@ -48,7 +48,7 @@ def test_the_calendar_is_pythons_and_goes_on_beyond_it(day: date, days: int) -> 
         ("duration", "PT25H", "PT25H"),
     ],
 )
-def test_other_ways_to_write_one(name: str, written: str, text: str) -> None:
+def test_alternative_notations_are_parsed(name: str, written: str, text: str) -> None:
     assert str(from_text(name, written)) == text
 
 
@@ -67,17 +67,19 @@ def test_other_ways_to_write_one(name: str, written: str, text: str) -> None:
         ("duration", "P99999999999999999999Y", "shorter than"),
     ],
 )
-def test_what_is_none_is_refused_with_the_reason(name: str, text: str, why: str) -> None:
+def test_an_invalid_temporal_value_is_refused_with_the_reason(
+    name: str, text: str, why: str
+) -> None:
     with pytest.raises(InvalidRequest, match=why):
         value_from_json({"/": {name: text}})
 
 
-def test_what_is_stored_keeps_its_offset_whatever_is_known_of_its_zone() -> None:
+def test_a_stored_value_keeps_its_offset_regardless_of_zone_rules() -> None:
     text = "2040-07-01T12:00+07:00[Europe/Atlantis]"
     assert str(from_stored_text("datetime", text)) == text
 
 
-def test_a_property_that_is_called_date_is_no_date() -> None:
+def test_a_property_named_date_is_not_a_temporal_value() -> None:
     properties: dict[str, Value] = {"date": "2024-02-29"}
     assert decode_properties(encode_properties(properties)) == properties
 

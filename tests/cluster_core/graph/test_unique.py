@@ -86,7 +86,7 @@ def test_a_duplicate_vertex_is_refused_and_the_owner_of_the_key_is_named() -> No
     graph.node("Person", email="b")
 
 
-def test_a_write_that_leaves_its_keys_behind_is_decomposed_again() -> None:
+def test_a_write_with_outdated_unique_keys_is_decomposed_again() -> None:
     graph = SmallGraph()
     parts = graph.parts(CreateNode(("Person",), {"email": "a"}))
     for view in graph.views:
@@ -125,7 +125,7 @@ def test_two_vertices_swap_their_keys_in_one_transaction() -> None:
     assert {(change.givers, change.taker) for change in changes} == {((ann,), bob), ((bob,), ann)}
 
 
-def test_what_a_merge_makes_and_what_it_changes() -> None:
+def test_a_merge_creates_or_updates_the_expected_fields() -> None:
     merge = MergeNode(
         label="Person",
         key={"email": "a"},
@@ -157,7 +157,7 @@ def test_a_merge_that_contradicts_itself_is_refused(operation: MergeNode, where:
     assert where in [problem["where"] for problem in refused.value.extra["errors"]]
 
 
-def test_requests_are_told_apart_as_they_were_typed() -> None:
+def test_distinct_keyed_requests_have_distinct_fingerprints() -> None:
     ann = NodeKey("Person", {"email": "a"})
     asked = [
         FindingOperation(MergeNode(label="Person", key={"email": "a"})),

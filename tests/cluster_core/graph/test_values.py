@@ -35,24 +35,24 @@ decode_holder = message_decoder(Holder)
 
 
 @given(values)
-def test_every_value_passes_the_check(value: Value) -> None:
+def test_every_valid_value_passes_validation(value: Value) -> None:
     assert problem_of(value) is None
     check_value(value)
 
 
 @given(values)
-def test_a_value_survives_its_json(value: Value) -> None:
+def test_a_value_round_trips_through_json(value: Value) -> None:
     document = orjson.loads(orjson.dumps(value_to_json(value)))
     assert exact(value_from_json(document)) == exact(value)
 
 
 @given(properties)
-def test_values_survive_the_way_between_nodes(drawn: dict[str, Value]) -> None:
+def test_values_round_trip_over_the_wire(drawn: dict[str, Value]) -> None:
     assert exact(decode_holder(encode_message(Holder(drawn))).properties) == exact(drawn)
 
 
 @given(properties)
-def test_properties_survive_their_json(drawn: dict[str, Value]) -> None:
+def test_properties_round_trip_through_json(drawn: dict[str, Value]) -> None:
     assert exact(properties_from_json(properties_to_json(drawn))) == exact(drawn)
 
 
@@ -78,7 +78,7 @@ def test_properties_survive_their_json(drawn: dict[str, Value]) -> None:
         (Link(b"no cid"), "not a CID"),
     ],
 )
-def test_anything_else_is_refused_with_its_place_and_reason(value: object, why: str) -> None:
+def test_an_invalid_value_is_refused_with_its_location_and_reason(value: object, why: str) -> None:
     with pytest.raises(InvalidRequest, match=why) as caught:
         check_value(value, "properties.x")
     assert caught.value.extra["errors"][0]["where"] == "properties.x"
@@ -108,12 +108,12 @@ def test_anything_else_is_refused_with_its_place_and_reason(value: object, why: 
         1 << 64,
     ],
 )
-def test_json_that_spells_no_value_is_refused(document: object) -> None:
+def test_json_that_encodes_no_valid_value_is_refused(document: object) -> None:
     with pytest.raises(InvalidRequest):
         value_from_json(document, "properties.x")
 
 
-def test_dag_json_spells_bytes_and_links() -> None:
+def test_dag_json_encodes_bytes_and_links() -> None:
     assert value_from_json({"/": {"bytes": "aGVsbG8"}}) == b"hello"
     assert value_to_json(b"hello") == {"/": {"bytes": "aGVsbG8"}}
     link = value_from_json({"/": EMPTY_MAP})
@@ -126,7 +126,7 @@ def test_a_null_stays_in_a_list() -> None:
     assert value_from_json([None, 1]) == [None, 1]
 
 
-def test_all_that_is_wrong_with_properties_is_told_at_once() -> None:
+def test_all_property_errors_are_reported_together() -> None:
     document: dict[str, Any] = {"a": {}, "b": 1, "c": [1, [2]]}
     with pytest.raises(InvalidRequest) as caught:
         properties_from_json(document)
@@ -147,7 +147,7 @@ def test_equal_links_are_one_key(link: Link) -> None:
     assert link != raw
 
 
-def test_what_is_no_value_does_not_travel() -> None:
+def test_an_invalid_value_is_refused_on_the_wire() -> None:
     with pytest.raises(NotImplementedError):
         encode_message([object()])
     with pytest.raises(msgspec.ValidationError, match="extension type 7"):

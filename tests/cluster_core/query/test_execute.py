@@ -80,7 +80,7 @@ def chain(cluster: TwoNodes, size: int) -> list[Digest]:
 # Entities
 
 
-async def test_a_version_that_is_newer_than_the_read_is_not_there(cluster: TwoNodes) -> None:
+async def test_a_version_newer_than_the_read_timestamp_is_invisible(cluster: TwoNodes) -> None:
     vertex = cluster.add_vertex(n=1)
     before = cluster.now
     version = cluster.update(vertex, n=2)
@@ -89,7 +89,7 @@ async def test_a_version_that_is_newer_than_the_read_is_not_there(cluster: TwoNo
     assert cast("Vertex", row).properties == {"n": 1}
 
 
-async def test_exact_tells_the_first_version_from_the_entity(cluster: TwoNodes) -> None:
+async def test_exact_distinguishes_the_first_version_from_the_entity(cluster: TwoNodes) -> None:
     vertex = cluster.add_vertex(n=1)
     cluster.update(vertex, n=2)
     (now,) = (await cluster.ask(Get(cids=(vertex,)))).rows
@@ -99,7 +99,7 @@ async def test_exact_tells_the_first_version_from_the_entity(cluster: TwoNodes) 
     assert cast("Vertex", first).version == vertex
 
 
-async def test_the_source_of_an_edge_is_a_hint_that_saves_asking_everybody(
+async def test_an_edge_source_hint_avoids_a_broadcast(
     cluster: TwoNodes,
 ) -> None:
     source, target = cluster.add_vertex(), cluster.add_vertex()
@@ -122,7 +122,7 @@ async def test_a_block_is_named_by_its_digest(cluster: TwoNodes) -> None:
     assert not anywhere.truncated
 
 
-async def test_blocks_are_looked_for_only_where_they_are_said_to_be(cluster: TwoNodes) -> None:
+async def test_blocks_are_looked_up_only_in_their_hinted_partitions(cluster: TwoNodes) -> None:
     source = cluster.add_vertex()
     targets = (cluster.add_vertex() for _ in range(100))
     target = next(one for one in targets if cluster.home(one) != cluster.home(source))
@@ -137,7 +137,7 @@ async def test_blocks_are_looked_for_only_where_they_are_said_to_be(cluster: Two
     assert (await cluster.ask(Blocks(cids=(first, edge), sources=(target,) * 2))).rows == []
 
 
-async def test_a_version_may_be_of_any_transaction_that_is_not_decided_yet(
+async def test_a_block_read_waits_for_all_undecided_transactions_of_its_partition(
     cluster: TwoNodes,
 ) -> None:
     vertex = cluster.add_vertex(n=1)
@@ -148,7 +148,7 @@ async def test_a_version_may_be_of_any_transaction_that_is_not_decided_yet(
     assert cluster.rpc[node].settled == [(home, cluster.now, None)]
 
 
-async def test_a_block_that_is_newer_than_the_read_is_not_there(cluster: TwoNodes) -> None:
+async def test_a_block_newer_than_the_read_timestamp_is_invisible(cluster: TwoNodes) -> None:
     vertex = cluster.add_vertex(n=1)
     before = cluster.now
     version = cluster.update(vertex, n=2)
@@ -158,7 +158,7 @@ async def test_a_block_that_is_newer_than_the_read_is_not_there(cluster: TwoNode
 
 
 @pytest.mark.parametrize("is_hinted", [False, True])
-async def test_blocks_that_fill_an_answer_leave_the_rest_for_the_next(
+async def test_blocks_beyond_the_response_size_limit_are_left_for_the_next_request(
     cluster: TwoNodes, is_hinted: bool
 ) -> None:
     hub, edges = star(cluster, 5 * scatter_gather.LOCATED_MAX)
@@ -177,7 +177,7 @@ async def test_blocks_that_fill_an_answer_leave_the_rest_for_the_next(
     assert answers >= 3
 
 
-async def test_entities_that_are_looked_for_everywhere_fill_an_answer_too(
+async def test_broadcast_entity_lookups_respect_the_response_size_limit(
     cluster: TwoNodes,
 ) -> None:
     _, edges = star(cluster, 8 * scatter_gather.LOCATED_MAX)
@@ -194,7 +194,7 @@ def block_digests(result: QueryResult) -> list[Digest]:
     return [row.digest for row in rows]
 
 
-async def test_what_is_not_kept_is_not_told_however_far_it_is_collected(cluster: TwoNodes) -> None:
+async def test_expired_versions_are_hidden_regardless_of_gc_progress(cluster: TwoNodes) -> None:
     """Each replica collects in its own time, and all give the same answers."""
     dead, alive = cluster.add_vertex(n=0), cluster.add_vertex(n=0)
     digests = (dead, cluster.update(dead, n=1), alive, cluster.update(alive, n=1))
@@ -209,7 +209,7 @@ async def test_what_is_not_kept_is_not_told_however_far_it_is_collected(cluster:
         cluster.collect(cluster.now)
 
 
-async def test_a_history_whose_beginning_is_not_kept_any_more_says_so(cluster: TwoNodes) -> None:
+async def test_a_history_with_collected_versions_is_flagged(cluster: TwoNodes) -> None:
     vertex = cluster.add_vertex(n=0)
     versions = [cluster.update(vertex, n=n) for n in range(1, 5)]
     whole = await cluster.ask(History(digest=vertex))
@@ -234,7 +234,7 @@ async def test_a_history_whose_beginning_is_not_kept_any_more_says_so(cluster: T
         Neighbours(vertex=b"", limit=4),
     ],
 )
-async def test_a_page_of_a_snapshot_that_is_gone_is_refused_and_not_short(
+async def test_a_page_of_an_expired_snapshot_is_refused_and_not_truncated(
     cluster: TwoNodes, query: Query
 ) -> None:
     hub, _ = star(cluster, 12)
@@ -251,7 +251,7 @@ async def test_a_page_of_a_snapshot_that_is_gone_is_refused_and_not_short(
         await cluster.ask(following, at=at)
 
 
-async def test_the_history_is_cut_at_its_limit_and_says_so(cluster: TwoNodes) -> None:
+async def test_a_history_is_truncated_at_its_limit_and_flagged(cluster: TwoNodes) -> None:
     vertex = cluster.add_vertex()
     versions = [cluster.update(vertex, n=n) for n in range(5)]
     result = await cluster.ask(History(digest=versions[2], limit=3))
@@ -259,14 +259,14 @@ async def test_the_history_is_cut_at_its_limit_and_says_so(cluster: TwoNodes) ->
     assert (result.truncated, result.bound) == (True, "limit")
 
 
-async def test_a_long_history_is_whole(cluster: TwoNodes) -> None:
+async def test_a_long_history_is_complete(cluster: TwoNodes) -> None:
     vertex = cluster.add_vertex()
     versions = [vertex] + [cluster.update(vertex, n=n) for n in range(PAUSE_AFTER + 1)]
     result = await cluster.ask(History(digest=vertex, limit=10_000))
     assert [cast("Vertex", row.entity).version for row in result.rows] == versions[::-1]  # type: ignore[union-attr]
 
 
-async def test_the_time_of_a_query_is_told_finer_than_by_milliseconds(
+async def test_query_time_has_sub_millisecond_resolution(
     cluster: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     readings = iter((7.0, 7.000_125))
@@ -286,7 +286,7 @@ async def test_the_time_of_a_query_is_told_finer_than_by_milliseconds(
         FindEdges(limit=4),
     ],
 )
-async def test_pages_show_the_snapshot_of_the_first(cluster: TwoNodes, query: Query) -> None:
+async def test_all_pages_read_the_snapshot_of_the_first(cluster: TwoNodes, query: Query) -> None:
     hub, edges = star(cluster, 12)
     assert isinstance(query, FindNodes | FindEdges)
     first = await cluster.ask(query)
@@ -309,12 +309,12 @@ async def test_pages_show_the_snapshot_of_the_first(cluster: TwoNodes, query: Qu
 
 
 @pytest.mark.parametrize("cursor", ["", "x", "####", "AAAA", "A" * 100, "é"])
-async def test_a_cursor_that_is_not_ours_is_refused(cluster: TwoNodes, cursor: str) -> None:
+async def test_an_invalid_cursor_is_refused(cluster: TwoNodes, cursor: str) -> None:
     with pytest.raises(InvalidRequest, match="cursor"):
         await cluster.ask(FindNodes(cursor=cursor))
 
 
-async def test_a_cursor_belongs_to_its_query_and_its_time(cluster: TwoNodes) -> None:
+async def test_a_cursor_is_bound_to_its_query_and_timestamp(cluster: TwoNodes) -> None:
     star(cluster, 5)
     cursor = (await cluster.ask(FindNodes(limit=2))).cursor
     await cluster.ask(FindNodes(limit=3, cursor=cursor))
@@ -388,7 +388,7 @@ async def test_a_path_does_not_read_a_hub_to_its_end(
 
 
 @pytest.mark.parametrize("query", [FindNodes(), FindEdges()])
-async def test_a_scan_that_ends_early_goes_on_at_its_cursor(
+async def test_a_scan_that_ends_early_resumes_at_its_cursor(
     cluster: TwoNodes, query: Query
 ) -> None:
     assert isinstance(query, FindNodes | FindEdges)
@@ -432,12 +432,14 @@ async def test_a_count_that_ends_early_is_a_lower_bound(cluster: TwoNodes) -> No
         (Count(of="nodes", group_by="@target"), "only edges have a target; use of: edges"),
     ],
 )
-async def test_a_group_that_cannot_be_is_refused(cluster: TwoNodes, query: Count, why: str) -> None:
+async def test_an_invalid_grouping_is_refused(cluster: TwoNodes, query: Count, why: str) -> None:
     with pytest.raises(InvalidRequest, match=why):
         await cluster.ask(query)
 
 
-async def test_an_index_on_a_property_of_that_name_does_not_count_ends(cluster: TwoNodes) -> None:
+async def test_grouping_by_endpoint_ignores_an_index_on_a_property_of_that_name(
+    cluster: TwoNodes,
+) -> None:
     hub, _ = star(cluster, 3)
     cluster.finish_index(cluster.begin_index("K", "@source"))
     result = await cluster.ask(Count(of="edges", label="K", group_by="@source"))
@@ -466,7 +468,7 @@ async def test_groups_of_too_many_bytes_are_an_error(cluster: TwoNodes, indexed:
 
 
 @pytest.mark.parametrize("order_by", [(), (OrderBy("n"),)])
-async def test_pages_end_before_they_are_too_many_bytes(
+async def test_pages_end_before_the_byte_limit(
     cluster: TwoNodes, order_by: tuple[OrderBy, ...]
 ) -> None:
     for n in range(40):
@@ -487,7 +489,7 @@ async def test_pages_end_before_they_are_too_many_bytes(
     assert {cast("Vertex", row).digest for row in rows} == set(cluster.graph.vertices)
 
 
-async def test_rows_of_any_kind_end_before_they_are_too_many_bytes(cluster: TwoNodes) -> None:
+async def test_rows_of_any_kind_end_before_the_byte_limit(cluster: TwoNodes) -> None:
     hub = cluster.add_vertex()
     far = [cluster.add_vertex(text="x" * 1_000) for _ in range(20)]
     for each in far:
@@ -543,7 +545,7 @@ async def test_a_traversal_reads_no_more_than_its_bound(cluster: TwoNodes) -> No
     assert result.statistics.scanned < 1_000
 
 
-async def test_a_traversal_that_counts_has_no_limit_and_tells_less_only_at_a_bound(
+async def test_a_counting_traversal_ignores_the_limit_and_stops_only_at_a_bound(
     cluster: TwoNodes,
 ) -> None:
     hub, _ = star(cluster, 300)
@@ -559,7 +561,9 @@ async def test_a_traversal_that_counts_has_no_limit_and_tells_less_only_at_a_bou
     assert (result.truncated, result.bound) == (True, "scanned")
 
 
-async def test_a_graph_has_all_of_the_start_whatever_else_is_asked_for(cluster: TwoNodes) -> None:
+async def test_a_graph_result_includes_all_start_vertices_despite_limit_and_filter(
+    cluster: TwoNodes,
+) -> None:
     vertices = [cluster.add_vertex(n=n) for n in range(3)]
     query = Traverse(
         start=tuple(vertices), return_="graph", limit=1, where_node=Comparison("n", "eq", 7)
@@ -569,7 +573,7 @@ async def test_a_graph_has_all_of_the_start_whatever_else_is_asked_for(cluster: 
     assert (result.rows, result.bound) == ([GraphRow(nodes=nodes, edges=[])], None)
 
 
-async def test_a_graph_that_the_bytes_cut_has_no_edge_without_its_ends(cluster: TwoNodes) -> None:
+async def test_a_graph_truncated_by_bytes_has_no_dangling_edge(cluster: TwoNodes) -> None:
     hub = cluster.add_vertex()
     for n in range(20):
         cluster.add_edge("K", hub, cluster.add_vertex(text="x" * 1_000), n=n)
@@ -583,7 +587,7 @@ async def test_a_graph_that_the_bytes_cut_has_no_edge_without_its_ends(cluster: 
 
 
 @pytest.mark.parametrize("weight", [None, "n"])
-async def test_a_path_that_a_bound_hides_is_an_error_and_not_no_path(
+async def test_a_path_search_that_hits_a_bound_is_an_error_not_an_empty_result(
     cluster: TwoNodes, weight: str | None
 ) -> None:
     vertices = chain(cluster, 30)
@@ -599,7 +603,9 @@ async def test_a_path_that_a_bound_hides_is_an_error_and_not_no_path(
 # Paths
 
 
-async def test_a_heavier_way_with_fewer_edges_may_be_the_only_one(cluster: TwoNodes) -> None:
+async def test_a_depth_limit_may_leave_only_a_heavier_path_with_fewer_edges(
+    cluster: TwoNodes,
+) -> None:
     """The lightest way to the middle has too many edges to go on from there."""
     a, b, c, d, e = (cluster.add_vertex() for _ in range(5))
     cluster.add_edge("K", a, b, w=1)
@@ -614,7 +620,7 @@ async def test_a_heavier_way_with_fewer_edges_may_be_the_only_one(cluster: TwoNo
     assert lengths == [[4], [7], []]
 
 
-async def test_a_vertex_is_expanded_again_at_next_to_no_cost(cluster: TwoNodes) -> None:
+async def test_expanding_a_vertex_again_is_nearly_free(cluster: TwoNodes) -> None:
     """Each vertex of the chain leads to the hub as well: the fewer edges, the heavier."""
     hub, _ = star(cluster, 400)
     vertices = chain(cluster, 10)
@@ -631,7 +637,7 @@ async def test_a_vertex_is_expanded_again_at_next_to_no_cost(cluster: TwoNodes) 
     assert result.statistics.scanned < 1_500
 
 
-async def test_of_parallel_edges_only_the_lightest_is_held(cluster: TwoNodes) -> None:
+async def test_only_the_lightest_of_parallel_edges_is_kept(cluster: TwoNodes) -> None:
     a, b, c = (cluster.add_vertex() for _ in range(3))
     edges = [cluster.add_edge("K", a, b, n=abs(70 - n)) for n in range(150)]
     cluster.add_edge("K", b, c, n=1)
@@ -651,7 +657,7 @@ async def test_a_path_with_weights_holds_no_more_edges_than_its_bound(cluster: T
 
 
 @pytest.mark.slow
-async def test_a_hub_that_comes_next_is_read_only_where_the_search_comes_to_it(
+async def test_a_prefetched_hub_is_read_only_if_the_search_reaches_it(
     cluster: TwoNodes,
 ) -> None:
     hub, _ = star(cluster, 3_000)
@@ -669,7 +675,7 @@ async def test_a_hub_that_comes_next_is_read_only_where_the_search_comes_to_it(
         await cluster.ask(query, limits=limits)
 
 
-async def test_a_path_with_weights_reads_the_vertices_that_come_next_along(
+async def test_a_weighted_search_prefetches_the_next_vertices(
     cluster: TwoNodes,
 ) -> None:
     hub, edges = star(cluster, 100)
@@ -684,7 +690,7 @@ async def test_a_path_with_weights_reads_the_vertices_that_come_next_along(
 
 
 @pytest.mark.parametrize(("weights", "length"), [([3], 3), ([(1 << 63) - 1], (1 << 63) - 1)])
-async def test_whole_weights_add_up_to_a_whole_length(
+async def test_integer_weights_give_an_integer_length(
     cluster: TwoNodes, weights: list[int], length: int
 ) -> None:
     found = await length_of_chain(cluster, weights)
@@ -696,7 +702,7 @@ async def test_a_length_beyond_64_bits_is_a_float(cluster: TwoNodes) -> None:
     assert (found, type(found)) == (3 * 2.0**63, float)
 
 
-async def test_a_length_that_is_no_number_is_an_error(cluster: TwoNodes) -> None:
+async def test_a_non_finite_length_is_an_error(cluster: TwoNodes) -> None:
     with pytest.raises(InvalidRequest, match="the weights of the lightest path") as caught:
         await length_of_chain(cluster, [1e308, 1e308])
     assert [problem["where"] for problem in caught.value.extra["errors"]] == ["weight"]
@@ -711,7 +717,7 @@ async def length_of_chain(cluster: TwoNodes, weights: Sequence[float]) -> float:
     return cast("PathRow", row).length
 
 
-async def test_a_weight_that_is_none_matters_only_where_the_search_comes_to_it(
+async def test_an_invalid_weight_matters_only_if_the_search_reaches_it(
     cluster: TwoNodes,
 ) -> None:
     source, middle, aside, target = (cluster.add_vertex() for _ in range(4))
@@ -728,7 +734,7 @@ async def test_a_weight_that_is_none_matters_only_where_the_search_comes_to_it(
 
 
 @pytest.mark.parametrize("inward", [False, True])
-async def test_a_weight_that_is_no_number_does_not_travel(
+async def test_a_non_numeric_weight_is_not_sent_between_servers(
     cluster: TwoNodes, monkeypatch: pytest.MonkeyPatch, inward: bool
 ) -> None:
     a, b = cluster.add_vertex(), cluster.add_vertex()
@@ -752,7 +758,7 @@ async def test_a_weight_that_is_no_number_does_not_travel(
 
 
 @pytest.mark.parametrize("weight", [-1, "heavy", True])
-async def test_a_weight_that_is_none_is_refused_with_its_edge(
+async def test_an_invalid_weight_is_refused_and_its_edge_named(
     cluster: TwoNodes, weight: int | str
 ) -> None:
     a, b = cluster.add_vertex(), cluster.add_vertex()
@@ -773,7 +779,7 @@ async def test_a_path_from_a_vertex_to_itself_is_the_vertex(cluster: TwoNodes) -
 # Between nodes
 
 
-async def test_a_hop_sends_one_request_to_each_other_node(cluster: TwoNodes) -> None:
+async def test_a_hop_sends_one_request_to_each_other_server(cluster: TwoNodes) -> None:
     hub = next(each for each, _ in (star(cluster, 40) for _ in range(1)))
     cluster.alpha.requests = 0
     await cluster.ask(Traverse(start=(hub,), max_depth=1, limit=100))
@@ -813,7 +819,7 @@ async def test_a_replica_waits_until_it_has_applied_the_read_point(cluster: TwoN
     assert serving.settled == [(home, cluster.now, [vertex])]
 
 
-async def test_a_replica_that_is_replaced_while_others_catch_up_counts_for_nothing(
+async def test_a_replica_replaced_during_catch_up_fails_the_read(
     cluster: TwoNodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The new one may have applied less."""
@@ -828,7 +834,7 @@ async def test_a_replica_that_is_replaced_while_others_catch_up_counts_for_nothi
         await cluster.ask(Count(), point=ReadPoint(cluster.now, everywhere))
 
 
-async def test_an_eventual_read_takes_what_is_there(cluster: TwoNodes) -> None:
+async def test_an_eventual_read_uses_the_applied_state(cluster: TwoNodes) -> None:
     hub, edges = star(cluster, 5)
     point = ReadPoint(cluster.now, skip_intents=True)
     queries: list[Query] = [
@@ -855,7 +861,7 @@ async def test_a_transaction_that_committed_later_restarts_the_whole_query(
     assert again.value.timestamp == cluster.now + 5
 
 
-async def test_a_node_that_fails_fails_the_query_with_its_own_error(cluster: TwoNodes) -> None:
+async def test_a_failing_server_fails_the_query_with_its_own_error(cluster: TwoNodes) -> None:
     star(cluster, 5)
     cluster.rpc["beta"].fault = Unreachable("beta is gone")
     with pytest.raises(Unreachable, match="beta is gone"):
@@ -874,7 +880,7 @@ async def test_the_deadline_is_an_error_that_names_its_bound(cluster: TwoNodes) 
 
 
 @pytest.mark.slow
-async def test_a_long_scan_lets_others_run_and_can_be_cancelled() -> None:
+async def test_a_long_scan_yields_the_event_loop_and_can_be_cancelled() -> None:
     cluster = TwoNodes(nodes=1)
     star(cluster, 4 * PAUSE_AFTER)
     turns = 0
@@ -907,7 +913,7 @@ async def test_statistics_say_what_was_read_where(cluster: TwoNodes) -> None:
     assert statistics.index is None
 
 
-async def test_via_is_the_smallest_edge_from_the_depth_before(cluster: TwoNodes) -> None:
+async def test_via_is_the_smallest_edge_from_the_previous_depth(cluster: TwoNodes) -> None:
     start, far = [cluster.add_vertex() for _ in range(6)], cluster.add_vertex()
     edges = [cluster.add_edge(label, each, far) for each in start for label in ("K", "L")]
     for first in (start, start[::-1]):
@@ -915,7 +921,7 @@ async def test_via_is_the_smallest_edge_from_the_depth_before(cluster: TwoNodes)
         assert cast("TraversedVertex", row).via == min(edges)
 
 
-async def test_via_is_told_however_large_the_edges_are(cluster: TwoNodes) -> None:
+async def test_via_is_reported_regardless_of_edge_size(cluster: TwoNodes) -> None:
     hub = cluster.add_vertex()
     edges = [cluster.add_edge("K", hub, cluster.add_vertex(), text="x" * 1_000) for _ in range(20)]
     result = await cluster.ask(Traverse(start=(hub,), via=True), limits=SMALL_ANSWERS)

@@ -223,7 +223,7 @@ async def test_get_finds_entities_and_versions_by_any_cid(
 
 @pytest.mark.slow
 @random_graph_test
-async def test_history_tells_every_version_and_the_deletion(
+async def test_history_lists_every_version_and_the_deletion(
     cluster: TwoNodes, data: st.DataObject
 ) -> None:
     digest = some_vertex(cluster, data)
@@ -527,7 +527,7 @@ async def test_a_shortest_path_is_a_path_and_shortest(
 
 @settings(max_examples=20, deadline=None)
 @given(graphs(), st.data())
-async def test_every_node_gives_the_same_answer(cluster: TwoNodes, data: st.DataObject) -> None:
+async def test_every_server_gives_the_same_result(cluster: TwoNodes, data: st.DataObject) -> None:
     start = (some_vertex(cluster, data),)
     queries: list[Query] = [
         FindNodes(order_by=(OrderBy("p"),), limit=5),

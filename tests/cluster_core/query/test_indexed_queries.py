@@ -148,7 +148,7 @@ async def test_statistics_name_the_index(people: TwoNodes) -> None:
     assert (await people.ask(FindNodes(where=where))).statistics.index is None
 
 
-async def test_before_it_was_complete_an_index_is_not_used(people: TwoNodes) -> None:
+async def test_an_index_is_not_used_at_timestamps_before_it_was_complete(people: TwoNodes) -> None:
     query = FindNodes(labels=("Person",), where=Comparison("age", "eq", 30))
     building = people.begin_index("Person", "age")
     before = people.now
@@ -158,7 +158,7 @@ async def test_before_it_was_complete_an_index_is_not_used(people: TwoNodes) -> 
     assert len((await people.ask(query, at=before)).rows) == 10
 
 
-async def test_a_label_reads_what_has_the_label(people: TwoNodes) -> None:
+async def test_a_label_scan_reads_only_entities_with_the_label(people: TwoNodes) -> None:
     scan = await people.ask(Count(where=Comparison("age", "exists")))
     by_label = await people.ask(Count(labels=("Person",), where=Comparison("age", "exists")))
     only_label = await people.ask(Count(labels=("Person",)))
@@ -168,7 +168,7 @@ async def test_a_label_reads_what_has_the_label(people: TwoNodes) -> None:
     assert cast("CountRow", only_label.rows[0]).count == 240
 
 
-async def test_a_value_reads_what_has_the_value(people: TwoNodes) -> None:
+async def test_an_equality_lookup_reads_only_matching_entities(people: TwoNodes) -> None:
     index(people, "Person", "age")
     query = FindNodes(labels=("Person",), where=Comparison("age", "eq", 30))
     assert (await people.ask(query)).statistics.scanned == 20
@@ -209,7 +209,7 @@ async def test_edges_are_counted_by_label_without_reading_them(people: TwoNodes)
 
 
 @pytest.mark.parametrize("descending", [False, True])
-async def test_the_first_of_an_order_are_read_and_no_others(
+async def test_an_ordered_limit_reads_only_the_first_entries(
     people: TwoNodes, descending: bool
 ) -> None:
     index(people, "Person", "name")
@@ -225,7 +225,9 @@ async def test_the_first_of_an_order_are_read_and_no_others(
     assert result.statistics.index == "Person.name"
 
 
-async def test_an_index_that_is_going_sends_the_task_to_the_label_index(people: TwoNodes) -> None:
+async def test_a_scan_of_an_index_being_dropped_falls_back_to_the_label_index(
+    people: TwoNodes,
+) -> None:
     building = people.begin_index("Person", "age")
     ready = people.finish_index(building)
     people.drop_index(ready, known=False)
@@ -257,7 +259,7 @@ async def test_a_range_with_very_many_entries_is_read_by_digest(
     assert result.statistics.index == "Person"
 
 
-async def test_a_page_along_an_index_that_meets_the_budget_says_so(people: TwoNodes) -> None:
+async def test_an_index_page_that_exhausts_the_budget_is_flagged(people: TwoNodes) -> None:
     index(people, "Person", "age")
     where = Comparison("name", "eq", "n0239")
     query = FindNodes(labels=("Person",), where=where, order_by=(OrderBy("age"),))
@@ -266,7 +268,7 @@ async def test_a_page_along_an_index_that_meets_the_budget_says_so(people: TwoNo
     assert result.truncated
 
 
-async def test_an_eventual_read_passes_over_what_moved_on(people: TwoNodes) -> None:
+async def test_an_eventual_read_skips_outdated_index_entries(people: TwoNodes) -> None:
     """The entry says one value, the record already another one: there it will be met again."""
     index(people, "Person", "age")
     (row,) = (

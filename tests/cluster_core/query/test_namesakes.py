@@ -49,7 +49,9 @@ def namesakes(cluster: TwoNodes) -> tuple[list[Digest], list[Digest]]:
 
 
 @pytest.mark.parametrize("order_by", [(), (OrderBy("n"),), (OrderBy("n", descending=True),)])
-async def test_pages_tell_both(cluster: TwoNodes, order_by: tuple[OrderBy, ...]) -> None:
+async def test_pages_return_both_edges_with_colliding_ids(
+    cluster: TwoNodes, order_by: tuple[OrderBy, ...]
+) -> None:
     _, edges = namesakes(cluster)
     told: list[Digest] = []
     cursor = None
@@ -60,7 +62,7 @@ async def test_pages_tell_both(cluster: TwoNodes, order_by: tuple[OrderBy, ...])
     assert sorted(told) == sorted(edges)
 
 
-async def test_traversals_tell_both(cluster: TwoNodes) -> None:
+async def test_traversals_return_both_edges_with_colliding_ids(cluster: TwoNodes) -> None:
     sources, edges = namesakes(cluster)
     rows = (await cluster.ask(Traverse(start=tuple(sources), return_="edges"))).rows
     assert sorted(cast("TraversedEdge", row).edge.digest for row in rows) == sorted(edges)
@@ -68,7 +70,7 @@ async def test_traversals_tell_both(cluster: TwoNodes) -> None:
     assert sorted(edge.digest for edge in cast("GraphRow", row).edges) == sorted(edges)
 
 
-async def test_a_path_goes_by_the_edge_of_its_own_partition(cluster: TwoNodes) -> None:
+async def test_a_path_uses_the_edge_of_its_own_partition(cluster: TwoNodes) -> None:
     (one, two), _ = namesakes(cluster)
     for weight in (None, "n"):
         query = ShortestPath(source=one, target=two, direction="both", weight=weight)

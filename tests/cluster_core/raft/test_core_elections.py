@@ -59,7 +59,7 @@ class TestTerms:
         raft.step(AppendReply(GROUP, 2, 1, 9, 0, True))
         assert (raft.role, raft.term, raft.leader) == (Role.FOLLOWER, 9, NOBODY)
 
-    def test_no_message_takes_a_group_to_the_last_of_all_terms(self) -> None:
+    def test_no_message_advances_a_group_to_the_maximum_term(self) -> None:
         raft, _ = follower(leader=3)
         last = (1 << 64) - 1
         for message in (
@@ -92,7 +92,7 @@ class TestTerms:
             VoteReply(GROUP, 1, 3, 5, False, True),
         ]
 
-    def test_stale_answers_are_ignored(self) -> None:
+    def test_stale_responses_are_ignored(self) -> None:
         raft, group = follower(term=5)
         for message in (
             AppendReply(GROUP, 2, 1, 4, 0),
@@ -104,7 +104,7 @@ class TestTerms:
         assert not raft.has_ready()
         assert group.take() == []
 
-    def test_messages_for_others_and_answers_of_strangers_change_nothing(self) -> None:
+    def test_misaddressed_messages_and_responses_of_non_members_are_ignored(self) -> None:
         raft, _ = follower()
         raft.step(Heartbeat(GROUP, 2, 3, 7, 0))
         raft.step(Heartbeat(GROUP, 1, 1, 7, 0))
@@ -114,7 +114,7 @@ class TestTerms:
         assert raft.term == 1
         assert not raft.has_ready()
 
-    def test_a_leader_that_we_have_never_heard_of_is_followed(self) -> None:
+    def test_an_unknown_leader_is_followed(self) -> None:
         """§6: it may know a newer configuration than we do."""
         raft, _ = follower()
         raft.step(Heartbeat(GROUP, 9, 1, 7, 0))
@@ -133,7 +133,7 @@ class TestTerms:
 
 
 class TestStart:
-    def test_a_replica_starts_as_a_follower_with_what_its_disk_holds(self) -> None:
+    def test_a_replica_starts_as_a_follower_with_its_persisted_state(self) -> None:
         image = log_of([1, 1, 4])
         image.hard_state = HardState(6, 3)
         image.applied = 2
@@ -142,7 +142,7 @@ class TestStart:
         assert (raft.last_index, raft.commit, raft.applied) == (3, 2, 2)
         assert not raft.has_ready()
 
-    def test_a_group_of_one_leads_itself_once_its_vote_is_durable(self) -> None:
+    def test_a_single_voter_becomes_leader_once_its_vote_is_durable(self) -> None:
         group = Group([1])
         replica = group[1]
         replica.slow = True
@@ -168,7 +168,7 @@ class TestElection:
         raft.tick()
         assert role_of(raft) is Role.PRE_CANDIDATE
 
-    def test_a_heartbeat_starts_the_timeout_again(self) -> None:
+    def test_a_heartbeat_resets_the_election_timeout(self) -> None:
         raft, _ = follower(leader=2)
         for _ in range(30):
             raft.tick()
@@ -200,7 +200,7 @@ class TestElection:
         assert role_of(raft) is Role.LEADER
         assert raft.leader == 1
 
-    def test_a_candidate_that_a_majority_refuses_follows_again(self) -> None:
+    def test_a_candidate_rejected_by_a_majority_becomes_a_follower(self) -> None:
         group = Group()
         raft = group.raft(1)
         raft.step(TimeoutNow(GROUP, 2, 1, 0))
@@ -211,7 +211,7 @@ class TestElection:
         raft.step(VoteReply(GROUP, 3, 1, 1, False))
         assert (raft.role, raft.term, raft.vote) == (Role.FOLLOWER, 1, 1)
 
-    def test_one_vote_is_given_a_term_and_given_again_to_the_same(self) -> None:
+    def test_one_vote_is_granted_per_term_and_repeated_to_the_same_candidate(self) -> None:
         raft, group = follower(term=1)
         for candidate, granted in ((2, True), (3, False), (2, True)):
             raft.step(Vote(GROUP, candidate, 1, 1, 0, 0))
@@ -230,7 +230,7 @@ class TestElection:
         assert ready.messages == ()
         assert ready.messages_after_persist == (VoteReply(GROUP, 1, 2, 2, True),)
 
-    def test_a_candidate_asks_when_its_own_vote_is_durable(self) -> None:
+    def test_a_candidate_requests_votes_once_its_own_vote_is_durable(self) -> None:
         """It would else forget its term in a crash, ask again in it, and lead it twice."""
         raft, group = follower()
         raft.step(TimeoutNow(GROUP, 2, 1, 1))
@@ -250,7 +250,7 @@ class TestElection:
         raft.step(Heartbeat(GROUP, 3, 1, 2, 0))
         assert (raft.role, raft.term, raft.leader, raft.vote) == (Role.FOLLOWER, 2, 3, 1)
 
-    def test_a_vote_starts_the_timeout_again_and_a_refusal_does_not(self) -> None:
+    def test_granting_a_vote_resets_the_timeout_and_rejecting_does_not(self) -> None:
         raft, _ = follower()
         for _ in range(9):
             raft.tick()
@@ -271,7 +271,7 @@ class TestElection:
         assert group.raft(3).role is Role.FOLLOWER
         assert not group.raft(3).has_ready()
 
-    def test_nobody_asks_a_learner(self) -> None:
+    def test_learners_get_no_vote_requests(self) -> None:
         group = Group([1, 2], [3])
         group.raft(1).campaign()
         group.work()
@@ -320,7 +320,7 @@ class TestElectionRestriction:
 class TestPreVote:
     """D §9.6"""
 
-    def test_a_rehearsal_changes_nobody_s_term_or_vote(self) -> None:
+    def test_a_pre_vote_changes_no_term_or_vote(self) -> None:
         group = Group()
         group.raft(1).campaign()
         group[1].work()
@@ -329,7 +329,7 @@ class TestPreVote:
         assert [(r.raft.term, r.raft.vote) for r in group] == [(0, 0)] * 3
         assert not any(r.disk.pending for r in group)
 
-    def test_a_rehearsal_need_not_wait_for_the_disk(self) -> None:
+    def test_a_pre_vote_need_not_wait_for_the_disk(self) -> None:
         group = Group()
         group.raft(1).campaign()
         ready = group.raft(1).ready()
@@ -340,7 +340,7 @@ class TestPreVote:
         assert not ready.writes
         assert ready.messages_after_persist == ()
 
-    def test_a_replica_that_was_cut_off_disturbs_nobody_when_it_returns(self) -> None:
+    def test_a_rejoining_replica_does_not_disrupt_the_leader(self) -> None:
         group = Group()
         group.elect(1)
         group.isolate(3)
@@ -352,7 +352,7 @@ class TestPreVote:
         assert {r.raft.term for r in group} == {1}
         assert group.raft(3).leader == 1
 
-    def test_answers_of_an_older_rehearsal_do_not_count(self) -> None:
+    def test_responses_to_an_older_pre_vote_do_not_count(self) -> None:
         raft, _ = follower(term=5)
         raft.campaign()
         raft.step(VoteReply(GROUP, 2, 1, 5, True, pre=True))
@@ -361,20 +361,20 @@ class TestPreVote:
         raft.step(VoteReply(GROUP, 2, 1, 6, True, pre=True))
         assert role_of(raft) is Role.CANDIDATE
 
-    def test_a_refusal_of_a_higher_term_is_followed(self) -> None:
+    def test_a_rejection_with_a_higher_term_updates_the_term(self) -> None:
         raft, _ = follower(term=1)
         raft.campaign()
         raft.step(VoteReply(GROUP, 2, 1, 4, False, pre=True))
         assert (raft.role, raft.term) == (Role.FOLLOWER, 4)
 
-    def test_a_rehearsal_that_a_majority_refuses_is_over(self) -> None:
+    def test_a_pre_vote_rejected_by_a_majority_ends(self) -> None:
         raft, _ = follower(term=1)
         raft.campaign()
         raft.step(VoteReply(GROUP, 2, 1, 1, False, pre=True))
         raft.step(VoteReply(GROUP, 3, 1, 1, False, pre=True))
         assert (raft.role, raft.term) == (Role.FOLLOWER, 1)
 
-    def test_many_may_be_encouraged_in_one_term(self) -> None:
+    def test_several_pre_votes_may_be_granted_in_one_term(self) -> None:
         raft, group = follower(term=1)
         raft.step(Vote(GROUP, 2, 1, 2, 0, 0, pre=True))
         raft.step(Vote(GROUP, 3, 1, 2, 0, 0, pre=True))
@@ -397,7 +397,7 @@ class TestLeases:
     """D §4.2.3 and §6.2, and what happens when the leader's node is seen to go."""
 
     @pytest.mark.parametrize("pre", [False, True])
-    def test_a_follower_with_a_live_leader_ignores_campaigns(self, pre: bool) -> None:
+    def test_a_follower_with_a_live_leader_ignores_vote_requests(self, pre: bool) -> None:
         raft, group = follower(leader=2)
         raft.step(Vote(GROUP, 3, 1, 8, 9, 9, pre))
         assert not raft.has_ready()
@@ -413,7 +413,7 @@ class TestLeases:
         group.work()
         assert votes_of(group) == [VoteReply(GROUP, 1, 3, 8, True, pre)]
 
-    def test_a_leader_ignores_campaigns_as_well(self) -> None:
+    def test_a_leader_ignores_vote_requests(self) -> None:
         group = Group()
         raft = group.elect(1)
         raft.step(Vote(GROUP, 3, 1, 8, 9, 9))
@@ -434,19 +434,19 @@ class TestLeases:
         group.work()
         assert votes_of(group) == [VoteReply(GROUP, 1, 3, 5, True, pre=True)]
 
-    def test_a_leader_thought_lost_is_followed_when_it_speaks(self) -> None:
+    def test_a_leader_presumed_lost_is_followed_when_it_sends_again(self) -> None:
         raft, _ = follower(leader=2)
         raft.leader_lost()
         raft.step(Heartbeat(GROUP, 2, 1, 1, 0))
         assert raft.leader == 2
 
-    def test_a_leader_does_not_lose_itself(self) -> None:
+    def test_a_leader_ignores_leader_lost(self) -> None:
         group = Group()
         raft = group.elect(1)
         raft.leader_lost()
         assert raft.leader == 1
 
-    def test_after_the_leader_s_node_broke_a_new_one_is_elected_without_a_timeout(self) -> None:
+    def test_a_crashed_leader_is_replaced_without_an_election_timeout(self) -> None:
         group = Group()
         group.elect(1)
         group.isolate(1)
@@ -478,7 +478,7 @@ class TestCheckQuorum:
         group.tick(2 * CONFIG.election_ticks, 1)
         assert (raft.role, raft.term) == (Role.FOLLOWER, 1)
 
-    def test_it_does_so_within_two_election_timeouts_of_the_last_answer(self) -> None:
+    def test_a_leader_steps_down_within_two_election_timeouts_of_the_last_response(self) -> None:
         group = Group()
         raft = group.elect(1)
         group.tick(5)
@@ -496,21 +496,21 @@ class TestCheckQuorum:
         group.tick(20, 1, 2)
         assert role_of(raft) is Role.FOLLOWER
 
-    def test_a_quorum_keeps_it(self) -> None:
+    def test_a_responsive_quorum_keeps_the_leader(self) -> None:
         group = Group()
         raft = group.elect(1)
         group.isolate(3)
         group.tick(100, 1, 2)
         assert role_of(raft) is Role.LEADER
 
-    def test_learners_do_not_keep_it(self) -> None:
+    def test_learners_do_not_count_for_check_quorum(self) -> None:
         group = Group([1, 2, 3], [4, 5])
         raft = group.elect(1)
         group.isolate(1, 4, 5)
         group.tick(20, 1, 4, 5)
         assert role_of(raft) is Role.FOLLOWER
 
-    def test_a_group_of_one_keeps_itself(self) -> None:
+    def test_a_single_voter_stays_leader(self) -> None:
         group = Group([1])
         raft = group.elect(1)
         group.tick(100)
@@ -519,7 +519,7 @@ class TestCheckQuorum:
 
 
 class TestSteppingDown:
-    def test_a_leader_gives_up_without_a_new_term(self) -> None:
+    def test_a_leader_steps_down_without_a_new_term(self) -> None:
         group = Group()
         raft = group.elect(1)
         raft.step_down()
@@ -528,7 +528,7 @@ class TestSteppingDown:
         raft.step(HeartbeatReply(GROUP, 2, 1, 1, 9))
         assert group[1].take().messages == ()
 
-    def test_another_leads_after_it(self) -> None:
+    def test_another_replica_leads_after_a_step_down(self) -> None:
         group = Group()
         group.elect(1).step_down()
         group.tick(40)

@@ -39,25 +39,25 @@ def grown() -> tuple[Group, Raft]:
 class TestLearners:
     """D §4.2.1"""
 
-    def test_a_replica_that_joins_knows_nobody_and_never_campaigns(self) -> None:
+    def test_a_joining_replica_has_no_configuration_and_never_campaigns(self) -> None:
         group = Group()
         group.join(4)
         group.tick(30, 4)
         assert (group.raft(4).configuration, group.raft(4).term) == (UNKNOWN, 0)
 
-    def test_it_gets_the_log_and_with_it_the_configuration(self) -> None:
+    def test_a_learner_receives_the_log_and_the_configuration(self) -> None:
         group, _ = grown()
         assert group.raft(4).configuration == Configuration.of([1, 2, 3], [4])
         assert group[4].applied == group[1].applied
 
-    def test_it_counts_for_nothing(self) -> None:
+    def test_a_learner_does_not_count_toward_a_quorum(self) -> None:
         group, raft = grown()
         group.isolate(2, 3)
         raft.propose(b"x")
         group.stabilize()
         assert raft.commit < raft.last_index
 
-    def test_it_becomes_a_voter_by_a_single_step(self) -> None:
+    def test_a_learner_is_promoted_in_a_single_step(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(promote=(4,)))
         assert raft.configuration == Configuration.of([1, 2, 3, 4])
@@ -67,7 +67,7 @@ class TestLearners:
         group.raft(4).campaign()
         assert role_of(group.raft(4)) is Role.PRE_CANDIDATE
 
-    def test_one_that_is_far_behind_is_not_promoted(self) -> None:
+    def test_a_lagging_learner_is_not_promoted(self) -> None:
         group, raft = grown()
         group.isolate(4)
         for n in range(PROMOTION_LAG_MAX + 1):
@@ -78,7 +78,7 @@ class TestLearners:
         group.tick()
         raft.propose_configuration(Change(promote=(4,)))
 
-    def test_one_that_does_not_answer_is_not_promoted(self) -> None:
+    def test_an_unresponsive_learner_is_not_promoted(self) -> None:
         group, raft = grown()
         group.isolate(4)
         group.tick(2 * CONFIG.election_ticks)
@@ -88,7 +88,7 @@ class TestLearners:
 class TestWhenAConfigurationCounts:
     """§6: a server always uses the latest configuration in its log, committed or not."""
 
-    def test_the_leader_decides_by_it_at_once(self) -> None:
+    def test_the_leader_uses_a_configuration_as_soon_as_it_is_appended(self) -> None:
         group = Group([1, 2])
         raft = group.elect(1)
         group.tick()
@@ -100,7 +100,7 @@ class TestWhenAConfigurationCounts:
         group.stabilize()
         assert data_of(group[1].applied) == [b"x"]
 
-    def test_what_was_on_its_way_may_be_committed_by_it(self) -> None:
+    def test_entries_in_flight_may_commit_under_the_new_configuration(self) -> None:
         group = Group([1, 2, 3])
         raft = group.elect(1)
         group.tick()
@@ -116,7 +116,7 @@ class TestWhenAConfigurationCounts:
         group.stabilize()
         assert raft.commit >= 2
 
-    def test_a_follower_goes_back_when_its_entry_is_replaced(self) -> None:
+    def test_a_follower_reverts_a_configuration_whose_entry_is_replaced(self) -> None:
         group = Group()
         raft = group.elect(1)
         group.tick()
@@ -129,7 +129,7 @@ class TestWhenAConfigurationCounts:
         group.tick(2)
         assert {r.raft.configuration for r in group} == {Configuration.of([1, 2, 3])}
 
-    def test_after_a_restart_it_is_found_in_the_log_and_in_the_state(self) -> None:
+    def test_a_configuration_is_recovered_from_log_and_state_after_a_restart(self) -> None:
         group, raft = grown()
         group[2].crash()
         assert group.raft(2).configuration == raft.configuration
@@ -145,7 +145,7 @@ class TestWhenAConfigurationCounts:
 class TestJointConsensus:
     """§6, D §4.3"""
 
-    def test_two_voters_change_places_through_a_joint_configuration(self) -> None:
+    def test_two_voters_are_swapped_through_a_joint_configuration(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(promote=(4,), remove=(3,)))
         assert raft.configuration == Configuration((1, 2, 4), (1, 2, 3))
@@ -153,7 +153,7 @@ class TestJointConsensus:
         assert raft.configuration == Configuration.of([1, 2, 4])
         assert not raft.change_pending
 
-    def test_it_takes_a_majority_of_both_halves(self) -> None:
+    def test_a_joint_configuration_needs_a_majority_of_both_halves(self) -> None:
         group = Group([1, 2, 3], [4, 5])
         raft = group.elect(1)
         group.tick()
@@ -165,7 +165,7 @@ class TestJointConsensus:
         group.tick(2)
         assert raft.configuration == Configuration.of([1, 4, 5])
 
-    def test_a_new_leader_leaves_what_another_began(self) -> None:
+    def test_a_new_leader_leaves_an_inherited_joint_configuration(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(promote=(4,), demote=(3,)))
         group[1].work()
@@ -177,7 +177,7 @@ class TestJointConsensus:
         group.tick(3)
         assert {r.raft.configuration for r in group} == {Configuration.of([1, 2, 4], [3])}
 
-    def test_it_is_not_left_during_a_transfer_but_after_it(self) -> None:
+    def test_leaving_a_joint_configuration_waits_for_a_leadership_transfer(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(promote=(4,), remove=(3,)))
         raft.transfer_leadership(2)
@@ -189,18 +189,18 @@ class TestJointConsensus:
 
 
 class TestRefusals:
-    def test_only_a_leader_takes_a_change(self) -> None:
+    def test_only_a_leader_accepts_a_configuration_change(self) -> None:
         group, _ = grown()
         assert refused(group.raft(2), Change(remove=(3,))) is Refusal.NOT_LEADER
 
-    def test_one_change_at_a_time(self) -> None:
+    def test_only_one_configuration_change_may_be_pending(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(promote=(4,)))
         assert refused(raft, Change(remove=(3,))) is Refusal.CHANGE_PENDING
         group.stabilize()
         raft.propose_configuration(Change(remove=(3,)))
 
-    def test_nothing_before_something_of_the_term_is_committed(self) -> None:
+    def test_a_change_is_refused_before_an_entry_of_the_term_is_committed(self) -> None:
         group = Group()
         group.isolate(1)
         raft = group.raft(1)
@@ -210,17 +210,17 @@ class TestRefusals:
         assert role_of(raft) is Role.LEADER
         assert refused(raft, Change(remove=(3,))) is Refusal.TERM_TOO_YOUNG
 
-    def test_nothing_during_a_transfer(self) -> None:
+    def test_a_change_is_refused_during_a_leadership_transfer(self) -> None:
         _, raft = grown()
         raft.transfer_leadership(2)
         assert refused(raft, Change(remove=(3,))) is Refusal.TRANSFERRING
 
-    def test_a_change_that_does_not_fit(self) -> None:
+    def test_an_invalid_change_is_refused(self) -> None:
         _, raft = grown()
         assert refused(raft, Change(promote=(3,))) is Refusal.IMPOSSIBLE
         assert raft.last_index == 2
 
-    def test_a_removal_after_which_too_few_would_answer(self) -> None:
+    def test_a_removal_that_leaves_no_responsive_quorum_is_refused(self) -> None:
         group, raft = grown()
         group.isolate(3)
         group.tick(2 * CONFIG.election_ticks)
@@ -228,7 +228,7 @@ class TestRefusals:
         assert refused(raft, Change(demote=(2,))) is Refusal.QUORUM_LOST
         raft.propose_configuration(Change(remove=(3,)))
 
-    def test_right_after_a_check_of_the_quorum_the_period_before_counts(self) -> None:
+    def test_right_after_a_quorum_check_the_previous_period_counts(self) -> None:
         _, raft = grown()
         for _ in range(CONFIG.election_ticks):
             raft.tick()
@@ -249,7 +249,7 @@ class TestRemovedReplicas:
         assert [r.replica for r in group if r.raft.is_leader] == [2]
         assert group.raft(2).term == 2, "and nobody waited for an election time-out"
 
-    def test_it_steps_down_when_nobody_takes_over(self) -> None:
+    def test_a_removed_leader_steps_down_when_nobody_takes_over(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(remove=(1,)))
         group[1].work()
@@ -267,7 +267,7 @@ class TestRemovedReplicas:
             raft.tick()
         assert role_of(raft) is Role.FOLLOWER
 
-    def test_the_removed_never_campaign_again(self) -> None:
+    def test_removed_replicas_never_campaign_again(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(remove=(1,)))
         group.stabilize()
@@ -289,7 +289,7 @@ class TestRemovedReplicas:
         assert group.raft(2).is_leader
         assert group.raft(2).configuration == Configuration.of([2])
 
-    def test_one_that_does_not_know_of_its_removal_disturbs_nobody(self) -> None:
+    def test_a_replica_unaware_of_its_removal_does_not_disrupt_the_group(self) -> None:
         group, raft = grown()
         group.isolate(3)
         raft.propose_configuration(Change(remove=(3,)))
@@ -300,7 +300,7 @@ class TestRemovedReplicas:
         assert (raft.role, raft.term) == (Role.LEADER, term)
         assert group.raft(3).configuration == Configuration.of([1, 2, 3], [4])
 
-    def test_the_leader_sends_the_removed_nothing_more(self) -> None:
+    def test_the_leader_stops_sending_to_removed_replicas(self) -> None:
         group, raft = grown()
         raft.propose_configuration(Change(remove=(4,)))
         group[1].work()

@@ -93,7 +93,7 @@ class TestCommitment:
         assert second.messages == ()
         assert second.messages_after_persist == (AppendReply(GROUP, 2, 1, 1, 2),)
 
-    def test_several_readys_may_be_on_their_way_to_the_disk(self) -> None:
+    def test_several_readys_may_await_persistence(self) -> None:
         group = Group([1])
         raft = leader_of(group)
         group[1].slow = True
@@ -149,7 +149,7 @@ class TestConsistency:
         ],
         ids=["a", "b", "c", "d", "e", "f", "empty"],
     )
-    def test_a_follower_s_log_is_made_like_the_leader_s(self, terms: tuple[int, ...]) -> None:
+    def test_a_follower_log_converges_to_the_leader_log(self, terms: tuple[int, ...]) -> None:
         images = {1: log_of(self.LEADER), 2: log_of(terms), 3: log_of(self.LEADER)}
         images[1].hard_state = images[3].hard_state = log_of([7]).hard_state
         group = Group(images=images)
@@ -251,14 +251,14 @@ class TestCrash:
         assert sum(portions) == 101
         assert max(portions) < 50
 
-    def test_a_disk_that_applied_what_its_log_lacks_is_a_bug(self) -> None:
+    def test_an_applied_index_beyond_the_log_is_a_bug(self) -> None:
         image = Image()
         image.state = [Entry(1, 1)]
         with pytest.raises(AssertionError):
             Group(images={1: image})
 
 
-def test_a_checkpoint_is_the_last_entry_that_is_applied_at_once() -> None:
+def test_a_checkpoint_ends_a_batch_of_committed_entries() -> None:
     """So the host may look at the state machine as it is right behind it."""
     group = Group([1])
     raft = group.elect(1)

@@ -60,7 +60,7 @@ def needing() -> tuple[Group, Raft]:
 
 
 class TestTruncation:
-    def test_what_is_applied_and_durable_may_go(self) -> None:
+    def test_applied_and_durable_entries_may_be_truncated(self) -> None:
         group = Group()
         raft = group.elect(1)
         write(group, b"a", b"b")
@@ -70,7 +70,7 @@ class TestTruncation:
         assert group[1].truncate(1) == 2
         assert (raft.first_index, group.raft(2).first_index) == (3, 1)
 
-    def test_what_is_not_durable_stays_though_it_is_applied(self) -> None:
+    def test_applied_entries_are_kept_until_durable(self) -> None:
         group = Group()
         raft = group.elect(1)
         group[1].slow = True
@@ -78,7 +78,7 @@ class TestTruncation:
         group[2].raft.step(Heartbeat(GROUP, 1, 2, 1, 2))
         assert raft.truncation_point(0) == 1
 
-    def test_what_is_not_applied_stays_though_it_is_committed(self) -> None:
+    def test_committed_entries_are_kept_until_applied(self) -> None:
         group = Group()
         raft = group.elect(1)
         raft.propose(b"a")
@@ -88,7 +88,7 @@ class TestTruncation:
         assert raft.commit == 2
         assert raft.truncation_point(0) == 1
 
-    def test_a_follower_that_answers_is_waited_for(self) -> None:
+    def test_truncation_waits_for_a_responsive_follower(self) -> None:
         group = Group()
         raft = group.elect(1)
         group.tick()
@@ -99,7 +99,7 @@ class TestTruncation:
         group.tick(2 * CONFIG.election_ticks)
         assert raft.truncation_point(0) == 3, "not for ever"
 
-    def test_a_follower_waits_for_another_one_that_answers_its_leader(self) -> None:
+    def test_follower_truncation_waits_for_another_responsive_follower(self) -> None:
         """It may be the next leader, and would have to send a snapshot."""
         group = Group()
         raft = group.elect(1)
@@ -129,7 +129,7 @@ class TestTruncation:
         assert role_of(raft) is Role.LEADER
         assert raft.truncation_point(0) == 0
 
-    def test_what_is_dropped_and_not_allowed_is_a_bug(self) -> None:
+    def test_truncating_beyond_the_allowed_index_is_a_bug(self) -> None:
         group = Group()
         raft = group.elect(1)
         with pytest.raises(AssertionError):
@@ -160,7 +160,7 @@ class TestTruncation:
 
 
 class TestTheNeedOfASnapshot:
-    def test_a_peer_whose_entries_are_dropped_needs_one_and_gets_it(self) -> None:
+    def test_a_peer_behind_the_truncated_log_gets_a_snapshot(self) -> None:
         group, raft = behind()
         group.tick(2)
         assert data_of(group[3].applied) == [b"a", b"b", b"c"]
@@ -169,7 +169,7 @@ class TestTheNeedOfASnapshot:
         assert group[3].applied == group[1].applied
         assert raft.match_index(3) == 5
 
-    def test_it_is_told_once_with_what_is_applied(self) -> None:
+    def test_a_snapshot_is_requested_once_with_the_applied_index(self) -> None:
         group, raft = needing()
         assert [transfer.needed for transfer in group.transfers] == [SnapshotNeeded(3, 4)]
         group.deliver()
@@ -177,7 +177,7 @@ class TestTheNeedOfASnapshot:
         group[1].work()
         assert len(group.transfers) == 1
 
-    def test_no_appends_go_to_it_meanwhile_but_heartbeats_do(self) -> None:
+    def test_a_peer_awaiting_a_snapshot_gets_heartbeats_but_no_appends(self) -> None:
         group, raft = needing()
         group.deliver()
         raft.propose(b"d")
@@ -185,7 +185,7 @@ class TestTheNeedOfASnapshot:
         group[1].work()
         assert {type(message) for message in group.take(1, 3)} == {Heartbeat}
 
-    def test_the_log_behind_it_stays(self) -> None:
+    def test_the_log_after_a_pending_snapshot_is_retained(self) -> None:
         group, raft = needing()
         raft.propose(b"d")
         raft.propose(b"e")
@@ -199,7 +199,7 @@ class TestTheNeedOfASnapshot:
         raft.snapshot_failed(3)
         assert raft.truncation_point(0, spare_followers=False) == 6
 
-    def test_the_log_behind_it_stays_until_the_target_has_caught_up(self) -> None:
+    def test_the_log_after_a_snapshot_is_retained_until_the_target_catches_up(self) -> None:
         """Writes that are faster than the transfer must not call for another one."""
         group, raft = needing()
         for value in (b"d", b"e"):
@@ -222,7 +222,7 @@ class TestTheNeedOfASnapshot:
         assert raft.truncation_point(0) == 6
         assert raft.truncation_point(0, spare_followers=False) == 7, "it is like any other now"
 
-    def test_one_that_does_not_answer_is_not_brought_any(self) -> None:
+    def test_an_unresponsive_peer_gets_no_snapshot(self) -> None:
         group, raft = behind()
         group.isolate(3)
         raft.peer_unreachable(3)
@@ -230,7 +230,7 @@ class TestTheNeedOfASnapshot:
         group.tick(3)
         assert group.transfers == []
 
-    def test_after_a_failure_it_takes_an_answered_heartbeat_to_need_another(self) -> None:
+    def test_a_failed_snapshot_is_retried_only_after_a_heartbeat_response(self) -> None:
         group, raft = needing()
         group.end(group.transfers[0], finished=False)
         raft.propose(b"d")
@@ -245,7 +245,7 @@ class TestTheNeedOfASnapshot:
         group[1].work()
         assert len(group.transfers) == 1
 
-    def test_a_broken_stream_does_not_end_it(self) -> None:
+    def test_a_broken_stream_does_not_cancel_a_snapshot(self) -> None:
         group, raft = needing()
         raft.peer_unreachable(3)
         assert raft.truncation_point(0, spare_followers=False) == 4
@@ -253,7 +253,7 @@ class TestTheNeedOfASnapshot:
         group[1].work()
         assert len(group.transfers) == 1
 
-    def test_reports_do_no_harm_late_or_twice_or_to_a_follower(self) -> None:
+    def test_late_duplicate_or_misdirected_snapshot_reports_are_harmless(self) -> None:
         group, raft = behind()
         group.tick(2)
         raft.snapshot_finished(3, 4)
@@ -264,7 +264,7 @@ class TestTheNeedOfASnapshot:
         write(group, b"d")
         assert group[3].applied == group[1].applied
 
-    def test_only_a_leader_offers_one(self) -> None:
+    def test_only_a_leader_offers_a_snapshot(self) -> None:
         group, raft = needing()
         assert raft.snapshot_offer(3) == SnapshotOffer(GROUP, 1, 3, 1, 4, 1)
         with pytest.raises(NotLeading):
@@ -284,7 +284,7 @@ class TestTheReceiver:
         state = tuple(Entry(offer.last_term, n, b"%d" % n) for n in range(1, offer.index + 1))
         return Snapshot(offer, Configuration.of([1, 2, 3]), state)
 
-    def test_an_offer_makes_it_follow_and_keeps_it_quiet(self) -> None:
+    def test_a_snapshot_offer_sets_the_leader_and_prevents_campaigning(self) -> None:
         group, raft = self.receiver(1)
         for _ in range(30):
             raft.step(self.offer(5, 3))
@@ -303,7 +303,7 @@ class TestTheReceiver:
         assert group.take() == [AppendReply(GROUP, 1, 2, 9, 5, True)]
         assert raft.leader == 3
 
-    def test_what_it_has_committed_it_does_not_want(self) -> None:
+    def test_an_already_committed_snapshot_is_declined(self) -> None:
         group, raft = self.receiver(1, 1, 1)
         raft._log.commit_to(3)
         offer = self.offer(2, 1)
@@ -323,7 +323,7 @@ class TestTheReceiver:
         group.work()
         assert group.take() == [AppendReply(GROUP, 1, 2, 9, 3)]
 
-    def test_a_log_that_conflicts_is_gone(self) -> None:
+    def test_a_conflicting_log_is_discarded(self) -> None:
         group, raft = self.receiver(1, 1, 2, 2, 2, 2)
         offer = self.offer(4, 3)
         raft.step(offer)
@@ -338,7 +338,7 @@ class TestTheReceiver:
         group.work()
         assert group.take() == [AppendReply(GROUP, 1, 2, 9, 5)]
 
-    def test_the_leader_is_told_when_it_is_durable(self) -> None:
+    def test_a_snapshot_is_acknowledged_once_it_is_durable(self) -> None:
         group, raft = self.receiver(1)
         offer = self.offer(4, 3)
         raft.step(offer)
@@ -352,7 +352,7 @@ class TestTheReceiver:
         group.work()
         assert group.take() == [AppendReply(GROUP, 1, 2, 9, 4)]
 
-    def test_meanwhile_it_appends_and_commits_nothing_and_does_not_campaign(self) -> None:
+    def test_an_installing_replica_does_not_append_commit_or_campaign(self) -> None:
         group, raft = self.receiver(1, 1)
         offer = self.offer(4, 3)
         raft.step(offer)
@@ -367,7 +367,7 @@ class TestTheReceiver:
         assert not raft.wants(offer)
         assert raft.truncation_point(0) == 0
 
-    def test_it_answers_votes_and_heartbeats_meanwhile(self) -> None:
+    def test_an_installing_replica_answers_votes_and_heartbeats(self) -> None:
         group, raft = self.receiver(1, 1)
         offer = self.offer(4, 3)
         raft.step(offer)
@@ -382,7 +382,7 @@ class TestTheReceiver:
         assert HeartbeatReply(GROUP, 1, 2, 9, 7) in replies
         assert VoteReply(GROUP, 1, 3, 10, True) in replies
 
-    def test_given_up_it_goes_on_with_what_it_has(self) -> None:
+    def test_an_aborted_installation_keeps_the_old_state(self) -> None:
         group, raft = self.receiver(1, 1)
         offer = self.offer(4, 3)
         raft.step(offer)
@@ -393,7 +393,7 @@ class TestTheReceiver:
         assert (raft.last_index, raft.commit) == (3, 2)
 
     @pytest.mark.parametrize("kept", [0, 1])
-    def test_a_crash_leaves_all_of_the_old_or_all_of_the_new(self, kept: int) -> None:
+    def test_snapshot_installation_is_atomic_across_a_crash(self, kept: int) -> None:
         group, raft = self.receiver(1, 1)
         offer = self.offer(4, 3)
         raft.step(offer)
@@ -406,7 +406,7 @@ class TestTheReceiver:
         assert (raft.first_index, raft.last_index, raft.applied) == expected
         assert len(group[1].applied) == raft.applied
 
-    def test_reports_of_writes_to_the_old_log_prove_nothing_any_more(self) -> None:
+    def test_persistence_reports_for_the_replaced_log_are_ignored(self) -> None:
         group, raft = self.receiver(1)
         group[1].slow = True
         raft.step(Append(GROUP, 2, 1, 2, 1, 1, 0, (Entry(2, 2), Entry(2, 3))))
@@ -430,7 +430,7 @@ class TestTheReceiver:
         assert {r.raft.configuration for r in group} == {raft.configuration}
         assert len({tuple(r.applied) for r in group}) == 1
 
-    def test_a_candidate_gives_up_for_it(self) -> None:
+    def test_a_candidate_steps_down_for_a_snapshot(self) -> None:
         group, raft = self.receiver(1)
         offer = self.offer(4, 3)
         raft.step(offer)
@@ -440,7 +440,7 @@ class TestTheReceiver:
         assert raft.begin_restore(offer)
         assert role_of(raft) is Role.FOLLOWER
 
-    def test_a_replica_that_joins_begins_with_one(self) -> None:
+    def test_a_joining_replica_starts_from_a_snapshot(self) -> None:
         group = Group(images={1: Image()})
         raft = group.elect(1)
         write(group, b"a", b"b")
@@ -465,7 +465,7 @@ class TestAReplicaThatIsDistrusted:
     def offer(self, index: int, last_term: int) -> SnapshotOffer:
         return SnapshotOffer(GROUP, 2, 1, 9, index, last_term)
 
-    def test_it_does_not_campaign(self) -> None:
+    def test_a_distrusted_replica_does_not_campaign(self) -> None:
         _, raft = self.distrusted()
         for _ in range(4 * CONFIG.election_ticks):
             raft.tick()
@@ -473,7 +473,7 @@ class TestAReplicaThatIsDistrusted:
         raft.step(TimeoutNow(GROUP, 2, 1, 1))
         assert raft.role is Role.FOLLOWER
 
-    def test_it_votes_and_acknowledges_by_its_log(self) -> None:
+    def test_a_distrusted_replica_votes_and_acknowledges_by_its_log(self) -> None:
         group, raft = self.distrusted()
         raft.step(Vote(GROUP, 3, 1, 9, 9, 9))
         group.work()
@@ -482,7 +482,7 @@ class TestAReplicaThatIsDistrusted:
         group.work()
         assert group.take() == [AppendReply(GROUP, 1, 3, 9, 5)]
 
-    def test_it_wants_a_snapshot_that_its_log_goes_on_from(self) -> None:
+    def test_a_distrusted_replica_accepts_a_snapshot_within_its_log(self) -> None:
         _, raft = self.distrusted()
         offer = self.offer(2, 1)
         raft.step(offer)
@@ -490,14 +490,14 @@ class TestAReplicaThatIsDistrusted:
         assert raft.has_last_of(offer)
         assert raft.begin_restore(offer)
 
-    def test_it_wants_one_that_is_ahead_of_its_log(self) -> None:
+    def test_a_distrusted_replica_accepts_a_snapshot_ahead_of_its_log(self) -> None:
         _, raft = self.distrusted()
         offer = self.offer(7, 2)
         raft.step(offer)
         assert raft.wants(offer)
         assert not raft.has_last_of(offer)
 
-    def test_it_wants_none_that_its_log_does_not_lead_on_from(self) -> None:
+    def test_a_distrusted_replica_declines_a_snapshot_before_its_log(self) -> None:
         group = Group(images={1: log_of([1, 1, 1, 1])})
         group[1].raft.step(Append(GROUP, 2, 1, 2, 4, 1, 4, ()))
         group.work()
@@ -507,7 +507,7 @@ class TestAReplicaThatIsDistrusted:
         assert not raft.wants(SnapshotOffer(GROUP, 2, 1, 2, 2, 1))
         assert raft.wants(SnapshotOffer(GROUP, 2, 1, 2, 4, 1))
 
-    def test_it_keeps_its_log(self) -> None:
+    def test_a_distrusted_replica_keeps_its_log(self) -> None:
         group = Group()
         group.elect(1)
         write(group, b"a", b"b")

@@ -61,7 +61,7 @@ def test_lost_heartbeats_are_repeated_at_the_next_tick() -> None:
     assert group[1].reads == {1: 1}
 
 
-def test_reads_wait_for_an_entry_of_the_leader_s_own_term() -> None:
+def test_reads_wait_for_an_entry_of_the_current_term() -> None:
     """§8: a new leader does not know yet how far its predecessors committed."""
     group = Group()
     raft = group.raft(1)
@@ -107,7 +107,7 @@ def test_only_a_leader_starts_a_read() -> None:
         group.raft(2).read_index(1)
 
 
-def test_a_deposed_leader_confirms_nothing_and_names_what_it_lost() -> None:
+def test_a_deposed_leader_confirms_nothing_and_reports_its_dropped_reads() -> None:
     group = Group()
     raft = group.elect(1)
     group.isolate(1)
@@ -161,7 +161,7 @@ def test_a_confirmed_read_survives_the_loss_of_leadership() -> None:
 class TestReplies:
     """A heartbeat that changes nothing is answered without a Ready."""
 
-    def test_the_answer_to_a_heartbeat_is_all_that_is_due(self) -> None:
+    def test_a_heartbeat_response_bypasses_ready_when_nothing_else_is_pending(self) -> None:
         group = Group()
         group.elect(1)
         follower = group.raft(2)
@@ -170,7 +170,7 @@ class TestReplies:
         assert not follower.has_ready()
         assert follower.take_replies() == ()
 
-    def test_with_anything_else_due_it_waits_for_the_ready(self) -> None:
+    def test_a_heartbeat_response_waits_for_ready_when_other_output_is_pending(self) -> None:
         group = Group()
         group.elect(1)
         follower = group.raft(2)

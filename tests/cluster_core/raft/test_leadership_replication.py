@@ -95,7 +95,7 @@ class TestProposals:
         raft.propose(bytes(1_000))
         assert raft.last_index == 4, "one is always let in"
 
-    def test_a_new_leader_owes_nothing_for_the_entries_of_others(self) -> None:
+    def test_inherited_entries_do_not_count_against_the_uncommitted_limit(self) -> None:
         group = Group(images={1: log_of([1] * 5)}, config=RaftConfig(uncommitted_bytes_max=100))
         raft = leader_of(group)
         raft.propose(bytes(100))
@@ -122,7 +122,7 @@ class TestFlowControl:
         group[1].work()
         assert [(m.target, m.prev_index, len(m.entries)) for m in appends(group)] == [(2, 1, 1)]
 
-    def test_a_heartbeat_answer_lets_the_next_probe_go(self) -> None:
+    def test_a_heartbeat_response_unblocks_the_next_probe(self) -> None:
         group = Group()
         raft = leader_of(group)
         group.take()
@@ -175,7 +175,7 @@ class TestFlowControl:
         group[1].work()
         assert [len(m.entries) for m in appends(group, 2)] == [3, 3, 2]
 
-    def test_a_follower_is_told_of_no_more_than_it_has_acknowledged(self) -> None:
+    def test_the_commit_index_sent_to_a_follower_is_capped_at_its_match_index(self) -> None:
         group = Group()
         raft = leader_of(group)
         raft.propose(b"x")
@@ -186,7 +186,7 @@ class TestFlowControl:
         assert [type(m) for m in group.take(1, 2)] == [Append], "2 may not have it"
         assert [m.commit for m in group.take(1, 3) if isinstance(m, Commit)] == [2]
 
-    def test_a_lost_append_is_found_by_the_next_one(self) -> None:
+    def test_a_lost_append_is_detected_by_the_next_one(self) -> None:
         group = Group()
         raft = leader_of(group)
         raft.propose(b"lost")
@@ -196,7 +196,7 @@ class TestFlowControl:
         group.stabilize()
         assert [data_of(r.applied) for r in group] == [[b"lost", b"next"]] * 3
 
-    def test_a_lost_last_append_is_found_by_a_heartbeat(self) -> None:
+    def test_a_lost_last_append_is_detected_by_a_heartbeat(self) -> None:
         group = Group()
         raft = leader_of(group)
         group.isolate(2)
@@ -207,7 +207,7 @@ class TestFlowControl:
         group.tick()
         assert data_of(group[2].applied) == [b"lost"]
 
-    def test_read_rounds_ask_for_nothing_that_the_last_heartbeat_did_not_ask_for(self) -> None:
+    def test_read_rounds_trigger_no_extra_retransmission(self) -> None:
         """They come as often as there are reads, while writes are under way."""
         group = Group()
         raft = leader_of(group)
@@ -220,7 +220,7 @@ class TestFlowControl:
             group[1].work()
             assert len(appends(group, 2)) == asked
 
-    def test_a_lost_answer_is_asked_for_again(self) -> None:
+    def test_a_lost_append_response_is_requested_again(self) -> None:
         group = Group()
         raft = leader_of(group)
         raft.propose(b"x")
@@ -263,7 +263,7 @@ class TestFlowControl:
             ]
             group.stabilize()
 
-    def test_heartbeats_commit_no_more_than_the_peer_surely_has(self) -> None:
+    def test_heartbeats_commit_no_further_than_the_match_index(self) -> None:
         group = Group()
         raft = leader_of(group)
         group.isolate(2)

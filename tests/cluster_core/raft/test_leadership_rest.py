@@ -28,7 +28,7 @@ def at_rest(group: Group) -> Raft:
     return raft
 
 
-def test_without_a_host_that_hears_its_followers_a_leader_never_rests() -> None:
+def test_a_leader_never_quiesces_without_host_level_liveness() -> None:
     group = Group()
     raft = group.elect(1)
     for _ in range(5):
@@ -37,7 +37,7 @@ def test_without_a_host_that_hears_its_followers_a_leader_never_rests() -> None:
     assert not raft.is_quiescent
 
 
-def test_a_group_rests_when_all_that_there_is_to_say_was_answered() -> None:
+def test_a_group_quiesces_once_everything_is_acknowledged() -> None:
     group = Group()
     group.elect(1)
     assert tick(group) == 2, "nobody has answered how far the log is committed"
@@ -45,7 +45,7 @@ def test_a_group_rests_when_all_that_there_is_to_say_was_answered() -> None:
     assert group.raft(1).role is Role.LEADER
 
 
-def test_a_heartbeat_that_was_lost_is_said_again() -> None:
+def test_a_lost_heartbeat_is_resent() -> None:
     group = Group()
     raft = group.elect(1)
     group.cut.add((1, 3))
@@ -56,7 +56,7 @@ def test_a_heartbeat_that_was_lost_is_said_again() -> None:
     assert raft.is_quiescent
 
 
-def test_an_entry_ends_the_rest_until_everybody_has_it_and_knows_that_it_is_committed() -> None:
+def test_an_entry_wakes_the_group_until_all_know_it_is_committed() -> None:
     group = Group()
     raft = at_rest(group)
     group[2].slow = group[3].slow = True
@@ -73,7 +73,7 @@ def test_an_entry_ends_the_rest_until_everybody_has_it_and_knows_that_it_is_comm
     assert tick(group) == 0
 
 
-def test_what_a_leader_has_alone_is_nothing_to_rest_on() -> None:
+def test_a_leader_with_unreplicated_entries_does_not_quiesce() -> None:
     """Its followers have an entry, but no quorum has it on its disks."""
     group = Group()
     raft = at_rest(group)
@@ -98,7 +98,7 @@ def test_an_unreachable_follower_does_not_prevent_quiescence() -> None:
     assert tick(group, (2,)) == 2
 
 
-def test_a_leader_that_hears_no_quorum_does_not_rest_and_steps_down() -> None:
+def test_a_leader_without_a_quorum_does_not_quiesce_and_steps_down() -> None:
     group = Group()
     raft = at_rest(group)
     group.isolate(1)
@@ -108,7 +108,7 @@ def test_a_leader_that_hears_no_quorum_does_not_rest_and_steps_down() -> None:
     assert role_of(raft) is Role.FOLLOWER
 
 
-def test_a_follower_that_hears_of_its_leader_does_not_campaign() -> None:
+def test_a_follower_told_that_its_leader_is_alive_does_not_campaign() -> None:
     group = Group()
     at_rest(group)
     raft = group.raft(2)
@@ -118,7 +118,7 @@ def test_a_follower_that_hears_of_its_leader_does_not_campaign() -> None:
     assert (raft.role, raft.leader) == (Role.FOLLOWER, 1)
 
 
-def test_a_lost_leader_that_is_heard_again_is_followed_and_that_is_news() -> None:
+def test_a_lost_leader_that_is_heard_again_is_followed_and_reported_once() -> None:
     group = Group()
     at_rest(group)
     raft = group.raft(2)
@@ -138,7 +138,7 @@ def test_a_leader_of_another_term_is_left_to_heartbeats(ahead: int) -> None:
     assert (raft.leader, raft.term) == (0, 1)
 
 
-def test_learners_rest_too_and_are_not_asked_by_reads() -> None:
+def test_learners_also_quiesce_and_are_not_contacted_by_reads() -> None:
     group = Group(learners=(4,))
     raft = at_rest_with(group, (2, 3, 4))
     raft.read_index(1)
@@ -146,7 +146,7 @@ def test_learners_rest_too_and_are_not_asked_by_reads() -> None:
     assert [message.target for message in heartbeats(group.network)] == [2, 3]
 
 
-def test_a_change_of_the_members_ends_the_rest() -> None:
+def test_a_membership_change_ends_quiescence() -> None:
     group = Group()
     raft = at_rest(group)
     group.join(4)

@@ -33,7 +33,7 @@ def test_a_target_that_is_behind_is_brought_up_to_date_first() -> None:
     assert data_of(group[3].applied) == [b"x"]
 
 
-def test_what_the_target_has_not_made_durable_it_does_not_have() -> None:
+def test_a_transfer_counts_only_entries_durable_at_the_target() -> None:
     group = Group()
     raft = group.elect(1)
     group[3].slow = True
@@ -48,7 +48,7 @@ def test_what_the_target_has_not_made_durable_it_does_not_have() -> None:
     assert group.raft(3).role is Role.LEADER
 
 
-def test_proposals_are_refused_meanwhile_and_reads_are_not() -> None:
+def test_proposals_are_refused_during_a_transfer_and_reads_are_not() -> None:
     group = Group()
     raft = group.elect(1)
     raft.transfer_leadership(3)
@@ -58,7 +58,7 @@ def test_proposals_are_refused_meanwhile_and_reads_are_not() -> None:
     raft.read_index(1)
 
 
-def test_a_transfer_that_does_not_happen_is_over_after_an_election_timeout() -> None:
+def test_a_stalled_transfer_is_aborted_after_an_election_timeout() -> None:
     group = Group()
     raft = group.elect(1)
     group.isolate(3)
@@ -72,7 +72,7 @@ def test_a_transfer_that_does_not_happen_is_over_after_an_election_timeout() -> 
     assert raft.commit == 2
 
 
-def test_transfers_in_a_row_do_not_put_off_the_check_of_the_quorum() -> None:
+def test_consecutive_transfers_do_not_delay_check_quorum() -> None:
     group = Group()
     raft = group.elect(1)
     group.isolate(1)
@@ -94,7 +94,7 @@ def test_a_second_target_replaces_the_first() -> None:
 
 
 @pytest.mark.parametrize("target", [1, 4, 9])
-def test_ourselves_learners_and_strangers_are_no_targets(target: int) -> None:
+def test_self_learners_and_non_members_are_not_transfer_targets(target: int) -> None:
     group = Group([1, 2, 3], [4])
     raft = group.elect(1)
     raft.transfer_leadership(target)
@@ -108,7 +108,7 @@ def test_a_follower_transfers_nothing() -> None:
     assert not group.raft(2).has_ready()
 
 
-def test_an_old_order_to_campaign_is_ignored() -> None:
+def test_a_stale_timeout_now_is_ignored() -> None:
     group = Group()
     group.elect(1)
     group.raft(1).step_down()
@@ -118,7 +118,7 @@ def test_an_old_order_to_campaign_is_ignored() -> None:
 
 
 @pytest.mark.parametrize("lost", ["does not want it", "cannot be reached"])
-def test_a_leader_goes_on_at_once_when_the_target(lost: str) -> None:
+def test_a_leader_resumes_at_once_when_the_target_declines_or_is_unreachable(lost: str) -> None:
     group = Group()
     raft = group.elect(1)
     group.isolate(3)
@@ -135,7 +135,7 @@ def test_a_leader_goes_on_at_once_when_the_target(lost: str) -> None:
     assert raft.commit == 2
 
 
-def test_a_target_that_retires_does_not_campaign() -> None:
+def test_a_retiring_target_does_not_campaign() -> None:
     group = Group()
     group.elect(1).transfer_leadership(3)
     group.raft(3).retire()
@@ -158,7 +158,7 @@ def test_an_election_that_a_retiring_replica_has_begun_is_won() -> None:
     assert group.raft(1).role is Role.LEADER
 
 
-def test_a_rehearsal_ends_when_its_replica_retires() -> None:
+def test_a_pre_vote_ends_when_its_replica_retires() -> None:
     group = Group()
     group.raft(3).campaign()
     group.raft(3).retire()

@@ -40,7 +40,7 @@ def entry(index: int, configuration: Configuration, term: int = 1) -> Entry:
         (Change(remove=(3, 5), add_learners=(6,)), Configuration.of([1, 2], [4, 6])),
     ],
 )
-def test_where_at_most_one_voter_comes_or_goes_one_step_is_enough(
+def test_a_change_of_at_most_one_voter_takes_a_single_step(
     change: Change, expected: Configuration
 ) -> None:
     assert changed(OLD, change) == expected
@@ -55,7 +55,7 @@ def test_where_at_most_one_voter_comes_or_goes_one_step_is_enough(
         (Change(remove=(1, 2)), (3,), (4, 5)),
     ],
 )
-def test_anything_else_takes_a_joint_configuration_and_leads_to_the_new_one(
+def test_a_larger_change_goes_through_a_joint_configuration(
     change: Change, voters: tuple[int, ...], learners: tuple[int, ...]
 ) -> None:
     joint = changed(OLD, change)
@@ -63,7 +63,7 @@ def test_anything_else_takes_a_joint_configuration_and_leads_to_the_new_one(
     assert left(joint) == Configuration(voters, (), learners)
 
 
-def test_a_voter_that_is_being_demoted_still_decides_in_the_old_half() -> None:
+def test_a_voter_being_demoted_still_votes_in_the_outgoing_half() -> None:
     joint = changed(OLD, Change(promote=(4,), demote=(1,)))
     assert joint.is_voter(1)
     assert not left(joint).is_voter(1)
@@ -85,13 +85,13 @@ def test_a_voter_that_is_being_demoted_still_decides_in_the_old_half() -> None:
         Change(demote=(1, 1)),
     ],
 )
-def test_a_change_that_does_not_fit_is_recognised(change: Change) -> None:
+def test_an_invalid_change_is_detected(change: Change) -> None:
     assert unfit(OLD, change)
 
 
 @settings(max_examples=50, deadline=None)
 @given(CHANGES)
-def test_majorities_of_what_follow_each_other_always_meet(change: Change) -> None:
+def test_quorums_of_consecutive_configurations_always_intersect(change: Change) -> None:
     if unfit(OLD, change):
         return
     steps = [OLD, changed(OLD, change)]
@@ -117,7 +117,7 @@ def test_an_entry_holds_the_whole_configuration(change: Change) -> None:
         assert decode_configuration(encode_configuration(configuration)) == configuration
 
 
-def test_an_entry_of_before_there_were_kinds_is_data() -> None:
+def test_a_legacy_entry_without_a_kind_is_a_data_entry() -> None:
     old = msgspec.msgpack.encode((1, 2, b"x"))
     assert msgspec.msgpack.decode(old, type=Entry) == Entry(1, 2, b"x", 0)
 
@@ -130,23 +130,23 @@ class TestTheConfigurationsOfALog:
         log.append([Entry(1, 4, b"x"), entry(5, self.B), entry(9, self.C, 2)])
         return log
 
-    def test_the_latest_one_counts_committed_or_not(self) -> None:
+    def test_the_latest_configuration_is_in_effect_even_if_uncommitted(self) -> None:
         log = self.log()
         assert (log.latest, log.latest_index, log.applied) == (self.C, 9, self.A)
 
-    def test_what_is_known_already_is_not_noted_again(self) -> None:
+    def test_a_known_configuration_is_not_recorded_twice(self) -> None:
         log = self.log()
         log.append([entry(5, self.B), entry(9, self.C, 2)])
         assert log.undecided(0) == [self.A, self.B, self.C]
 
-    def test_one_whose_entry_was_replaced_is_forgotten(self) -> None:
+    def test_a_configuration_whose_entry_was_replaced_is_dropped(self) -> None:
         log = self.log()
         log.retain(lambda index, _term: index < 9)
         assert log.latest == self.B
         log.retain(lambda _index, _term: False)
         assert (log.latest, log.latest_index) == (self.A, 0)
 
-    def test_applying_moves_the_applied_one(self) -> None:
+    def test_applying_advances_the_applied_configuration(self) -> None:
         log = self.log()
         log.applied_to(4)
         assert log.applied == self.A
@@ -155,13 +155,13 @@ class TestTheConfigurationsOfALog:
         log.applied_to(9)
         assert (log.applied, log.latest_index) == (self.C, 0)
 
-    def test_undecided_are_the_last_committed_one_and_those_behind_it(self) -> None:
+    def test_undecided_configurations_are_the_last_committed_and_later_ones(self) -> None:
         log = self.log()
         assert log.undecided(4) == [self.A, self.B, self.C]
         assert log.undecided(5) == [self.B, self.C]
         assert log.undecided(9) == [self.C]
 
-    def test_a_snapshot_says_what_is_applied(self) -> None:
+    def test_a_snapshot_sets_the_applied_configuration(self) -> None:
         log = self.log()
         log.restore(UNKNOWN)
         assert (log.latest, log.latest_index) == (UNKNOWN, 0)

@@ -32,7 +32,7 @@ def handed_out(
     return box.take_ready(term=term, vote=vote, role=role, leader=leader, entries=(), committed=())
 
 
-def test_a_rehearsal_leaves_at_once_and_a_campaign_waits_for_the_disk() -> None:
+def test_a_pre_vote_is_sent_at_once_and_a_vote_request_waits_for_the_disk() -> None:
     box = outbox()
     box.request_pre_votes([2, 3], 5, (9, 4))
     assert box.messages == [Vote(GROUP, 1, voter, 5, 9, 4, pre=True) for voter in (2, 3)]
@@ -43,7 +43,7 @@ def test_a_rehearsal_leaves_at_once_and_a_campaign_waits_for_the_disk() -> None:
     ]
 
 
-def test_a_vote_waits_for_the_disk_and_what_binds_nobody_does_not() -> None:
+def test_a_granted_vote_waits_for_the_disk_and_non_binding_messages_do_not() -> None:
     box = outbox()
     box.grant(Vote(GROUP, 2, 1, 4, 9, 4))
     assert (box.messages, len(box.after_persist)) == ([], 1)
@@ -81,7 +81,7 @@ def test_a_stale_sender_learns_our_term(stale: Message, answer: Message | None) 
     assert box.after_persist == []
 
 
-def test_everything_is_handed_out_once() -> None:
+def test_all_output_is_emitted_once() -> None:
     box = outbox()
     box.acknowledge(2, 4, 9)
     box.reads_lost.append(5)
@@ -90,14 +90,14 @@ def test_everything_is_handed_out_once() -> None:
     assert handed_out(box) == Ready()
 
 
-def test_term_and_vote_are_told_when_they_are_others() -> None:
+def test_term_and_vote_are_emitted_only_when_changed() -> None:
     box = outbox()
     assert handed_out(box).hard_state is None
     assert handed_out(box, vote=3).hard_state == HardState(4, 3)
     assert handed_out(box, vote=3).hard_state is None
 
 
-def test_a_role_is_told_when_it_changed_and_came_to_stay() -> None:
+def test_a_role_change_is_emitted_once_and_only_if_it_lasts() -> None:
     box = outbox()
     assert box.role_changed(Role.FOLLOWER, 2, 4)
     assert not handed_out(box).role_changed, "the leader was lost again before anybody was told"

@@ -18,7 +18,7 @@ def peers(configuration: Configuration, *live: int, **match: int) -> Peers:
     return made
 
 
-def test_what_is_known_of_a_member_outlives_a_change() -> None:
+def test_peer_progress_survives_a_configuration_change() -> None:
     made = peers(Configuration.of([1, 2, 3]), 2, m2=7)
     made.take(Configuration.of([1, 2], [4]), 12)
     assert (made[2].match, made[4].next) == (7, 12)
@@ -26,7 +26,7 @@ def test_what_is_known_of_a_member_outlives_a_change() -> None:
     assert [peer.replica for peer in made.others] == [2, 4]
 
 
-def test_we_count_only_where_we_are_a_voter() -> None:
+def test_the_local_replica_counts_only_where_it_is_a_voter() -> None:
     made = peers(Configuration.of([1, 2]), m1=9, m2=5)
     assert made.committed() == 5
     made.take(Configuration.of([2, 3]), 12)
@@ -36,13 +36,13 @@ def test_we_count_only_where_we_are_a_voter() -> None:
     assert 1 not in made
 
 
-def test_a_quorum_is_heard_in_one_period_or_not() -> None:
+def test_quorum_activity_is_measured_per_period() -> None:
     made = peers(Configuration.of([1, 2, 3], [4]), 2, 4)
     assert made.heard_quorum()
     assert not made.heard_quorum()
 
 
-def test_whether_the_responders_are_a_quorum_of_another_configuration() -> None:
+def test_responders_are_checked_against_the_quorum_of_another_configuration() -> None:
     made = peers(Configuration.of([1, 2, 3], [4]), 2)
     assert made.could_decide(Configuration.of([1, 2]))
     assert not made.could_decide(Configuration.of([1, 3]))
@@ -50,7 +50,7 @@ def test_whether_the_responders_are_a_quorum_of_another_configuration() -> None:
     assert not made.could_decide(Configuration((1, 3), (1, 2)))
 
 
-def test_a_learner_is_caught_up_when_it_answers_and_lacks_little() -> None:
+def test_a_learner_is_caught_up_when_responsive_and_barely_lagging() -> None:
     made = peers(Configuration.of([1], [4, 5, 6]), 4, 5, m4=50, m6=50)
     assert made.caught_up(4, 50 + PROMOTION_LAG_MAX)
     assert not made.caught_up(4, 51 + PROMOTION_LAG_MAX)
@@ -58,13 +58,13 @@ def test_a_learner_is_caught_up_when_it_answers_and_lacks_little() -> None:
     assert not made.caught_up(6, 50), "it does not answer"
 
 
-def test_the_successor_is_the_voter_that_has_most_and_answers() -> None:
+def test_the_successor_is_the_most_up_to_date_responsive_voter() -> None:
     made = peers(Configuration.of([1, 2, 3, 4], [5]), 2, 3, 5, m2=6, m3=7, m4=9, m5=9)
     assert made.successor() == 3
     assert peers(Configuration.of([1, 2]), m2=6).successor() is None
 
 
-def test_the_log_is_needed_from_where_somebody_is() -> None:
+def test_log_retention_starts_at_the_slowest_eligible_peer() -> None:
     made = peers(Configuration.of([1, 2, 3, 4]), 2, m2=6, m3=3, m4=5)
     assert made.needed_from(9, spare_followers=True) == 6
     assert made.needed_from(9, spare_followers=False) == 9
@@ -73,7 +73,7 @@ def test_the_log_is_needed_from_where_somebody_is() -> None:
     assert made.needed_from(5, spare_followers=True) == 5
 
 
-def test_we_are_no_peer_of_ourselves() -> None:
+def test_a_replica_is_not_its_own_peer() -> None:
     made = peers(Configuration.of([1, 2]))
     assert made.find(1) is None
     assert made.find(2) is made[2]

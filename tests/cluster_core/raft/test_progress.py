@@ -21,12 +21,12 @@ def replicating(match: int = 5) -> Progress:
     return made
 
 
-def test_a_new_leader_probes_behind_its_own_last_entry() -> None:
+def test_a_new_leader_probes_after_its_own_last_entry() -> None:
     made = progress(next_index=6)
     assert (made.state, made.match, made.next) == (ProgressState.PROBE, 0, 6)
 
 
-def test_an_acknowledged_probe_starts_replication_behind_it() -> None:
+def test_an_acknowledged_probe_starts_replication_after_it() -> None:
     made = progress()
     made.sent(7, 10, 3)
     assert made.probe_sent
@@ -44,7 +44,7 @@ def test_an_empty_probe_that_is_acknowledged_starts_replication_too() -> None:
     assert (made.state, made.match, made.next) == (ProgressState.REPLICATE, 5, 6)
 
 
-def test_sending_moves_next_before_the_acknowledgement() -> None:
+def test_sending_advances_next_before_the_acknowledgement() -> None:
     made = replicating(5)
     made.sent(6, 10, 5)
     made.sent(9, 10, 5)
@@ -53,14 +53,14 @@ def test_sending_moves_next_before_the_acknowledgement() -> None:
     assert (made.match, made.next, len(made.inflights)) == (6, 10, 1)
 
 
-def test_an_old_acknowledgement_is_no_news() -> None:
+def test_a_stale_acknowledgement_is_ignored() -> None:
     made = replicating(5)
     assert not made.acked(5)
     assert not made.acked(3)
     assert made.match == 5
 
 
-def test_a_rejection_while_replicating_goes_back_to_probing_and_forgets_the_flight() -> None:
+def test_a_rejection_while_replicating_resumes_probing_and_clears_inflights() -> None:
     made = replicating(5)
     made.sent(6, 10, 5)
     made.sent(9, 10, 5)
@@ -69,20 +69,20 @@ def test_a_rejection_while_replicating_goes_back_to_probing_and_forgets_the_flig
     assert made.commit_sent == 0, "what was sent along with it may be lost as well"
 
 
-def test_a_rejection_of_what_matches_is_an_old_one() -> None:
+def test_a_rejection_of_a_matched_index_is_stale() -> None:
     made = replicating(5)
     assert not made.rejected(4, hint=2)
     assert not made.rejected(5, hint=2)
     assert made.state is ProgressState.REPLICATE
 
 
-def test_a_rejection_of_what_was_never_sent_is_an_old_one() -> None:
+def test_a_rejection_of_an_unsent_index_is_stale() -> None:
     made = replicating(5)
     assert not made.rejected(8, hint=7)
     assert made.state is ProgressState.REPLICATE
 
 
-def test_only_the_answer_to_the_probe_itself_moves_it() -> None:
+def test_only_the_response_to_the_current_probe_moves_next() -> None:
     made = progress(next_index=10)
     assert not made.rejected(7, hint=3)
     assert made.next == 10
@@ -123,7 +123,7 @@ def test_inflights_are_bounded_by_number() -> None:
     assert (len(flight), flight.bytes, flight.full) == (1, 10, False)
 
 
-def test_inflights_are_bounded_by_bytes_which_one_message_may_pass() -> None:
+def test_inflights_are_bounded_by_bytes_but_one_message_may_exceed_the_bound() -> None:
     flight = Inflights(100, 50)
     flight.add(1, 49)
     assert not flight.full
@@ -133,7 +133,7 @@ def test_inflights_are_bounded_by_bytes_which_one_message_may_pass() -> None:
     assert (len(flight), flight.bytes) == (0, 0)
 
 
-def test_what_is_unanswered_for_a_whole_heartbeat_is_asked_for_once() -> None:
+def test_appends_unanswered_for_a_heartbeat_interval_are_queried_once() -> None:
     made = replicating(5)
     made.sent(6, 10, 5)
     assert not made.answered_beat(), "it may have left after the heartbeat"
@@ -165,33 +165,33 @@ class TestWaitingForASnapshot:
         made.become_snapshot(20)
         return made
 
-    def test_nothing_is_on_its_way_and_the_next_entry_is_the_one_behind_it(self) -> None:
+    def test_snapshot_state_clears_inflights_and_sets_next_after_the_snapshot(self) -> None:
         made = self.waiting()
         assert (made.state, made.match, made.next) == (ProgressState.SNAPSHOT, 5, 21)
         assert len(made.inflights) == 0
         with pytest.raises(AssertionError):
             made.sent(21, 10, 5)
 
-    def test_the_snapshot_or_a_later_one_starts_replication_behind_it(self) -> None:
+    def test_acknowledging_the_snapshot_or_later_resumes_replication(self) -> None:
         for index in (20, 23):
             made = self.waiting()
             assert made.acked(index)
             assert (made.state, made.next) == (ProgressState.REPLICATE, index + 1)
 
-    def test_an_acknowledgement_of_less_is_noted_and_does_not_end_it(self) -> None:
+    def test_a_lower_acknowledgement_is_recorded_and_keeps_snapshot_state(self) -> None:
         made = self.waiting()
         assert made.acked(9)
         assert not made.acked(9)
         assert (made.state, made.match, made.next) == (ProgressState.SNAPSHOT, 9, 21)
 
-    def test_rejections_and_heartbeats_do_not_end_it(self) -> None:
+    def test_rejections_and_heartbeats_keep_snapshot_state(self) -> None:
         made = self.waiting()
         assert not made.rejected(8, hint=5)
         made.beat()
         assert not made.answered_beat()
         assert made.state is ProgressState.SNAPSHOT
 
-    def test_after_a_failure_it_is_probed_when_it_has_answered_a_heartbeat(self) -> None:
+    def test_probing_resumes_after_a_failed_snapshot_and_a_heartbeat_response(self) -> None:
         made = self.waiting()
         made.snapshot_failed()
         assert (made.state, made.next) == (ProgressState.PROBE, 6)
@@ -199,7 +199,7 @@ class TestWaitingForASnapshot:
         made.beat()
         assert made.answered_beat()
 
-    def test_a_failure_after_it_has_arrived_is_no_news(self) -> None:
+    def test_a_failure_report_after_the_snapshot_arrived_is_ignored(self) -> None:
         made = self.waiting()
         made.acked(20)
         made.snapshot_failed()
@@ -225,12 +225,12 @@ def behind_a_snapshot(*, written: int) -> Progress:
     return made
 
 
-def test_a_follower_that_is_level_after_a_snapshot_needs_no_catch_up() -> None:
+def test_a_follower_that_is_current_after_a_snapshot_needs_no_catch_up() -> None:
     assert not behind_a_snapshot(written=0).catches_up
     assert not replicating(5).catches_up
 
 
-def test_catching_up_goes_on_as_long_as_every_round_leaves_less_to_do() -> None:
+def test_catch_up_continues_while_every_round_reduces_the_lag() -> None:
     made = behind_a_snapshot(written=100)
     for match, last_index in ((60, 120), (110, 150), (150, 160), (155, 165)):
         assert made.acked(match)
@@ -241,7 +241,7 @@ def test_catching_up_goes_on_as_long_as_every_round_leaves_less_to_do() -> None:
     assert not made.catches_up
 
 
-def test_catching_up_ends_when_a_round_leaves_as_much_to_do() -> None:
+def test_catch_up_ends_when_a_round_does_not_reduce_the_lag() -> None:
     made = behind_a_snapshot(written=100)
     assert made.acked(110)
     made.catch_up(210)

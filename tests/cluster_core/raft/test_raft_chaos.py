@@ -31,13 +31,13 @@ def unrest_of(seed: int) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("block", range(min(8, SEEDS)))
-def test_raft_keeps_its_promises(block: int) -> None:
+def test_raft_invariants_hold_under_chaos(block: int) -> None:
     for seed in range(FIRST + block, FIRST + SEEDS, 8):
         print(f"RAFT_CHAOS_FIRST={seed}")
         Chaos(seed, unrest=unrest_of(seed)).run(STEPS)
 
 
-def test_the_runs_are_worth_something() -> None:
+def test_chaos_runs_cover_the_interesting_states() -> None:
     """They elect, commit, serve reads and lose leaders, in a mean that a change may not ruin."""
     terms = committed = reads = restored = changes = joint = 0
     for seed in range(12):
@@ -57,7 +57,7 @@ def test_the_runs_are_worth_something() -> None:
     assert joint > 0
 
 
-def test_a_seed_is_one_run() -> None:
+def test_a_seed_determines_the_run() -> None:
     def trace(seed: int) -> list[Any]:
         chaos = Chaos(seed)
         chaos.run(STEPS)
@@ -385,7 +385,7 @@ order, a stale read needs two that do not know of each other, the others somethi
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
-def test_a_broken_rule_is_noticed(
+def test_an_injected_bug_is_detected(
     mutant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def run_until_noticed() -> None:

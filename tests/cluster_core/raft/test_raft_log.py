@@ -34,11 +34,11 @@ def all_of(log: RaftLog) -> list[int]:
 class TestTheConsistencyCheck:
     """§5.3, figure 2: AppendEntries rules 2 to 4."""
 
-    def test_an_append_behind_the_end_of_the_log_is_refused(self) -> None:
+    def test_an_append_past_the_end_of_the_log_is_refused(self) -> None:
         log, _ = log_with(1, 1)
         assert not log.try_append(3, 1, entries(4, 1))
 
-    def test_an_append_behind_another_term_is_refused(self) -> None:
+    def test_an_append_with_a_mismatched_previous_term_is_refused(self) -> None:
         log, _ = log_with(1, 2)
         assert not log.try_append(2, 1, entries(3, 2))
 
@@ -48,12 +48,12 @@ class TestTheConsistencyCheck:
         assert all_of(log) == [1, 2, 2, 3]
         assert log.last_term == 3
 
-    def test_a_conflicting_entry_goes_with_all_that_follow(self) -> None:
+    def test_a_conflicting_entry_is_removed_with_all_that_follow(self) -> None:
         log, _ = log_with(1, 2, 2, 2)
         assert log.try_append(1, 1, entries(2, 2, 3))
         assert all_of(log) == [1, 2, 3]
 
-    def test_an_old_append_leaves_what_follows_it(self) -> None:
+    def test_a_stale_append_keeps_later_entries(self) -> None:
         log, _ = log_with(1, 2, 2, 2)
         assert log.try_append(0, 0, entries(1, 1, 2))
         assert all_of(log) == [1, 2, 2, 2]
@@ -78,7 +78,7 @@ class TestTheConsistencyCheck:
 
 
 class TestHandingOut:
-    def test_entries_are_handed_out_once(self) -> None:
+    def test_entries_are_emitted_once(self) -> None:
         log, _ = log_with(1)
         log.append(Entry(2, 2, b"a"))
         assert [e.index for e in log.take_unwritten()] == [2]
@@ -86,14 +86,14 @@ class TestHandingOut:
         log.append(Entry(2, 3, b"b"))
         assert [e.index for e in log.take_unwritten()] == [3]
 
-    def test_replaced_entries_are_handed_out_again_from_the_conflict_on(self) -> None:
+    def test_replaced_entries_are_emitted_again_from_the_conflict(self) -> None:
         log, disk = log_with(1)
         log.try_append(1, 1, entries(2, 2, 2, 2))
         write(log, disk)
         log.try_append(2, 2, entries(3, 3))
         assert [(e.index, e.term) for e in log.take_unwritten()] == [(3, 3)]
 
-    def test_committed_entries_are_handed_out_once_and_in_portions(self) -> None:
+    def test_committed_entries_are_emitted_once_and_in_batches(self) -> None:
         log, _ = log_with(*[1] * 5)
         log.commit_to(5)
         taken = []
@@ -101,7 +101,7 @@ class TestHandingOut:
             taken.append([e.index for e in log.take_committed(bytes_max=2)])
         assert taken == [[1, 2], [3, 4], [5]]
 
-    def test_what_was_applied_before_the_start_is_not_handed_out_again(self) -> None:
+    def test_entries_applied_before_startup_are_not_emitted_again(self) -> None:
         log, _ = log_with(1, 1, 1, applied=2)
         assert log.committed == 2
         log.commit_to(3)
@@ -111,7 +111,7 @@ class TestHandingOut:
 class TestDurability:
     """What counts as persisted while several writes are on their way."""
 
-    def test_a_report_moves_persisted_to_the_end_of_its_write(self) -> None:
+    def test_a_persistence_report_advances_persisted_to_the_end_of_its_write(self) -> None:
         log, disk = log_with(1)
         log.append(Entry(2, 2, b"a"))
         write(log, disk)
@@ -121,7 +121,7 @@ class TestDurability:
         assert log.persisted_to(2, 2)
         assert log.persisted == 2
 
-    def test_the_last_report_of_a_sync_stands_for_all_before_it(self) -> None:
+    def test_the_last_report_of_a_sync_covers_all_earlier_ones(self) -> None:
         log, disk = log_with(1)
         for index in (2, 3, 4):
             log.append(Entry(2, index, b"a"))
@@ -129,13 +129,13 @@ class TestDurability:
         assert log.persisted_to(4, 2)
         assert log.persisted == 4
 
-    def test_a_report_of_what_was_never_handed_out_changes_nothing(self) -> None:
+    def test_a_report_for_entries_never_emitted_is_ignored(self) -> None:
         log, _ = log_with(1)
         log.append(Entry(2, 2, b"a"))
         assert not log.persisted_to(2, 2)
         assert log.persisted == 1
 
-    def test_entries_replaced_since_do_not_count(self) -> None:
+    def test_a_report_for_since_replaced_entries_is_ignored(self) -> None:
         log, disk = log_with(1)
         log.try_append(1, 1, entries(2, 2, 2, 2))
         write(log, disk)
@@ -146,7 +146,7 @@ class TestDurability:
         assert log.persisted_to(3, 3)
         assert log.persisted == 3
 
-    def test_an_entry_that_came_back_counts_only_with_its_second_write(self) -> None:
+    def test_a_reappended_entry_is_durable_only_after_its_second_write(self) -> None:
         """Of three writes under way the first and the third end with entry 5 of term 2."""
         log, disk = log_with(1, 1, 1, 1)
         for term in (2, 3, 2):
@@ -157,7 +157,7 @@ class TestDurability:
         assert log.persisted_to(5, 2)
         assert log.persisted == 5
 
-    def test_a_truncation_takes_persisted_back(self) -> None:
+    def test_a_truncation_lowers_the_persisted_index(self) -> None:
         log, _ = log_with(1, 1, 1, 1)
         log.try_append(2, 1, entries(3, 2))
         assert log.persisted == 2
@@ -179,7 +179,7 @@ class TestTheWindow:
         assert [e.index for e in log.entries(1, 101, 1 << 20)][:2] == [1, 2]
         assert log.term(log._first - 1) == 1
 
-    def test_what_is_not_applied_stays(self) -> None:
+    def test_unapplied_entries_stay_in_memory(self) -> None:
         log, disk = log_with(cache_bytes_max=0)
         for index in range(1, 11):
             log.append(Entry(1, index, b"x"))
@@ -204,7 +204,7 @@ class TestTheWindow:
         assert all_of(log) == [1, 1, 3, 3]
         assert [e.index for e in log.take_unwritten()] == [3, 4]
 
-    def test_entries_are_split_by_bytes_and_never_none(self) -> None:
+    def test_entries_are_split_by_bytes_into_nonempty_batches(self) -> None:
         log, _ = log_with()
         for index in range(1, 6):
             log.append(Entry(1, index, bytes(1_000)))
@@ -281,7 +281,7 @@ class TestATruncatedLog:
         log, _ = self.truncated(1, 2, 2, 3, applied=3, to=2)
         assert (log.first_index, log.term(2), log.matches(2, 2)) == (3, 2, True)
 
-    def test_it_can_be_empty(self) -> None:
+    def test_a_truncated_log_can_be_empty(self) -> None:
         log, disk = self.truncated(1, 2, applied=2, to=2)
         again = RaftLog(disk, 2, 0)
         assert (again.first_index, again.last_index, again.last_term) == (3, 2, 2)
@@ -290,7 +290,7 @@ class TestATruncatedLog:
         assert log.term(3) == again.term(3) == 4
 
     @pytest.mark.parametrize("index", [3, 5])
-    def test_what_is_not_applied_or_not_there_stays(self, index: int) -> None:
+    def test_unapplied_or_missing_entries_cannot_be_truncated(self, index: int) -> None:
         log, _ = log_with(1, 1, 1, applied=2)
         with pytest.raises(AssertionError):
             log.truncated_to(index)
@@ -305,7 +305,7 @@ class TestATruncatedLog:
 class TestRestoring:
     """§7"""
 
-    def test_nothing_of_the_old_log_is_left(self) -> None:
+    def test_restoring_discards_the_old_log(self) -> None:
         log, disk = log_with(1, 1, 2, 2)
         disk.written.base = (6, 3)
         disk.written.entries = []
@@ -316,14 +316,14 @@ class TestRestoring:
         assert not log.has_unapplied
         assert log.matches(6, 3)
 
-    def test_it_never_goes_back(self) -> None:
+    def test_restoring_never_moves_the_log_backwards(self) -> None:
         log, _ = log_with(1, 1, 1)
         log.commit_to(2)
         log.take_committed(1 << 20)
         with pytest.raises(AssertionError, match="never goes back"):
             log.restore(2, 1)
 
-    def test_what_was_not_handed_out_must_be_first(self) -> None:
+    def test_pending_entries_must_be_emitted_before_restoring(self) -> None:
         log, _ = log_with(1)
         log.append(Entry(2, 2, b"x"))
         with pytest.raises(AssertionError, match="handed out before"):

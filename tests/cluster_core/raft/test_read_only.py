@@ -15,7 +15,7 @@ def test_reads_that_wait_share_one_round() -> None:
     assert not rounds.unconfirmed
 
 
-def test_a_round_confirms_all_before_it_and_none_behind_it() -> None:
+def test_a_round_confirms_earlier_rounds_but_not_later_ones() -> None:
     rounds = ReadRounds()
     for context, index in ((1, 10), (2, 11), (3, 12)):
         rounds.add(context)
@@ -25,7 +25,7 @@ def test_a_round_confirms_all_before_it_and_none_behind_it() -> None:
     assert rounds.unconfirmed
 
 
-def test_abandoned_reads_are_named_and_their_round_is_never_used_again() -> None:
+def test_abandoned_reads_are_reported_and_their_round_is_never_reused() -> None:
     rounds = ReadRounds()
     rounds.add(1)
     rounds.open(4)

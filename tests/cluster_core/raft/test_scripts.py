@@ -18,7 +18,7 @@ SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_the_script_plays_as_written(path: Path) -> None:
+def test_the_script_produces_its_expected_output(path: Path) -> None:
     written = path.read_text()
     played = run(written)
     if os.environ.get("RAFT_SCRIPTS_REWRITE"):

@@ -26,7 +26,7 @@ def holds_at(timestamp: int) -> tuple[AckBarrier, HybridClock]:
 NOW = 1_000 << COUNTER_BITS
 
 
-async def test_what_is_above_waits_and_what_is_not_passes() -> None:
+async def test_only_responses_above_the_barrier_timestamp_wait() -> None:
     holds, clock = holds_at(NOW)
     assert holds.begin(("reader", 1), NOW + 10, 1.0)
     assert clock.latest == NOW + 10
@@ -39,14 +39,14 @@ async def test_what_is_above_waits_and_what_is_not_passes() -> None:
     assert await answer == NOW + 11
 
 
-async def test_a_clock_that_is_above_refuses_the_reader() -> None:
+async def test_a_barrier_below_the_current_clock_is_refused() -> None:
     holds, clock = holds_at(NOW)
     assert not holds.begin(("reader", 1), NOW - 1, 1.0)
     assert clock.latest == NOW
     assert not holds.end(("reader", 1))
 
 
-async def test_an_answer_waits_for_all_that_hold_it_and_for_none_that_came_later() -> None:
+async def test_a_response_waits_for_existing_barriers_but_not_later_ones() -> None:
     holds, clock = holds_at(NOW)
     assert holds.begin(("one", 1), NOW, 1.0)
     assert holds.begin(("other", 1), NOW + 1, 1.0)
@@ -59,14 +59,14 @@ async def test_an_answer_waits_for_all_that_hold_it_and_for_none_that_came_later
     assert answer.done()
 
 
-async def test_a_hold_ends_by_itself_and_its_reader_is_told() -> None:
+async def test_a_barrier_expires_and_its_reader_is_told() -> None:
     holds, clock = holds_at(NOW)
     assert holds.begin(("reader", 1), NOW, 0.001)
     await holds.passed(clock.now())
     assert not holds.end(("reader", 1))
 
 
-async def test_readers_of_a_lost_node_hold_nothing() -> None:
+async def test_barriers_of_a_lost_server_are_released() -> None:
     holds, clock = holds_at(NOW)
     assert holds.begin(("lost", 1), NOW, 60.0)
     assert holds.begin(("lost", 2), NOW, 60.0)

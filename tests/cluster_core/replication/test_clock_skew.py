@@ -88,7 +88,7 @@ def cluster(*offsets_ms: int) -> list[Node]:
     return nodes
 
 
-async def test_clocks_that_agree_are_believed() -> None:
+async def test_clocks_that_agree_are_trusted() -> None:
     nodes = cluster(0, 300, -200)
     for node in nodes:
         assert node.wall.wall_ms() == 0
@@ -98,12 +98,12 @@ async def test_clocks_that_agree_are_believed() -> None:
         assert node.believed == 1
 
 
-async def test_a_node_without_peers_believes_itself() -> None:
+async def test_a_server_without_peers_trusts_its_own_clock() -> None:
     (node,) = cluster(MINUTE_MS)
     assert node.wall.wall_ms() == node.real.wall_ms()
 
 
-async def test_a_clock_that_starts_far_ahead_gives_no_time_and_says_so() -> None:
+async def test_a_clock_that_starts_far_ahead_issues_no_timestamp_and_is_reported() -> None:
     wrong, *others = cluster(MINUTE_MS, 0, 0)
     for node in (wrong, *others):
         await node.look()
@@ -133,20 +133,20 @@ async def test_a_clock_that_is_set_ahead_is_not_followed() -> None:
     assert wrong.wall.wall_ms() == 1_002_500
 
 
-async def test_a_clock_that_is_behind_is_believed() -> None:
+async def test_a_lagging_clock_is_trusted() -> None:
     behind, *_ = cluster(-MINUTE_MS, 0, 0)
     await behind.look()
     assert behind.wall.wall_ms() == 1_000_000 - MINUTE_MS
 
 
 @pytest.mark.parametrize("offsets", [(0, -MINUTE_MS, 0), (0, -MINUTE_MS, 0, -MINUTE_MS, 0)])
-async def test_peers_that_are_behind_do_not_make_us_wrong(offsets: tuple[int, ...]) -> None:
+async def test_lagging_peers_do_not_invalidate_the_local_clock(offsets: tuple[int, ...]) -> None:
     node, *_ = cluster(*offsets)
     await node.look()
     assert node.watch.own_ahead_ms == 0
 
 
-async def test_nothing_is_believed_before_a_majority_was_heard() -> None:
+async def test_no_clock_is_trusted_before_a_majority_responds() -> None:
     node, *_ = cluster(0, 0, 0, 0, 0)
     node.rpc.lost = {"n2", "n3", "n4"}
     await node.look()
@@ -156,7 +156,7 @@ async def test_nothing_is_believed_before_a_majority_was_heard() -> None:
     assert node.wall.is_trusted
 
 
-async def test_what_a_lost_peer_said_counts_no_more() -> None:
+async def test_samples_of_a_lost_peer_are_discarded() -> None:
     wrong, other, _ = cluster(MINUTE_MS, 0, 0)
     await wrong.look()
     await wrong.look()
@@ -176,7 +176,7 @@ def takes(node: Node, wall_ms: int) -> bool:
     return True
 
 
-async def test_a_node_whose_clock_is_behind_follows_the_others_and_nobody_further() -> None:
+async def test_a_lagging_server_accepts_peer_time_but_nothing_beyond_it() -> None:
     behind, right, _ = cluster(-HOUR_MS, 0, 0)
     assert not takes(behind, right.real.wall_ms())
     await behind.look()
@@ -184,14 +184,14 @@ async def test_a_node_whose_clock_is_behind_follows_the_others_and_nobody_furthe
     assert not takes(behind, right.real.wall_ms() + 2 * AHEAD_MS_MAX)
 
 
-async def test_a_node_that_starts_behind_follows_the_only_one_that_it_finds() -> None:
+async def test_a_server_that_starts_behind_follows_its_only_reachable_peer() -> None:
     behind, right, lost = cluster(-HOUR_MS, 0, 0)
     behind.rpc.lost = {lost.name}
     await behind.look()
     assert takes(behind, right.real.wall_ms())
 
 
-async def test_one_peer_of_two_takes_nobody_along() -> None:
+async def test_one_fast_peer_of_two_does_not_advance_the_clock() -> None:
     node, wrong, right = cluster(0, HOUR_MS, 0)
     await node.look()
     assert not takes(node, wrong.real.wall_ms())
@@ -200,7 +200,7 @@ async def test_one_peer_of_two_takes_nobody_along() -> None:
     assert not takes(node, wrong.real.wall_ms())
 
 
-async def test_clocks_that_all_were_ahead_go_on_from_there() -> None:
+async def test_time_continues_from_its_peak_after_all_clocks_were_ahead() -> None:
     nodes = cluster(HOUR_MS, HOUR_MS, HOUR_MS)
     node = nodes[0]
     ahead_ms = node.real.wall_ms()
@@ -211,7 +211,7 @@ async def test_clocks_that_all_were_ahead_go_on_from_there() -> None:
     assert takes(node, ahead_ms + 1)
 
 
-async def test_a_node_that_was_taken_far_ahead_before_says_so() -> None:
+async def test_a_server_whose_hlc_is_already_far_ahead_reports_it() -> None:
     node, *_ = cluster(0, 0, 0)
     await node.look()
     assert node.watch.strayed_ms == 0

@@ -29,7 +29,7 @@ def leaders(told: list[Any]) -> ConfirmedLeaders:
     return ConfirmedLeaders(host, 1, lambda node, groups: told.append((node, groups)))
 
 
-def test_a_partition_table_of_another_incarnation_is_judged_again(
+def test_a_partition_table_of_another_incarnation_is_reevaluated(
     leaders: ConfirmedLeaders,
 ) -> None:
     """Though it may have the same version: a process may end before it has synced anything."""

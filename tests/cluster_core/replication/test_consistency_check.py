@@ -133,7 +133,7 @@ def test_only_a_leader_accepts_reports_and_only_from_the_replicas_server() -> No
     run(scenario())
 
 
-def test_a_reading_is_of_the_moment_of_the_checkpoint_and_takes_its_share() -> None:
+def test_a_digest_reflects_the_checkpoint_and_is_throttled() -> None:
     async def scenario() -> None:
         leader, loop = Leader(), asyncio.get_running_loop()
         batch = leader.engine.batch()
@@ -161,7 +161,7 @@ def test_a_reading_is_of_the_moment_of_the_checkpoint_and_takes_its_share() -> N
 
 
 @pytest.mark.slow
-def test_where_comparing_all_takes_longer_than_the_interval_each_has_its_turn() -> None:
+def test_every_group_is_checked_when_a_pass_outlasts_the_interval() -> None:
     async def scenario() -> None:
         leader = Leader(interval_ms=1_000)
         host, begun = cast("Any", leader.host), Counter[int]()

@@ -33,7 +33,7 @@ def evaluation() -> Evaluation:
     return Evaluation(engine, GROUP, [])
 
 
-def test_edges_in_flight_are_seen_over_those_of_the_store(evaluation: Evaluation) -> None:
+def test_edges_in_flight_overlay_those_of_the_store(evaluation: Evaluation) -> None:
     draft = evaluation.begin(1)
     draft.write(edge(1), b"", 20)
     draft.write(edge(3), PRESENT, 20)
@@ -43,7 +43,7 @@ def test_edges_in_flight_are_seen_over_those_of_the_store(evaluation: Evaluation
     assert evaluation.edges(keys.out_prefix(GROUP, OTHER), 10) == [edge(4, OTHER)]
 
 
-def test_what_is_applied_is_the_stores_and_what_was_written_again_is_not(
+def test_applied_writes_leave_the_overlay_and_rewritten_keys_stay(
     evaluation: Evaluation,
 ) -> None:
     first = evaluation.begin(1)
@@ -89,7 +89,7 @@ def store(engine: MemoryEngine, versions: dict[bytes, tuple[int, bytes]]) -> Non
     engine.write(batch)
 
 
-def test_dead_edges_are_passed_over_in_portions_up_to_the_first_live_one() -> None:
+def test_deleted_edges_are_skipped_in_batches_up_to_the_first_live_one() -> None:
     engine = MemoryEngine()
     store(engine, {edge(number): (10, PRESENT) for number in range(21)})
     store(engine, {edge(number): (20, b"") for number in range(21) if number != 15})
@@ -105,7 +105,7 @@ def test_dead_edges_are_passed_over_in_portions_up_to_the_first_live_one() -> No
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(200))
-def test_whatever_was_passed_over_all_live_edges_are_seen(seed: int) -> None:
+def test_skipping_deleted_edges_hides_no_live_edge(seed: int) -> None:
     """Edges come and go, are in flight and applied, while others pass over the dead ones."""
     source = random.Random(seed)
     engine = MemoryEngine()

@@ -29,20 +29,20 @@ def stored(engine: MemoryEngine, log: LogStore, *more: Entry) -> LogStore:
     return log
 
 
-def test_a_new_log_begins_at_one_and_has_nothing(engine: MemoryEngine) -> None:
+def test_a_new_log_is_empty_and_starts_at_index_one(engine: MemoryEngine) -> None:
     log = LogStore(engine, GROUP)
     assert (log.first_index(), log.last_index(), log.term(0)) == (1, 0, 0)
     assert log.hard_state() == HardState()
 
 
-def test_what_was_appended_is_read_back_also_by_the_next_process(engine: MemoryEngine) -> None:
+def test_appended_entries_are_read_back_after_a_restart(engine: MemoryEngine) -> None:
     stored(engine, LogStore(engine, GROUP), *entries(1, 1, 2))
     log = LogStore(engine, GROUP)
     assert (log.first_index(), log.last_index(), log.term(3)) == (1, 3, 2)
     assert log.entries(1, 4, 1 << 20) == list(entries(1, 1, 2))
 
 
-def test_the_kind_of_an_entry_survives(engine: MemoryEngine) -> None:
+def test_the_entry_kind_is_persisted(engine: MemoryEngine) -> None:
     entry = Entry((1 << 56) - 1, 1, b"configuration", CONFIGURATION)
     log = stored(engine, LogStore(engine, GROUP), entry)
     assert log.entries(1, 2, 100) == [entry]
@@ -56,7 +56,7 @@ def test_a_conflicting_suffix_is_cut_off(engine: MemoryEngine) -> None:
     assert LogStore(engine, GROUP).entries(1, 9, 1 << 20) == [*entries(1), *entries(2, first=2)]
 
 
-def test_entries_are_bounded_in_bytes_but_never_none(engine: MemoryEngine) -> None:
+def test_reads_are_bounded_in_bytes_but_return_at_least_one_entry(engine: MemoryEngine) -> None:
     log = stored(engine, LogStore(engine, GROUP), *entries(1, 1, 1))
     assert len(log.entries(1, 4, 1)) == 1
     assert len(log.entries(2, 4, 1 << 20)) == 2
@@ -72,7 +72,9 @@ def test_a_truncated_log_keeps_the_term_before_its_first_entry(engine: MemoryEng
         assert one.entries(4, 6, 1 << 20) == list(entries(2, 3, first=4))
 
 
-def test_a_log_truncated_to_its_end_is_empty_and_goes_on_behind(engine: MemoryEngine) -> None:
+def test_a_fully_truncated_log_is_empty_and_continues_at_the_next_index(
+    engine: MemoryEngine,
+) -> None:
     log = stored(engine, LogStore(engine, GROUP), *entries(1, 2))
     batch = engine.batch()
     log.truncate(batch, 2)
@@ -95,7 +97,7 @@ def test_a_snapshot_replaces_a_longer_log_and_a_shorter_one(engine: MemoryEngine
         engine = MemoryEngine()
 
 
-def test_groups_share_an_engine_without_meeting(engine: MemoryEngine) -> None:
+def test_groups_sharing_an_engine_are_isolated(engine: MemoryEngine) -> None:
     stored(engine, LogStore(engine, GROUP), *entries(1, 1))
     stored(engine, LogStore(engine, GROUP + 1), *entries(5))
     assert LogStore(engine, GROUP).last_index() == 2

@@ -75,7 +75,7 @@ def everything(engine: MemoryEngine) -> list[tuple[bytes, bytes]]:
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(written=versions, horizon=st.integers(1, 31), step=st.sampled_from([1, 3, 1_000]))
-def test_reads_at_the_horizon_and_later_see_the_same_before_during_and_after(
+def test_gc_never_changes_reads_at_or_above_the_threshold(
     written: Versions, horizon: Timestamp, step: int
 ) -> None:
     engine = engine_with(written)
@@ -99,7 +99,7 @@ def test_reads_at_the_horizon_and_later_see_the_same_before_during_and_after(
     assert engine.get(DATA, keys.entity(GROUP + 1, digest(1)) + b"\0" * 8) == b"of another group"
 
 
-def test_kept_are_the_newest_version_below_the_horizon_and_all_above() -> None:
+def test_gc_keeps_the_newest_version_below_the_threshold_and_all_above() -> None:
     engine = engine_with({(1, 2): True, (1, 4): True, (1, 9): True, (2, 3): True, (2, 5): False})
     while_collecting = GcPass(engine, GROUP, 5)
     while while_collecting.step():
@@ -114,7 +114,7 @@ def test_kept_are_the_newest_version_below_the_horizon_and_all_above() -> None:
     assert left == [(9).to_bytes(8, "big")]
 
 
-def test_a_key_with_more_versions_than_a_step_looks_at_is_collected_all_the_same() -> None:
+def test_a_key_with_more_versions_than_one_step_scans_is_still_collected() -> None:
     written: Versions = {(1, timestamp): True for timestamp in range(1, 3_000)}
     written[1, 3_000] = False
     engine = engine_with(written)
@@ -128,7 +128,7 @@ def test_a_key_with_more_versions_than_a_step_looks_at_is_collected_all_the_same
     assert everything(engine) == []
 
 
-def test_a_version_that_came_again_is_still_found() -> None:
+def test_a_recreated_version_is_still_found() -> None:
     """An entity was deleted, created once more with its key, and updated as before."""
     engine = MemoryEngine()
     vertex, version = digest(1), version_of(1, 2)
@@ -148,7 +148,7 @@ def test_a_version_that_came_again_is_still_found() -> None:
     assert everything(engine) == comparable
 
 
-def test_to_compare_versions_is_no_walk_over_all_of_them(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_comparing_versions_does_not_scan_all_of_them(monkeypatch: pytest.MonkeyPatch) -> None:
     """A vertex that is updated every second has 86,400 of them."""
     engine = engine_with({(1, timestamp): True for timestamp in range(1, 9)})
     scan = Mock(wraps=engine.scan)
@@ -157,7 +157,7 @@ def test_to_compare_versions_is_no_walk_over_all_of_them(monkeypatch: pytest.Mon
     scan.assert_called_once()
 
 
-def test_a_replica_that_lacks_a_pointer_differs() -> None:
+def test_a_replica_that_lacks_a_version_pointer_diverges() -> None:
     engine, other = (engine_with({(1, 3): True, (2, 4): True}) for _ in range(2))
     batch = other.batch()
     batch.delete(DATA, keys.version(GROUP, version_of(2, 4)))
@@ -165,7 +165,7 @@ def test_a_replica_that_lacks_a_pointer_differs() -> None:
     assert list(kept_pairs(engine, GROUP, 1)) != list(kept_pairs(other, GROUP, 1))
 
 
-def test_a_sieve_keeps_a_tombstone_above_the_horizon() -> None:
+def test_the_gc_filter_keeps_a_tombstone_above_the_threshold() -> None:
     sieve = VersionFilter(5)
     assert sieve.keeps(keys.versioned(b"key", 6), b"")
     assert not sieve.keeps(keys.versioned(b"key", 5), b"")

@@ -77,7 +77,7 @@ class Slow:
         return body
 
 
-async def test_an_answer_or_an_error_comes_back() -> None:
+async def test_a_call_returns_a_response_or_an_error() -> None:
     a, b = pair()
 
     async def echo(peer: NodeId, body: bytes) -> bytes:
@@ -91,7 +91,7 @@ async def test_an_answer_or_an_error_comes_back() -> None:
         await a.request("b", "echo", b"", deadline=within(5))
 
 
-async def test_a_lost_peer_leaves_requests_unknown_and_refuses_new_ones() -> None:
+async def test_peer_loss_makes_pending_outcomes_unknown_and_refuses_new_calls() -> None:
     a, b = pair()
     slow = Slow()
     b.handle("slow", slow)
@@ -127,7 +127,7 @@ async def test_a_cancelled_call_cancels_the_work_at_the_other_server() -> None:
     assert slow.cancelled
 
 
-async def test_work_for_a_lost_peer_is_given_up() -> None:
+async def test_work_for_a_lost_peer_is_cancelled() -> None:
     _, b, slow, asking = await _asked(cancellable=True)
     b.on_peer_down("a")
     await _turns()
@@ -135,7 +135,7 @@ async def test_work_for_a_lost_peer_is_given_up() -> None:
     asking.cancel()
 
 
-async def test_what_must_not_end_half_way_goes_on() -> None:
+async def test_a_non_cancellable_handler_runs_to_completion() -> None:
     _, b, slow, asking = await _asked(cancellable=False)
     asking.cancel()
     await _turns()
@@ -145,7 +145,7 @@ async def test_what_must_not_end_half_way_goes_on() -> None:
     await b.close()
 
 
-async def test_what_a_broken_stream_still_delivers_is_no_raft_message() -> None:
+async def test_raft_messages_from_a_broken_stream_are_dropped() -> None:
     """A late heartbeat would make a leader again of one that is being replaced."""
     heard: list[Any] = []
     a, b = pair(heard)
@@ -160,7 +160,7 @@ async def test_what_a_broken_stream_still_delivers_is_no_raft_message() -> None:
     assert heard == [beat]
 
 
-async def test_a_node_that_lacks_much_in_every_group_gets_frames_of_a_moderate_size() -> None:
+async def test_a_server_lagging_in_every_group_gets_frames_of_bounded_size() -> None:
     heard: list[Any] = []
     a, _ = pair(heard)
     sizes: list[int] = []
@@ -179,7 +179,7 @@ async def test_a_node_that_lacks_much_in_every_group_gets_frames_of_a_moderate_s
     assert heard == messages
 
 
-async def test_an_answer_that_cannot_be_read_leaves_nobody_waiting() -> None:
+async def test_an_undecodable_response_leaves_no_caller_waiting() -> None:
     """Who decodes it has to have somebody to tell, since no time-out comes after it."""
     a, _ = pair()
     for kind, body in ((REPLY, ["no", "bytes"]), (ERROR, "no fields"), (ERROR, {"code": [1]})):
@@ -189,7 +189,7 @@ async def test_an_answer_that_cannot_be_read_leaves_nobody_waiting() -> None:
             await answer
 
 
-async def test_a_frame_that_cannot_be_read_is_lost_alone() -> None:
+async def test_an_undecodable_frame_does_not_affect_others() -> None:
     heard: list[Any] = []
     a, _ = pair(heard)
     beat = Heartbeat(1, 1, 2, 1, 0, 0)
@@ -197,14 +197,14 @@ async def test_a_frame_that_cannot_be_read_is_lost_alone() -> None:
     assert heard == [beat]
 
 
-async def test_a_prompt_handler_that_fails_says_so() -> None:
+async def test_a_failing_synchronous_handler_returns_its_error() -> None:
     a, b = pair()
     b.handle_at_once("divide", lambda _peer, _id, body: print(1 // len(body)))
     with pytest.raises(InternalError, match="divide failed"):
         await a.request("b", "divide", b"", deadline=within(5))
 
 
-async def test_what_a_handler_cannot_read_is_no_bug_of_ours(
+async def test_an_undecodable_request_is_not_an_internal_error(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     a, b = pair()

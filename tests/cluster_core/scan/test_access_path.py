@@ -77,11 +77,13 @@ by_age, by_name = (OrderBy(age),), (OrderBy(name),)
         (Count(of="nodes", group_by=GROUP_BY_LABEL), None),
     ],
 )
-def test_the_choice(query: FindNodes | FindEdges | Count, index: str | None) -> None:
+def test_the_expected_access_path_is_chosen(
+    query: FindNodes | FindEdges | Count, index: str | None
+) -> None:
     assert choose_access(query, INDEXES).name == index
 
 
-def test_a_starting_piece_is_tighter_than_a_half_open_range() -> None:
+def test_a_prefix_match_is_preferred_to_a_half_open_range() -> None:
     both = AllOf((adult, Comparison(name, "starts_with", "Al")))
     assert choose_access(FindNodes(labels=("Person",), where=both), INDEXES).name == "Person.name"
 
@@ -106,7 +108,7 @@ def test_a_starting_piece_is_tighter_than_a_half_open_range() -> None:
         (Count(where=adult), None, True, True),
     ],
 )
-def test_explain_tells_order_filter_and_whether_records_are_read(
+def test_explain_reports_order_filter_and_whether_records_are_read(
     query: Query, order: str | None, filters: bool, reads: bool
 ) -> None:
     plan = explain(query, INDEXES, 64)

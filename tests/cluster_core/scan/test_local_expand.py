@@ -37,7 +37,7 @@ def tangle() -> TwoNodes:
 @pytest.mark.parametrize("limit", [1, 2, 7, 500])
 @pytest.mark.parametrize("labels", [None, ["B", "A"]])
 @pytest.mark.parametrize("ways", [(True, False), (False, True), (True, True)])
-async def test_pieces_are_the_same_from_memory_as_from_the_engine(
+async def test_cached_and_engine_expansions_return_the_same_chunks(
     monkeypatch: pytest.MonkeyPatch, ways: tuple[bool, bool], labels: list[str] | None, limit: int
 ) -> None:
     monkeypatch.setattr(local_expand, "CACHE_LIMIT_MIN", 1)
@@ -56,7 +56,7 @@ async def test_pieces_are_the_same_from_memory_as_from_the_engine(
     assert cluster.alpha.record_cache.hits
 
 
-async def test_an_edge_is_not_told_whose_deletion_ends_in_a_pause_of_the_read(
+async def test_an_edge_whose_deletion_completes_during_a_yield_is_not_returned(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A deletion in chunks has committed below the read; its last chunk and its end come late."""

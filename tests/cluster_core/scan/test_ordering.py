@@ -50,7 +50,7 @@ def test_values_sort_as_their_keys(values: list[Value]) -> None:
 
 
 @given(INTS, st.one_of(INTS, FLOATS, st.integers(-600, 600).map(lambda n: (1 << 62) + n)))
-def test_ints_and_floats_are_one_exact_order(a: int, b: float) -> None:
+def test_ints_and_floats_share_one_exact_order(a: int, b: float) -> None:
     assert (order_key(a) < order_key(b)) == (a < b)
     assert (order_key(a) == order_key(b)) == (a == b)
     near = float(a)
@@ -59,7 +59,7 @@ def test_ints_and_floats_are_one_exact_order(a: int, b: float) -> None:
 
 
 @given(VALUES, VALUES)
-def test_no_key_begins_another(a: Value, b: Value) -> None:
+def test_keys_are_prefix_free(a: Value, b: Value) -> None:
     first, second = order_key(a), order_key(b)
     assert first == second or not second.startswith(first)
 

@@ -68,7 +68,7 @@ def test_a_query_beyond_a_bound_is_refused(query: Query, where: str) -> None:
     assert where in [problem["where"] for problem in refused.value.extra["errors"]]
 
 
-def test_everything_that_is_wrong_is_told_at_once() -> None:
+def test_all_validation_errors_are_reported_together() -> None:
     with pytest.raises(InvalidRequest) as refused:
         check_query(Traverse(start=(b"x",), max_depth=99, limit=0), LIMITS)
     assert [problem["where"] for problem in refused.value.extra["errors"]] == [
@@ -88,7 +88,7 @@ def test_a_condition_may_be_neither_too_deep_nor_too_wide() -> None:
             check_query(FindNodes(where=where), LIMITS)
 
 
-def test_a_condition_may_have_so_many_literals_in_all() -> None:
+def test_the_total_number_of_literals_in_a_condition_is_limited() -> None:
     some = Comparison("a", "in", [1] * 5_000)
     check_query(FindNodes(where=AllOf((some, some))), LIMITS)
     with pytest.raises(InvalidRequest, match="where: too large: at most 10000 literals"):

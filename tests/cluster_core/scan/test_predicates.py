@@ -65,7 +65,7 @@ def holds(name: str, op: Operator, value: Value = None) -> bool:
         ("int", "exists", True),
     ],
 )
-def test_holds(name: str, op: Operator, value: Value) -> None:
+def test_a_predicate_accepts_matching_values(name: str, op: Operator, value: Value) -> None:
     assert holds(name, op, value)
     assert not compile_where(Negation(Comparison(name, op, value)))(ROW)
 
@@ -95,7 +95,7 @@ def test_holds(name: str, op: Operator, value: Value) -> None:
         ("int", "in", []),
     ],
 )
-def test_does_not_hold(name: str, op: Operator, value: Value) -> None:
+def test_a_predicate_rejects_non_matching_values(name: str, op: Operator, value: Value) -> None:
     assert not holds(name, op, value)
 
 
@@ -126,13 +126,13 @@ CONDITIONS = st.recursive(
 
 
 @given(CONDITIONS)
-def test_a_condition_that_travelled_means_the_same(where: Where) -> None:
+def test_a_condition_keeps_its_meaning_over_the_wire(where: Where) -> None:
     compiled = predicate(encode_where(where))
     assert compiled is not None
     assert compiled(ROW) == compile_where(where)(ROW)
 
 
-def test_of_large_conditions_only_the_last_few_are_kept() -> None:
+def test_only_the_most_recent_large_conditions_are_cached() -> None:
     def encoded(first: int) -> bytes:
         return encode_where(Comparison("int", "in", list(range(first, first + SMALL_BYTES_MAX))))
 
@@ -143,6 +143,6 @@ def test_of_large_conditions_only_the_last_few_are_kept() -> None:
     assert predicate(encoded(0)) is not kept
 
 
-def test_no_condition_is_no_bytes() -> None:
+def test_an_absent_condition_encodes_to_no_bytes() -> None:
     assert encode_where(None) == b""
     assert predicate(b"") is None

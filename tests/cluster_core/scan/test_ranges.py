@@ -62,9 +62,7 @@ conditions = st.recursive(comparisons(), joined, max_leaves=5)
 @pytest.mark.slow
 @settings(max_examples=400)
 @given(conditions, values, values)
-def test_what_satisfies_the_condition_lies_in_the_ranges(
-    where: Where, value: Value, other: Value
-) -> None:
+def test_every_matching_value_lies_in_the_ranges(where: Where, value: Value, other: Value) -> None:
     ranges, exact = bounds_of(where, "p")
     present = {"p": value, "q": other}
     holds = compile_where(where)({k: v for k, v in present.items() if v is not None})
@@ -86,7 +84,7 @@ def test_ranges_are_disjoint_and_ascending(where: Where) -> None:
 
 
 @given(values)
-def test_a_whole_value_is_a_single_value(value: Value) -> None:
+def test_an_untruncated_value_is_a_point_range(value: Value) -> None:
     ranges, exact = bounds_of(Comparison("p", "eq", value), "p")
     assert ranges is not None
     assert is_single_value(ranges[0]) == exact
@@ -102,13 +100,13 @@ def test_a_whole_value_is_a_single_value(value: Value) -> None:
         AllOf((Comparison("p", "ge", False), Comparison("p", "le", True))),
     ],
 )
-def test_what_many_values_begin_with_is_no_single_value(where: Where) -> None:
+def test_a_shared_prefix_is_not_a_point_range(where: Where) -> None:
     ranges, _ = bounds_of(where, "p")
     assert ranges is not None
     assert not is_single_value(ranges[0])
 
 
-def test_a_long_list_becomes_one_range_around_it() -> None:
+def test_a_long_list_becomes_one_covering_range() -> None:
     wanted: list[Any] = [2 * number for number in range(RANGES_MAX + 1)]
     ranges, exact = bounds_of(Comparison("p", "in", wanted), "p")
     assert ranges is not None

@@ -14,7 +14,7 @@ async def _read_again(timestamp: int) -> None:
     raise ReadAgain(timestamp)
 
 
-async def test_a_failure_ends_the_other_calls_and_not_their_caller() -> None:
+async def test_a_failure_cancels_the_other_calls_but_not_their_caller() -> None:
     waited_for: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def wait() -> None:

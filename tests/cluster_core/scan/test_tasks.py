@@ -15,7 +15,7 @@ def request(kind: int) -> bytes:
     return encode_request(TaskRequest(task, ReadPoint(1), Budget(10, 10), 100))
 
 
-def test_there_are_two_kinds_of_entities() -> None:
+def test_an_unknown_entity_kind_fails_to_decode() -> None:
     assert isinstance(decode_request(request(EDGE)).task, CountTask)
     with pytest.raises(msgspec.ValidationError):
         decode_request(request(7))

@@ -38,7 +38,7 @@ class Here:
         return KnownMembers(initial_members(INITIAL_CLUSTER))
 
 
-async def test_a_certificate_lets_in_the_node_that_it_names() -> None:
+async def test_a_certificate_admits_the_server_that_it_names() -> None:
     here = cast("Any", Here())
     node2 = Profile("node2", "another store", "node2:1")
     body = msgspec.msgpack.encode(node2)
@@ -57,7 +57,7 @@ async def test_a_certificate_lets_in_the_node_that_it_names() -> None:
 @pytest.mark.parametrize(
     "where", ["a:1\r\nSet-Cookie: b=c", "a:1\n", "a:1; report-uri b", "$(b)", "中"]
 )
-async def test_an_address_says_nothing_to_a_browser_or_a_shell(where: str) -> None:
+async def test_addresses_with_unsafe_characters_are_refused(where: str) -> None:
     """Every node names those of all members to browsers, in a header, and to who starts another."""
     here = cast("Any", Here())
     for node2 in (
@@ -72,7 +72,7 @@ async def test_an_address_says_nothing_to_a_browser_or_a_shell(where: str) -> No
     assert here.joined == []
 
 
-async def test_what_cannot_be_read_or_is_of_another_cluster_changes_nothing() -> None:
+async def test_undecodable_or_foreign_cluster_requests_change_nothing() -> None:
     async with single_node(CONFIG) as cluster:
         for method in (JOIN, EXCHANGE_MEMBERS, SNAPSHOT):
             for body in (b"", b"\xc1", b"\x90", b"\x91\xa1\xff"):

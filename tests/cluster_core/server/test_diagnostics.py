@@ -392,7 +392,9 @@ def found_in(facts: Facts) -> list[tuple[str, str, str]]:
 
 
 @pytest.mark.parametrize(("facts", "expected"), CASES)
-def test_each_rule(facts: Facts, expected: list[tuple[str, str, str]]) -> None:
+def test_each_diagnostic_rule_reports_its_issue(
+    facts: Facts, expected: list[tuple[str, str, str]]
+) -> None:
     found = found_in(facts)
     assert [one[:2] for one in found] == [one[:2] for one in expected], found
     for (_, _, said), (_, _, begins) in zip(found, expected, strict=True):
@@ -418,7 +420,7 @@ def test_a_server_with_the_name_of_another_is_not_mistaken_for_it() -> None:
     assert found_in(facts) == []
 
 
-def test_less_is_given_to_a_node_only_where_others_can_have_it() -> None:
+def test_lowering_a_weight_is_advised_only_if_others_can_take_the_replicas() -> None:
     few = with_report("node2", disk_free_bytes=0)
     (issue,) = issues_in(few)
     assert issue.command == "kotoba-cluster --node-id=NAME --address=HOST:PORT --peers=node1:7080"
@@ -428,7 +430,7 @@ def test_less_is_given_to_a_node_only_where_others_can_have_it() -> None:
 
 
 @pytest.mark.parametrize("more", [{"role": "witness"}, {"state": "lost"}])
-def test_a_full_disk_is_told_of_a_node_that_has_no_share(more: dict[str, Any]) -> None:
+def test_a_full_disk_is_reported_for_a_server_with_no_share(more: dict[str, Any]) -> None:
     names = (*NODES, "node4", "node5")
     members = [*map(member, names[:4]), member("node5", **more)]
     well = replace(WELL, members=members, reports={name: report() for name in names})
@@ -444,7 +446,7 @@ COMMANDS: Final = {issue.command: issue for facts, _ in CASES for issue in issue
 
 
 @pytest.mark.parametrize("command", sorted(COMMANDS))
-def test_each_command_exists(command: str) -> None:
+def test_each_suggested_command_exists(command: str) -> None:
     program, *arguments = shlex.split(command)
     apps = {"kotoba": client_app, "kotoba-cluster": server_app}
     if program in apps:

@@ -28,7 +28,7 @@ def test_a_join_is_published_when_the_server_has_arrived() -> None:
     assert news(asked, asked.remove(["node3"])) == []
 
 
-def test_it_is_logged_as_a_sentence() -> None:
+def test_a_membership_event_is_logged_as_a_sentence() -> None:
     left = MEMBERS.drain("node2").remove(["node2"])
     came = MEMBERS.admit(profile("node3"), heard=()).activate("node3")
     lines = [
@@ -54,14 +54,14 @@ def test_a_departure_is_published_when_decided_and_when_complete() -> None:
     assert news(drained, drained.remove(["node2"])) == [("NodeLeft", "node2", None)]
 
 
-def test_one_that_was_replaced_is_told_of_beside_its_successor() -> None:
+def test_a_replaced_server_is_published_with_its_successor() -> None:
     lost = MEMBERS.lose("node2")
     after = lost.admit(profile("node2", disk=2), heard=()).activate("node2#3")
     told = [(type_, node) for type_, node, _ in news(MEMBERS, after)]
     assert told == [("ConfigChanged", "node2"), ("NodeJoined", "node2#3")]
 
 
-def test_where_a_node_stands_is_told() -> None:
+def test_zone_and_role_changes_are_published() -> None:
     moved = MEMBERS.describe("node1", zone="eu/1", role="witness")
     assert news(MEMBERS, moved) == [("ConfigChanged", "node1", "it is a witness in zone eu/1")]
     back = moved.describe("node1", zone=None, role="voter")

@@ -19,7 +19,7 @@ async def test_missing_copies_are_reported_if_copies_are_wanted(factor: int, cou
         assert all("on one disk only" in caution for caution in cautions)
 
 
-async def test_to_know_the_addresses_no_partition_is_looked_at(
+async def test_listing_addresses_inspects_no_partition(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A gateway asks for them whenever a page has sent a request, before it knows whose it is."""

@@ -7,7 +7,7 @@ from itertools import pairwise
 from cluster_core.server.local_ports import SystemClock
 
 
-def test_the_steady_clock_tells_parts_of_a_millisecond() -> None:
+def test_the_monotonic_clock_has_sub_millisecond_resolution() -> None:
     clock = SystemClock()
     readings = [clock.steady_s() for _ in range(10_000)]
     steps = [after - before for before, after in pairwise(readings)]

@@ -56,7 +56,7 @@ class Store:
 
 
 @pytest.mark.parametrize("bytes_max", [0, 3_000, 1 << 20])
-def test_it_says_what_the_engine_does_in_whatever_order_times_come(bytes_max: int) -> None:
+def test_the_cache_agrees_with_the_engine_for_any_timestamp_order(bytes_max: int) -> None:
     store, draw = Store(bytes_max), random.Random(bytes_max)
     for now in range(100, 3_000):
         vertex, at = draw.randrange(4), now - draw.randrange(30)
@@ -79,14 +79,14 @@ def test_it_says_what_the_engine_does_in_whatever_order_times_come(bytes_max: in
     assert (store.record_cache.hits > 500) == bool(bytes_max)
 
 
-def test_what_was_not_read_for_the_longest_time_goes() -> None:
+def test_the_least_recently_read_entry_is_evicted() -> None:
     store = Store(1_000)
     for vertex in (1, 2, 1, 3, 1, 2):
         store.entries(vertex)
     assert (store.record_cache.hits, store.record_cache.misses) == (2, 4)
 
 
-def test_a_hub_is_left_to_the_engine_but_not_its_rare_label() -> None:
+def test_a_hub_bypasses_the_cache_but_its_rare_label_does_not() -> None:
     store = Store()
     store.write(entry(1, "RARE", 0))
     for far in range(3 * PAIRS_MAX):
@@ -98,7 +98,7 @@ def test_a_hub_is_left_to_the_engine_but_not_its_rare_label() -> None:
     assert store.record_cache.size < 1_000
 
 
-def test_a_large_record_and_one_that_is_not_there_take_no_room() -> None:
+def test_large_and_missing_records_are_not_cached() -> None:
     store, large = Store(), bytes(RECORD_BYTES_MAX + 1)
     store.write(keys.entity(GROUP, named(1)), 1, large)
     assert [store.record_cache.record(GROUP, named(n)) for n in (1, 2)] == [(1, large), None]
@@ -106,7 +106,7 @@ def test_a_large_record_and_one_that_is_not_there_take_no_room() -> None:
 
 
 @pytest.mark.parametrize("labels", ["", "A", "ABC"])
-def test_it_takes_about_the_memory_that_it_may_and_no_more(labels: str) -> None:
+def test_memory_use_stays_close_to_the_budget(labels: str) -> None:
     store = Store(400_000)
     for vertex in range(2_000):
         for label in labels:

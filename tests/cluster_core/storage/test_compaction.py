@@ -75,7 +75,7 @@ def table_bytes(store: Path) -> int:
     return total
 
 
-def test_a_node_at_rest_lets_go_of_its_log(engine: RocksEngine, store: Path) -> None:
+def test_an_idle_server_releases_its_write_ahead_log(engine: RocksEngine, store: Path) -> None:
     write(engine, DATA, 8 * MIB)
     write(engine, RAFT, 8 * MIB)
     assert log_bytes(store) > 16 * MIB
@@ -91,7 +91,7 @@ def test_a_small_log_may_stay(engine: RocksEngine, store: Path) -> None:
     assert not table_bytes(store)
 
 
-def test_nothing_is_done_while_much_is_written(engine: RocksEngine, store: Path) -> None:
+def test_no_compaction_is_started_under_heavy_writes(engine: RocksEngine, store: Path) -> None:
     for _ in range(15):
         write(engine, DATA, 2 * MIB)
         engine.tidy()
@@ -100,7 +100,7 @@ def test_nothing_is_done_while_much_is_written(engine: RocksEngine, store: Path)
 
 
 @pytest.mark.parametrize("family", [DATA, RAFT])
-def test_a_range_that_was_deleted_leaves_the_disk(
+def test_a_range_deletion_reclaims_disk_space(
     engine: RocksEngine, store: Path, family: int
 ) -> None:
     write(engine, family, 8 * MIB)
@@ -114,7 +114,7 @@ def test_a_range_that_was_deleted_leaves_the_disk(
     assert len(list(engine.scan(family, b"", b"z"))) == 28
 
 
-def test_what_was_deleted_key_by_key_leaves_the_disk(engine: RocksEngine, store: Path) -> None:
+def test_point_deletions_reclaim_disk_space(engine: RocksEngine, store: Path) -> None:
     write(engine, DATA, 8 * MIB)
     engine.flush()
     batch = engine.batch()
@@ -126,7 +126,7 @@ def test_what_was_deleted_key_by_key_leaves_the_disk(engine: RocksEngine, store:
 
 
 @pytest.mark.slow
-def test_closing_while_it_tidies_up_loses_nothing(store: Path) -> None:
+def test_closing_during_compaction_loses_nothing(store: Path) -> None:
     engine = RocksEngine(store, write_buffer_bytes=64 * MIB)
     write(engine, DATA, 32 * MIB)
     engine._compaction.deleted(DATA, b"k", b"l")
@@ -174,7 +174,7 @@ class Family:
         (MIB << 10, [(b"\0\1C1", b"\0\1C4"), (b"\0\2C8", b"\0\2C9")]),
     ],
 )
-def test_ranges_are_compacted_together_where_there_is_little(
+def test_small_ranges_are_compacted_together(
     size: int, compacted: list[tuple[bytes, bytes]]
 ) -> None:
     family = Family(size)
@@ -186,7 +186,7 @@ def test_ranges_are_compacted_together_where_there_is_little(
     assert family.compacted == compacted
 
 
-def test_what_there_is_no_room_for_waits() -> None:
+def test_compaction_waits_for_disk_space() -> None:
     family = Family(100 * MIB)
     work = compaction.IdleCompaction([cast("Rdict", one) for one in (family, Family(0), Family(0))])
     work.deleted(0, b"\0\1C1", b"\0\1C2")
@@ -200,7 +200,7 @@ def test_what_there_is_no_room_for_waits() -> None:
     assert compacted == [0, 1, 1, 2]
 
 
-def test_a_log_that_there_is_no_room_for_stays(
+def test_the_log_is_kept_when_there_is_no_space_to_flush_it(
     engine: RocksEngine, store: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(engine, DATA, 8 * MIB)

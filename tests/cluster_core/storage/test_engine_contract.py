@@ -73,7 +73,7 @@ def test_within_a_batch_the_later_change_wins(engine: Engine) -> None:
     assert list(engine.scan(DATA, b"", b"z")) == [(b"b", b"2")]
 
 
-def test_many_pairs_are_put_in_their_place_among_other_changes(engine: Engine) -> None:
+def test_bulk_puts_keep_their_order_among_other_changes(engine: Engine) -> None:
     batch = engine.batch()
     batch.put(DATA, b"a", b"old")
     batch.put_all(DATA, [b"a", b"b", b"c"], [b"1", b"", b"3"])
@@ -84,7 +84,7 @@ def test_many_pairs_are_put_in_their_place_among_other_changes(engine: Engine) -
     assert list(engine.scan(RAFT, b"a", b"z")) == [(b"a", b"log")]
 
 
-def test_a_range_delete_ends_before_its_end(engine: Engine) -> None:
+def test_a_range_delete_excludes_its_end_key(engine: Engine) -> None:
     write(engine, (b"a", b""), (b"b", b""), (b"c", b""))
     batch = engine.batch()
     batch.delete_range(DATA, b"a", b"c")
@@ -143,7 +143,9 @@ def test_the_end_of_a_scan_is_exclusive_in_both_directions(engine: Engine) -> No
 
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("taken", [0, 5, 70])
-def test_a_scan_shows_the_moment_of_the_call(engine: Engine, reverse: bool, taken: int) -> None:
+def test_a_scan_reads_a_snapshot_taken_at_the_call(
+    engine: Engine, reverse: bool, taken: int
+) -> None:
     pairs = numbered(200)
     write(engine, *pairs)
     scan = engine.scan(DATA, b"k", b"l", reverse=reverse)
@@ -167,7 +169,7 @@ def test_scans_do_not_disturb_each_other(engine: Engine) -> None:
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("write_between", [False, True])
 @pytest.mark.parametrize("taken", [0, 1, 16, 30, 99, 100])
-def test_seek_leaves_out_what_was_not_delivered(
+def test_seek_skips_undelivered_pairs(
     engine: Engine, reverse: bool, write_between: bool, taken: int
 ) -> None:
     pairs = numbered(100)
@@ -194,7 +196,7 @@ def test_fetch_and_next_share_one_position(engine: Engine) -> None:
     assert scan.fetch() == []
 
 
-def test_large_values_are_read_in_small_portions(engine: Engine) -> None:
+def test_large_values_are_read_in_small_batches(engine: Engine) -> None:
     pairs = [(b"%03d" % n, b"x" * 300_000) for n in range(40)]
     write(engine, *pairs)
     scan = engine.scan(DATA, b"", b"z")
@@ -205,7 +207,7 @@ def test_large_values_are_read_in_small_portions(engine: Engine) -> None:
     assert list(scan) == pairs
 
 
-async def test_what_was_closed_is_there_when_it_is_opened_again(
+async def test_data_persists_across_close_and_reopen(
     open_engine: Callable[[], Engine],
 ) -> None:
     engine = open_engine()

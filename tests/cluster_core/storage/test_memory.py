@@ -133,7 +133,7 @@ async def test_after_a_crash_nothing_works() -> None:
 
 
 @pytest.mark.parametrize(("fault", "state"), [(StorageFull, "full"), (StorageFailed, "failed")])
-async def test_the_first_failed_write_is_final_and_reads_go_on(
+async def test_the_first_write_failure_is_permanent_and_reads_continue(
     fault: type[StorageFull] | type[StorageFailed], state: str
 ) -> None:
     engine = MemoryEngine()
@@ -150,7 +150,7 @@ async def test_the_first_failed_write_is_final_and_reads_go_on(
     assert contents(engine) == [(b"a", b"")]
 
 
-async def test_the_first_failed_sync_is_final() -> None:
+async def test_the_first_sync_failure_is_permanent() -> None:
     engine = MemoryEngine()
     put(engine, b"a")
     engine.disk.fail_writes = StorageFailed
@@ -180,7 +180,7 @@ def test_a_full_disk_fails_no_sync() -> None:
     assert engine.unsynced == 0
 
 
-def test_the_reserve_takes_room_until_it_is_given_up() -> None:
+def test_the_reserve_occupies_space_until_it_is_released() -> None:
     disk = MemoryDisk(capacity_bytes=100, reserve_bytes=40)
     engine = MemoryEngine(disk)
     put(engine, b"a", b"x" * 39)
@@ -191,7 +191,7 @@ def test_the_reserve_takes_room_until_it_is_given_up() -> None:
     assert (engine.disk_free_bytes(), engine.room_bytes(), engine.state) == (19, 49, "full")
 
 
-def test_a_disk_without_a_byte_opens_no_engine() -> None:
+def test_an_engine_cannot_open_on_a_completely_full_disk() -> None:
     disk = MemoryDisk(capacity_bytes=10, reserve_bytes=4)
     engine = MemoryEngine(disk)
     put(engine, b"a", b"1234")
@@ -203,7 +203,7 @@ def test_a_disk_without_a_byte_opens_no_engine() -> None:
     MemoryEngine(disk).close()
 
 
-def test_a_disk_has_an_end() -> None:
+def test_disk_capacity_is_enforced() -> None:
     engine = MemoryEngine(MemoryDisk(capacity_bytes=10))
     put(engine, b"a", b"1234")
     assert (engine.disk_bytes(), engine.disk_free_bytes()) == (5, 5)

@@ -59,7 +59,7 @@ def test_reads_agree_with_a_model(versions: Versions, timestamp: int) -> None:
     assert list(mvcc.scan_at(engine, BEGIN, END, timestamp)) == expected
 
 
-def test_a_tombstone_is_told_by_a_read_and_left_out_by_a_scan(engine: Engine) -> None:
+def test_a_tombstone_is_returned_by_a_read_and_skipped_by_a_scan(engine: Engine) -> None:
     gone, here = edge("A", 1), edge("A", 2)
     write(engine, {gone: {1: b"x", 5: b""}, here: {2: b"y"}})
     assert mvcc.newest(engine, gone) == (5, b"")
@@ -71,7 +71,7 @@ def test_a_tombstone_is_told_by_a_read_and_left_out_by_a_scan(engine: Engine) ->
     assert list(mvcc.scan_at(engine, BEGIN, END, 1)) == [(gone, 1, b"x")]
 
 
-def test_a_label_that_begins_another_is_kept_apart(engine: Engine) -> None:
+def test_a_label_that_is_a_prefix_of_another_is_kept_apart(engine: Engine) -> None:
     write(engine, {edge("A", 1): {1: b"a"}, edge("AB", 1): {1: b"ab"}})
     prefix = keys.out_prefix(GROUP, SOURCE, "A")
     assert list(mvcc.scan_newest(engine, prefix, keys.after(prefix))) == [(edge("A", 1), 1, b"a")]
@@ -95,7 +95,7 @@ def test_a_key_with_very_many_versions_hides_no_other(engine: Engine, timestamp:
 
 
 @pytest.mark.parametrize("timestamp", [1, 1000, 2000])
-def test_very_many_versions_are_jumped_over(
+def test_long_version_chains_are_skipped_by_seeking(
     engine: Engine, timestamp: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(engine, {edge("A", n): dict.fromkeys(range(1, 2001), b"x") for n in range(20)})
@@ -113,14 +113,14 @@ def test_very_many_versions_are_jumped_over(
     assert 20 <= read < 4_000  # of 40,000
 
 
-def test_a_scan_shows_the_moment_of_the_call(engine: Engine) -> None:
+def test_a_scan_reads_a_snapshot_taken_at_the_call(engine: Engine) -> None:
     write(engine, {edge("A", n): {1: b"old"} for n in range(100)})
     scan = mvcc.scan_newest(engine, BEGIN, END)
     write(engine, {edge("A", n): {2: b"new"} for n in range(200)})
     assert [value for _, _, value in scan] == [b"old"] * 100
 
 
-def test_rocks_reads_from_files_as_from_memory(engine: Engine) -> None:
+def test_rocksdb_reads_the_same_from_sst_files_as_from_the_memtable(engine: Engine) -> None:
     versions: Versions = {edge("A", n): {t: b"%d" % t for t in (1, 3, 5)} for n in range(300)}
     write(engine, versions)
     before = list(mvcc.scan_at(engine, BEGIN, END, 4))

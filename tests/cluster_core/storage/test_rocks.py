@@ -129,7 +129,7 @@ engine.close()
 
 @pytest.mark.process
 @pytest.mark.parametrize("torn_bytes", [1, 7, 300])
-async def test_a_torn_last_record_is_no_record(
+async def test_a_torn_last_record_is_discarded(
     engine: RocksEngine, tmp_path: Path, torn_bytes: int
 ) -> None:
     """The power failed while it was written: its batch is not there at all, those before it are."""
@@ -150,7 +150,7 @@ async def test_a_torn_last_record_is_no_record(
     torn.close()
 
 
-def test_a_disk_that_takes_no_more_loses_nothing_that_was_synced(tmp_path: Path) -> None:
+def test_a_full_disk_loses_nothing_that_was_synced(tmp_path: Path) -> None:
     command = [sys.executable, "-c", DISK_FILLER, str(tmp_path / "store")]
     environment = os.environ | {"PYTHONPATH": str(ROOT)}
     done = subprocess.run(command, capture_output=True, cwd=ROOT, env=environment, check=False)
@@ -194,7 +194,7 @@ def test_sync_works_under_uvloop(engine: RocksEngine) -> None:
     engine.close()
 
 
-async def test_the_loop_goes_on_during_a_sync(engine: RocksEngine) -> None:
+async def test_a_sync_does_not_block_the_event_loop(engine: RocksEngine) -> None:
     put(engine, b"a", b"x" * 1_000_000)
     syncing = asyncio.create_task(engine.sync())
     turns = 0
@@ -212,7 +212,7 @@ async def test_the_loop_goes_on_during_a_sync(engine: RocksEngine) -> None:
         ("IO error: Input/output error: While fdatasync", StorageFailed, "failed"),
     ],
 )
-async def test_the_first_failed_write_is_final_and_reads_go_on(
+async def test_the_first_write_failure_is_permanent_and_reads_continue(
     engine: RocksEngine, text: str, error: type[Exception], state: str
 ) -> None:
     put(engine, b"a")
@@ -231,7 +231,9 @@ async def test_the_first_failed_write_is_final_and_reads_go_on(
 
 
 @pytest.mark.parametrize("text", ["No space left on device", "Input/output error"])
-async def test_a_failed_sync_is_final_whatever_its_reason(engine: RocksEngine, text: str) -> None:
+async def test_a_sync_failure_is_permanent_whatever_its_cause(
+    engine: RocksEngine, text: str
+) -> None:
     put(engine, b"a")
     healthy, engine._db = engine._db, FailingDatabase(text)  # type: ignore[assignment]
     with pytest.raises(StorageFailed, match=text):
@@ -277,7 +279,7 @@ def test_the_reserve_is_a_file_that_shrinks_when_it_is_needed_and_grows_again(
     engine.close()
 
 
-def test_a_store_on_a_full_disk_gives_up_its_reserve_before_it_opens(
+def test_a_store_on_a_full_disk_releases_its_reserve_before_it_opens(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     RocksEngine(tmp_path / "store", reserve_bytes=1 << 20).close()
@@ -306,7 +308,7 @@ def test_a_small_disk_has_a_small_reserve(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.mark.slow
-def test_closing_lets_go_of_everything(tmp_path: Path) -> None:
+def test_closing_releases_all_resources(tmp_path: Path) -> None:
     for _ in range(3):
         engine = RocksEngine(tmp_path / "store")
         for n in range(100):
@@ -319,7 +321,7 @@ def test_closing_lets_go_of_everything(tmp_path: Path) -> None:
         gc.collect()
 
 
-def test_a_batch_that_was_never_written_does_not_keep_the_folder(tmp_path: Path) -> None:
+def test_an_unwritten_batch_does_not_keep_the_folder_locked(tmp_path: Path) -> None:
     """The error of a full disk has it in its traceback, while the store is opened again."""
     engine = RocksEngine(tmp_path / "store")
     batch = engine.batch()
@@ -353,7 +355,7 @@ def test_sizes_are_those_of_the_folder_and_its_disk(engine: RocksEngine) -> None
     ("family", "prefix"),
     [(RAFT, b""), (DATA, b""), (DATA, b"a vertex of a group and its table....")],
 )
-def test_a_read_does_not_look_at_what_was_deleted_behind_its_end(
+def test_a_read_does_not_scan_tombstones_past_its_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, family: int, prefix: bytes
 ) -> None:
     """RocksDB is told to give up where it would pass over more than ten deleted keys."""

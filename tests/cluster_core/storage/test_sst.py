@@ -50,7 +50,7 @@ def test_a_damaged_block_is_not_read_as_the_end(tmp_path: Path) -> None:
     engine.close()
 
 
-def test_a_table_stands_in_its_batch_where_it_was_put(engine: Engine) -> None:
+def test_an_ingested_sst_keeps_its_position_in_the_batch(engine: Engine) -> None:
     first, second, third = records(1, 3)
     before, batch = engine.scan(DATA, b"", b"\xff"), engine.batch()
     assert mvcc.newest(engine, first[0][:-8]) is None
@@ -64,7 +64,7 @@ def test_a_table_stands_in_its_batch_where_it_was_put(engine: Engine) -> None:
     assert not list(before)
 
 
-def test_a_crash_keeps_a_table_and_all_that_was_written_before_it() -> None:
+def test_a_crash_keeps_an_ingested_sst_and_all_earlier_writes() -> None:
     engine = MemoryEngine()
     batch = engine.batch()
     batch.put(RAFT, b"before", b"")
@@ -97,7 +97,9 @@ def gather(engine: RocksEngine) -> None:
     engine.write(batch)
 
 
-def test_tables_go_below_all_else_also_where_a_load_was_given_up(store: RocksEngine) -> None:
+def test_ssts_are_ingested_at_the_bottom_levels_even_after_an_aborted_load(
+    store: RocksEngine,
+) -> None:
     for _ in ("given up", "next"):
         batch = store.batch()
         for group in range(1, 21):
@@ -114,7 +116,7 @@ def test_tables_go_below_all_else_also_where_a_load_was_given_up(store: RocksEng
         assert not store.has_l0_backlog()
 
 
-def test_tables_that_overlap_crowd_a_store(store: RocksEngine) -> None:
+def test_overlapping_ssts_cause_an_l0_backlog(store: RocksEngine) -> None:
     store._families[DATA].set_options({"disable_auto_compactions": "true"})
     for _ in range(rocks._CROWDED_FILES + 6):
         assert not store.has_l0_backlog()
@@ -122,7 +124,7 @@ def test_tables_that_overlap_crowd_a_store(store: RocksEngine) -> None:
     assert store.has_l0_backlog()
 
 
-def test_what_was_gathered_leaves_a_full_disk_when_it_is_deleted(
+def test_deleting_staged_data_frees_a_full_disk(
     store: RocksEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(store._reserve.reserve, "has_room", False)
@@ -138,7 +140,7 @@ def test_what_was_gathered_leaves_a_full_disk_when_it_is_deleted(
     assert not store.table_bytes(GATHERED)
 
 
-def test_no_file_is_left_of_a_table_that_failed_or_was_under_way(tmp_path: Path) -> None:
+def test_a_failed_or_unfinished_sst_leaves_no_file(tmp_path: Path) -> None:
     RocksEngine(tmp_path).close()
     (tmp_path / "7.table").write_bytes(b"of a crash")
     engine = RocksEngine(tmp_path)

@@ -30,7 +30,7 @@ def failed(index: int) -> PreconditionFailed:
     return PreconditionFailed("another version", index=index)
 
 
-def test_parts_stand_by_group_each_beside_the_index_of_its_operation() -> None:
+def test_parts_are_grouped_by_partition_with_their_operation_index() -> None:
     one = attempt(operations=2)
     for index, partition in ((0, HOME), (0, OTHER), (1, OTHER)):
         one.add(index, partition, DropVertex(VERTEX))
@@ -42,7 +42,7 @@ def test_parts_stand_by_group_each_beside_the_index_of_its_operation() -> None:
 
 
 @pytest.mark.parametrize("error", [Conflict("locked"), NoLeader("moved")])
-def test_what_lost_against_another_or_found_no_leader_is_tried_again(error: KotobaError) -> None:
+def test_conflicts_and_missing_leaders_are_retried(error: KotobaError) -> None:
     one = attempt()
     one.fail(error)
     assert (one.open, one.again, one.error) == (False, True, None)
@@ -67,7 +67,7 @@ def test_a_participant_that_failed_may_have_prepared(error: KotobaError) -> None
 
 
 @pytest.mark.parametrize("order", [(0, 2), (2, 0)])
-def test_of_several_operations_that_fail_the_first_is_told(order: tuple[int, int]) -> None:
+def test_the_first_of_several_failing_operations_is_reported(order: tuple[int, int]) -> None:
     one = attempt(operations=3)
     for index in order:
         one.fail(failed(index))
@@ -76,7 +76,7 @@ def test_of_several_operations_that_fail_the_first_is_told(order: tuple[int, int
     assert one.error.extra["index"] == 0
 
 
-def test_the_answers_come_in_the_order_of_the_operations() -> None:
+def test_results_are_in_operation_order() -> None:
     one = attempt(operations=2)
     one.commit = 500
     one.answers = {1: Answer(b"b" * 32, VERTEX, True, 400), 0: Answer(b"a" * 32, VERTEX, True)}
@@ -87,7 +87,7 @@ def test_the_answers_come_in_the_order_of_the_operations() -> None:
     ]
 
 
-def test_an_answer_that_was_lost_is_a_conflict() -> None:
+def test_a_lost_response_counts_as_a_conflict() -> None:
     with pytest.raises(Conflict):
         attempt().answer()
 

@@ -28,7 +28,7 @@ def in_s(seconds: float) -> float:
     return asyncio.get_running_loop().time() + seconds
 
 
-async def test_pauses_grow_up_to_a_bound_and_are_drawn(slept: list[float]) -> None:
+async def test_backoff_grows_to_a_bound_with_jitter(slept: list[float]) -> None:
     one = Backoff(Random(1), in_s(1_000))
     for _ in range(10):
         assert await one.pause(None)
@@ -37,25 +37,25 @@ async def test_pauses_grow_up_to_a_bound_and_are_drawn(slept: list[float]) -> No
     assert len(set(slept)) == 10
 
 
-async def test_two_that_lost_at_the_same_moment_do_not_keep_step(slept: list[float]) -> None:
+async def test_simultaneous_losers_do_not_retry_in_lockstep(slept: list[float]) -> None:
     for seed in (1, 2):
         await Backoff(Random(seed), in_s(1_000)).pause(None)
     assert slept[0] != slept[1]
 
 
-async def test_a_pause_of_a_seed_is_always_the_same(slept: list[float]) -> None:
+async def test_backoff_is_deterministic_for_a_seed(slept: list[float]) -> None:
     for _ in range(2):
         await Backoff(Random(7), in_s(1_000)).pause(None)
     assert slept[0] == slept[1]
 
 
-async def test_no_pause_goes_beyond_the_deadline(slept: list[float]) -> None:
+async def test_backoff_never_exceeds_the_deadline(slept: list[float]) -> None:
     late = Backoff(Random(1), in_s(0.0))
     assert not await late.pause(None)
     assert slept == [0.0]
 
 
-async def test_a_lock_that_is_released_ends_the_pause_at_once(slept: list[float]) -> None:
+async def test_a_lock_release_ends_the_backoff_at_once(slept: list[float]) -> None:
     loop = asyncio.get_running_loop()
     one = Backoff(Random(1), in_s(1_000))
     released: asyncio.Future[None] = loop.create_future()

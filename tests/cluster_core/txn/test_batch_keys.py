@@ -75,7 +75,7 @@ async def test_creations_of_a_batch_share_one_entry_in_each_partition(
 
 
 @pytest.mark.slow
-async def test_a_batch_sent_again_makes_nothing_twice_and_gets_the_first_answers(
+async def test_a_resent_batch_creates_no_duplicates_and_returns_the_stored_results(
     cluster: KotobaCluster,
 ) -> None:
     edges = await chain(cluster)
@@ -85,7 +85,7 @@ async def test_a_batch_sent_again_makes_nothing_twice_and_gets_the_first_answers
     assert await count(cluster, "edges") == len(edges)
 
 
-async def test_what_was_deleted_meanwhile_is_not_made_again(cluster: KotobaCluster) -> None:
+async def test_a_retry_does_not_recreate_deleted_entities(cluster: KotobaCluster) -> None:
     people = digests(await send(cluster, PEOPLE, "people"))
     await cluster.execute_operation(DeleteNode(people[0]))
     assert digests(await send(cluster, PEOPLE, "people")) == people
@@ -100,7 +100,7 @@ async def test_another_batch_under_the_same_key_is_refused(cluster: KotobaCluste
     assert await count(cluster, "nodes") == len(PEOPLE)
 
 
-async def test_updates_of_a_batch_share_one_entry_too_and_keep_their_first_answers(
+async def test_batch_updates_share_one_entry_and_keep_their_first_results(
     cluster: KotobaCluster,
 ) -> None:
     people = digests(await send(cluster, PEOPLE, "people"))
@@ -111,7 +111,7 @@ async def test_updates_of_a_batch_share_one_entry_too_and_keep_their_first_answe
     assert await send(cluster, updates, "updates") == first
 
 
-async def test_another_batch_is_found_out_though_it_meets_the_first_nowhere(
+async def test_key_reuse_is_detected_for_batches_in_disjoint_partitions(
     cluster: KotobaCluster,
 ) -> None:
     people = digests(await send(cluster, PEOPLE, "people"))
@@ -133,7 +133,7 @@ async def test_another_batch_is_found_out_though_it_meets_the_first_nowhere(
         )
 
 
-async def test_an_update_of_a_batch_that_changed_nothing_is_remembered(
+async def test_a_no_op_batch_update_is_recorded(
     cluster: KotobaCluster,
 ) -> None:
     """Else a try that was held up could undo what others have written since."""
@@ -146,7 +146,7 @@ async def test_an_update_of_a_batch_that_changed_nothing_is_remembered(
     assert cast("Vertex", found).properties["number"] == 7
 
 
-async def test_what_failed_of_a_batch_may_succeed_when_it_is_sent_again(
+async def test_failed_operations_of_a_batch_may_succeed_on_retry(
     cluster: KotobaCluster,
 ) -> None:
     await cluster.declare_index("Person", "number", unique=True)
@@ -162,7 +162,7 @@ async def test_what_failed_of_a_batch_may_succeed_when_it_is_sent_again(
     assert await cluster.execute_batch(batch, idempotency_key="late") == first
 
 
-async def test_of_two_batches_at_the_same_time_under_one_key_one_is_refused(
+async def test_one_of_two_concurrent_batches_under_one_key_is_refused(
     cluster: KotobaCluster,
 ) -> None:
     batches = [[CreateNode(("Person",), {"number": number})] * 3 for number in range(2)]
@@ -173,7 +173,7 @@ async def test_of_two_batches_at_the_same_time_under_one_key_one_is_refused(
     assert await count(cluster, "nodes") == 3
 
 
-async def test_where_no_more_is_remembered_new_batches_wait_and_known_ones_go_on(
+async def test_a_full_idempotency_table_blocks_new_batches_but_not_retries(
     cluster: KotobaCluster,
 ) -> None:
     first = await send(cluster, PEOPLE, "people")
@@ -186,7 +186,9 @@ async def test_where_no_more_is_remembered_new_batches_wait_and_known_ones_go_on
     digests(await cluster.execute_batch(mine, idempotency_key="people", principal="somebody else"))
 
 
-async def test_a_large_batch_packs_its_vertices_and_makes_them_once(cluster: KotobaCluster) -> None:
+async def test_a_large_batch_packs_its_vertices_and_creates_them_once(
+    cluster: KotobaCluster,
+) -> None:
     first = await send(cluster, 2 * PEOPLE, "many")
     made = digests(first)
     assert len({partition_of(one, PARTITIONS) for one in made}) == PARTITIONS // 4
@@ -197,7 +199,7 @@ async def test_a_large_batch_packs_its_vertices_and_makes_them_once(cluster: Kot
     assert await count(cluster, "nodes") == 2 * len(PEOPLE)
 
 
-async def test_a_batch_that_was_begun_unpacked_stays_so(
+async def test_a_batch_that_started_unpacked_stays_unpacked(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as earlier_version:

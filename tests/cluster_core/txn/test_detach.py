@@ -88,7 +88,7 @@ def keys_of_entries(cluster: KotobaCluster, since: dict[int, int]) -> list[int]:
 
 
 @pytest.mark.slow
-async def test_all_edges_go_with_it_and_no_entry_is_large(cluster: KotobaCluster) -> None:
+async def test_a_detach_deletes_all_edges_in_small_log_entries(cluster: KotobaCluster) -> None:
     hub, others = await hub_with(cluster, EDGES)
     assert await count(cluster, "edges") == EDGES
     before, logged = cluster.now(), last_indexes(cluster)
@@ -152,14 +152,14 @@ async def test_node_reads_wait_until_the_deletion_is_applied(
 
 
 @pytest.mark.slow
-async def test_looking_past_the_intent_of_its_home_is_found(
+async def test_ignoring_the_home_intent_is_detected(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Intent, "only_holds", property(lambda intent: bool(intent.detach)))
     assert await nodes_once_deleted(cluster, monkeypatch) == 51
 
 
-async def test_what_cannot_be_deleted_keeps_its_edges(cluster: KotobaCluster) -> None:
+async def test_a_failed_deletion_keeps_the_edges(cluster: KotobaCluster) -> None:
     hub, _ = await hub_with(cluster, 600)
     with pytest.raises(PreconditionFailed):
         await cluster.execute_operation(DeleteNode(hub, detach=True, if_version=b"v" * 32))
@@ -169,7 +169,7 @@ async def test_what_cannot_be_deleted_keeps_its_edges(cluster: KotobaCluster) ->
 
 
 @pytest.mark.slow
-async def test_a_retry_under_the_same_key_gives_the_first_answer(cluster: KotobaCluster) -> None:
+async def test_a_retry_under_the_same_key_returns_the_stored_result(cluster: KotobaCluster) -> None:
     hub, _ = await hub_with(cluster, LIMITS.transaction_detach_edges_max + 10)
     operation = DeleteNode(hub, detach=True)
     first = await cluster.execute_operation(operation, idempotency_key="once")
@@ -177,7 +177,7 @@ async def test_a_retry_under_the_same_key_gives_the_first_answer(cluster: Kotoba
 
 
 @pytest.mark.slow
-async def test_too_many_edges_are_refused_by_name(cluster: KotobaCluster) -> None:
+async def test_too_many_edges_are_refused_and_the_limit_is_named(cluster: KotobaCluster) -> None:
     hub, _ = await hub_with(cluster, EDGES + 11)
     with pytest.raises(TooLarge, match="detach_edges_max") as caught:
         await cluster.execute_operation(DeleteNode(hub, detach=True))
@@ -191,7 +191,7 @@ async def test_too_many_edges_are_refused_by_name(cluster: KotobaCluster) -> Non
 
 
 @pytest.mark.slow
-async def test_in_a_batch_it_is_one_of_many(cluster: KotobaCluster) -> None:
+async def test_a_detach_works_within_a_batch(cluster: KotobaCluster) -> None:
     first, _ = await hub_with(cluster, 600)
     second, _ = await hub_with(cluster, 600)
     deletions = [DeleteNode(first, detach=True), DeleteNode(second, detach=True)]
@@ -202,7 +202,7 @@ async def test_in_a_batch_it_is_one_of_many(cluster: KotobaCluster) -> None:
 
 
 @pytest.mark.slow
-async def test_edges_that_were_deleted_before_hold_nobody_up(
+async def test_previously_deleted_edges_do_not_slow_a_detach(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Their entries are passed over in bounded looks, however many lie before a live one."""
@@ -234,7 +234,7 @@ async def test_edges_that_were_deleted_before_hold_nobody_up(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("with_detach", [False, True])
-async def test_a_deletion_evaluates_behind_the_edges_that_were_deleted_before(
+async def test_a_deletion_is_evaluated_past_previously_deleted_edges(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch, with_detach: bool
 ) -> None:
     monkeypatch.setattr(executor, "PASS_ENTRIES", 50)
@@ -295,7 +295,7 @@ async def test_a_retry_resumes_where_the_last_attempt_failed(
 
 
 @pytest.mark.slow
-async def test_what_fails_on_the_way_is_finished_by_the_sweep(
+async def test_an_interrupted_detach_is_finished_by_the_sweep(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hub, _ = await hub_with(cluster, 600)

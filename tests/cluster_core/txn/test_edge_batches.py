@@ -99,7 +99,7 @@ async def test_no_bundle_overtakes_a_deletion(
     digests([deleted, *others])
 
 
-async def test_sent_again_it_does_not_bring_back_what_was_deleted(
+async def test_a_retry_does_not_recreate_deleted_edges(
     cluster: KotobaCluster, edges: list[CreateEdge]
 ) -> None:
     made = digests(await send(cluster, edges, "edges"))

@@ -113,7 +113,7 @@ async def test_a_half_that_is_still_an_intent_is_repaired_too() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("half", ["entry", "edge", "target"])
-async def test_the_half_at_the_source_decides_while_there_is_a_target(half: str) -> None:
+async def test_the_source_half_is_authoritative_while_the_target_exists(half: str) -> None:
     disk = MemoryDisk()
     async with running(disk) as node:
         source, target, edge = await an_edge(node)

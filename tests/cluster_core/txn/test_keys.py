@@ -69,7 +69,7 @@ def remembered(cluster: KotobaCluster) -> int:
     return sum(len(replica.table(keys.DEDUPE)) for replica in replicas)
 
 
-async def test_another_request_is_found_out_wherever_it_would_be_executed(
+async def test_key_reuse_is_detected_in_any_partition(
     cluster: KotobaCluster,
 ) -> None:
     vertex, neighbour, stranger = await three(cluster)
@@ -91,7 +91,7 @@ async def test_another_request_is_found_out_wherever_it_would_be_executed(
     assert found == [1, None, None]
 
 
-async def test_a_change_under_a_key_is_no_transaction(
+async def test_a_keyed_update_needs_no_transaction(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It would hold the vertex until all of it is done, and who writes often to one would wait."""
@@ -101,7 +101,7 @@ async def test_a_change_under_a_key_is_no_transaction(
         await cluster.execute_operation(UpdateNode(vertex, {"n": 1}), idempotency_key=str(vertex))
 
 
-async def test_what_changed_nothing_is_remembered(cluster: KotobaCluster) -> None:
+async def test_a_no_op_is_recorded_under_its_key(cluster: KotobaCluster) -> None:
     """Else a try that was held up could undo what others have written since."""
     vertex, _, stranger = await three(cluster)
     for one in (vertex, stranger):
@@ -113,7 +113,7 @@ async def test_what_changed_nothing_is_remembered(cluster: KotobaCluster) -> Non
         assert await n_of(cluster, one) == 2
 
 
-async def test_a_refusal_is_remembered(cluster: KotobaCluster) -> None:
+async def test_a_refusal_is_recorded_under_its_key(cluster: KotobaCluster) -> None:
     """Else a try that was held up could do what the client was told is not done."""
     vertex, _, stranger = await three(cluster)
     edge = await cluster.execute_operation(CreateEdge("KNOWS", vertex, stranger))
@@ -127,7 +127,9 @@ async def test_a_refusal_is_remembered(cluster: KotobaCluster) -> None:
     await cluster.execute_operation(deletion, idempotency_key="anew")
 
 
-async def test_so_is_one_for_what_the_vertex_has(cluster: KotobaCluster) -> None:
+async def test_a_refusal_caused_by_vertex_state_is_recorded_under_its_key(
+    cluster: KotobaCluster,
+) -> None:
     """It says 422 as well, and an earlier try could succeed when there is room."""
     most = CONFIG.limits.property_count_max
     full = CreateNode((), {f"p{number}": number for number in range(most)})
@@ -141,7 +143,7 @@ async def test_so_is_one_for_what_the_vertex_has(cluster: KotobaCluster) -> None
         await cluster.execute_operation(UpdateNode(vertex, {"p0": None}))
 
 
-async def test_the_first_answer_comes_again_though_its_index_is_gone(
+async def test_a_retry_returns_the_stored_result_after_its_index_is_dropped(
     cluster: KotobaCluster,
 ) -> None:
     await declare(cluster)
@@ -162,7 +164,7 @@ async def declare(cluster: KotobaCluster) -> None:
         await asyncio.sleep(0.01)
 
 
-async def test_a_refused_creation_is_remembered(cluster: KotobaCluster) -> None:
+async def test_a_refused_creation_is_recorded_under_its_key(cluster: KotobaCluster) -> None:
     await declare(cluster)
     ann = CreateNode(("Person",), {"email": "ann@example.org"})
     first = await cluster.execute_operation(ann, idempotency_key="first")
@@ -174,7 +176,7 @@ async def test_a_refused_creation_is_remembered(cluster: KotobaCluster) -> None:
     await cluster.execute_operation(ann, idempotency_key="third")
 
 
-async def test_a_request_that_is_wrong_in_itself_takes_no_memory(cluster: KotobaCluster) -> None:
+async def test_an_invalid_request_creates_no_idempotency_record(cluster: KotobaCluster) -> None:
     before = remembered(cluster)
     missing = [MergeNode(label="Person", key={"email": "ann@example.org"})]
     with pytest.raises(InvalidRequest, match="no unique index"):
@@ -182,7 +184,7 @@ async def test_a_request_that_is_wrong_in_itself_takes_no_memory(cluster: Kotoba
     assert remembered(cluster) == before
 
 
-async def test_a_deletion_sent_again_finds_its_answer_though_the_edge_is_gone(
+async def test_a_retried_deletion_returns_its_result_though_the_edge_is_gone(
     cluster: KotobaCluster,
 ) -> None:
     vertex, neighbour, stranger = await three(cluster)
@@ -193,7 +195,7 @@ async def test_a_deletion_sent_again_finds_its_answer_though_the_edge_is_gone(
         assert await cluster.execute_operation(deletion, idempotency_key=key) == first
 
 
-async def test_a_retry_finds_the_answer_to_a_node_that_claims_no_keys(
+async def test_a_retry_finds_the_result_written_by_a_server_without_key_claims(
     cluster: KotobaCluster,
 ) -> None:
     """As those of earlier versions do, beside which newer ones work while a cluster is upgraded."""
@@ -207,7 +209,7 @@ async def test_a_retry_finds_the_answer_to_a_node_that_claims_no_keys(
         assert await n_of(cluster, one) == 2
 
 
-async def test_a_key_stands_for_a_deletion_too_that_finds_no_edge(cluster: KotobaCluster) -> None:
+async def test_deleting_a_missing_edge_still_consumes_the_key(cluster: KotobaCluster) -> None:
     (vertex, *_), nowhere = await three(cluster), DeleteEdge(bytes(32))
     for _ in range(2):
         with pytest.raises(NotFound):
@@ -216,7 +218,7 @@ async def test_a_key_stands_for_a_deletion_too_that_finds_no_edge(cluster: Kotob
         await cluster.execute_operation(DeleteNode(vertex), idempotency_key="key")
 
 
-async def test_a_key_is_refused_for_another_transaction_wherever_that_would_be_executed(
+async def test_key_reuse_by_another_transaction_is_refused_in_any_partition(
     cluster: KotobaCluster,
 ) -> None:
     vertex, neighbour, stranger = await three(cluster)

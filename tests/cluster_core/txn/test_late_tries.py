@@ -36,7 +36,7 @@ async def vertex_in(cluster: KotobaCluster, partition: int) -> Digest:
 
 
 @pytest.mark.parametrize("target_partition", [1, 2])
-async def test_an_edge_that_was_made_and_deleted_meanwhile_is_not_made_again(
+async def test_a_late_attempt_does_not_recreate_a_deleted_edge(
     cluster: KotobaCluster, target_partition: int
 ) -> None:
     writes, executor = cluster.node.writes, cluster.node.executor

@@ -70,7 +70,7 @@ async def test_no_group_waits_for_another(
     assert swept[STUCK] <= 2  # once with what was there before, once for good
 
 
-async def test_of_all_groups_a_bounded_number_is_under_way(
+async def test_concurrent_recoveries_are_bounded_across_groups(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     under_way: dict[GroupId, int] = {}
@@ -95,7 +95,7 @@ async def test_of_all_groups_a_bounded_number_is_under_way(
     assert max(of_all for _, of_all in seen) == RECOVERIES_MAX
 
 
-async def test_what_needs_a_home_without_leader_stands_in_nobodys_way(
+async def test_a_leaderless_home_partition_does_not_block_other_recoveries(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     find_leader = Router.find_leader
@@ -118,7 +118,7 @@ async def test_what_needs_a_home_without_leader_stands_in_nobodys_way(
     assert set(done) == {5}
 
 
-async def test_a_participant_that_refused_for_certain_is_left_alone(
+async def test_a_participant_that_definitely_refused_is_not_contacted(
     cluster: KotobaCluster,
 ) -> None:
     """It has no intent to take away, and no refusal that had to be forgotten again."""

@@ -67,7 +67,7 @@ async def forget(cluster: KotobaCluster) -> None:
     await cluster.node._sweep._forget(partition(cluster))
 
 
-async def test_what_has_expired_goes_and_the_rest_stays(cluster: KotobaCluster) -> None:
+async def test_only_expired_records_are_swept(cluster: KotobaCluster) -> None:
     now = cluster.now()
     await put(cluster, {dedupe_key(number): entry(OLD) for number in range(10)})
     await put(cluster, {dedupe_key(number): entry(now) for number in range(10, 15)})
@@ -78,7 +78,7 @@ async def test_what_has_expired_goes_and_the_rest_stays(cluster: KotobaCluster) 
     assert not replica.dedupe_refused
 
 
-async def test_traces_of_aborts_go_behind_a_horizon(cluster: KotobaCluster) -> None:
+async def test_abort_records_are_swept_below_a_timestamp_floor(cluster: KotobaCluster) -> None:
     now = cluster.now()
     aborted, staged = RecordState.ABORTED, RecordState.STAGING
     records = {
@@ -98,7 +98,7 @@ async def test_traces_of_aborts_go_behind_a_horizon(cluster: KotobaCluster) -> N
     assert OLD <= begin_floor(replica.evaluation) < now
 
 
-async def test_more_than_one_command_may_remove_goes_in_one_look(cluster: KotobaCluster) -> None:
+async def test_one_sweep_removes_more_than_fits_in_one_command(cluster: KotobaCluster) -> None:
     count = 2 * FORGET_MAX + 1
     refusals = {
         keys.refusal(1, number.to_bytes(16, "big")): OLD.to_bytes(8, "big")
@@ -115,7 +115,7 @@ async def test_more_than_one_command_may_remove_goes_in_one_look(cluster: Kotoba
     assert [number for number in deleted if number] == [FORGET_MAX, FORGET_MAX, 1] * 2
 
 
-async def test_a_look_at_very_many_requests_holds_nobody_up(cluster: KotobaCluster) -> None:
+async def test_sweeping_many_requests_yields_the_event_loop(cluster: KotobaCluster) -> None:
     await put(cluster, {dedupe_key(number): entry(cluster.now()) for number in range(ENTRIES)})
     turns = 0
 
@@ -142,7 +142,7 @@ async def test_a_record_rewritten_during_a_sweep_stays(cluster: KotobaCluster) -
     assert partition(cluster).table(keys.DEDUPE) == [(bytes(16), anew)]
 
 
-async def test_an_answer_that_comes_while_its_batch_is_forgotten_keeps_the_entry(
+async def test_a_result_recorded_while_its_batch_is_swept_keeps_the_entry(
     cluster: KotobaCluster,
 ) -> None:
     batch, old, new = bytes(16), bytes(20), bytes(19) + b"\1"

@@ -78,7 +78,7 @@ def test_a_read_during_a_write_may_see_either_value() -> None:
         )
 
 
-def test_a_stale_read_is_found() -> None:
+def test_a_stale_read_is_detected() -> None:
     assert (
         judge(
             """
@@ -92,7 +92,7 @@ def test_a_stale_read_is_found() -> None:
     )
 
 
-def test_a_lost_acknowledged_write_is_found() -> None:
+def test_a_lost_acknowledged_write_is_detected() -> None:
     assert (
         judge(
             """
@@ -108,7 +108,7 @@ def test_a_lost_acknowledged_write_is_found() -> None:
     )
 
 
-def test_reads_that_go_back_are_found() -> None:
+def test_non_monotonic_reads_are_detected() -> None:
     lanes = """
         w: |--------------|
         a:    |--|
@@ -147,7 +147,7 @@ def test_an_unknown_write_may_be_seen_late_or_never() -> None:
         assert seen == "linearizable"
 
 
-def test_an_unknown_write_that_was_seen_and_is_gone_is_found() -> None:
+def test_an_observed_unknown_write_that_disappears_is_detected() -> None:
     assert (
         judge(
             """
@@ -216,7 +216,7 @@ def test_keys_are_independent() -> None:
     assert result.key == "other"
 
 
-def test_an_entity_lives_once() -> None:
+def test_a_deleted_entity_stays_deleted() -> None:
     lanes = """
         c: |--|
         u:      |--|
@@ -230,7 +230,7 @@ def test_an_entity_lives_once() -> None:
     assert judge(lanes, EntityModel(), **gone, r=(Update(3), V3)) == "violation"
 
 
-def test_a_lost_update_is_found() -> None:
+def test_a_lost_update_is_detected() -> None:
     assert (
         judge(
             """
@@ -283,7 +283,7 @@ def test_an_unknown_delete_may_come_late() -> None:
     assert judge(lanes, EntityModel(), **known, a=gone, b=seen) == "violation"
 
 
-def test_a_report_shows_what_can_be_explained_and_what_cannot() -> None:
+def test_a_report_shows_the_linearizable_prefix_and_the_violation() -> None:
     bad = history(
         """
         writer: |--|
@@ -396,7 +396,7 @@ def _any_action(source: random.Random, value: int) -> Any:
 @pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.randoms(use_true_random=False), st.integers(1, 5), st.integers(0, 30))
-def test_what_a_real_register_does_is_always_linearizable(
+def test_histories_of_a_real_register_are_always_linearizable(
     source: random.Random, clients: int, operations: int
 ) -> None:
     made = real_history(source, clients=clients, operations=operations, keys=2, lost=0.1)
@@ -457,7 +457,7 @@ def _corrupt(source: random.Random, operations: list[Operation]) -> list[Operati
 @pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.randoms(use_true_random=False), st.integers(1, 4), st.integers(1, 5))
-def test_the_search_agrees_with_trying_everything(
+def test_the_search_agrees_with_brute_force(
     source: random.Random, clients: int, operations: int
 ) -> None:
     made = real_history(source, clients=clients, operations=operations, keys=1, lost=0.3)
@@ -474,7 +474,7 @@ def test_two_thousand_operations_are_checked_in_a_second() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_one_wrong_read_among_two_thousand_operations_is_found(seed: int) -> None:
+def test_one_wrong_read_among_two_thousand_operations_is_detected(seed: int) -> None:
     source = random.Random(seed)
     made = real_history(source, clients=12, operations=2_000, keys=50, lost=0.02)
     reads = [

@@ -26,7 +26,7 @@ def txn(
 I = INITIAL  # noqa: E741  # histories read better with one letter
 
 
-def test_transactions_one_after_the_other_are_strictly_serializable() -> None:
+def test_sequential_transactions_are_strictly_serializable() -> None:
     history = [
         txn("a", {"x": I, "y": I}, "x y", at=(0, 1)),
         txn("b", {"x": "a", "y": "a"}, "x", at=(2, 3)),
@@ -83,7 +83,7 @@ def test_an_old_snapshot_is_serializable_but_not_strictly() -> None:
         ),
     ],
 )
-def test_an_anomaly_is_found_without_any_clock(anomaly: str, history: list[Transaction]) -> None:
+def test_an_anomaly_is_detected_without_any_clock(anomaly: str, history: list[Transaction]) -> None:
     assert not check(history, nothing).ok, anomaly
     rng = random.Random(1)
     for _ in range(5):
@@ -104,7 +104,7 @@ def test_a_version_of_a_failed_transaction_must_not_be_seen() -> None:
     assert not check([failed, txn("b", {"x": "a"})]).ok
 
 
-def test_causal_reverse_is_found_only_in_real_time() -> None:
+def test_causal_reverse_is_detected_only_with_real_time_order() -> None:
     """b starts after a has returned, but a reader sees b without a."""
     history = [
         txn("a", {"x": I}, "x", at=(0, 1)),
@@ -123,7 +123,7 @@ def test_an_unseen_transaction_of_unknown_outcome_proves_nothing() -> None:
     assert check(history).ok
 
 
-def test_a_read_of_the_past_may_come_before_what_had_returned() -> None:
+def test_a_historical_read_may_precede_completed_transactions() -> None:
     old = Transaction(name="c", reads={"x": I}, call=5, returned=6, past=True)
     assert check([txn("a", {"x": I}, "x", at=(0, 1)), old]).ok
 

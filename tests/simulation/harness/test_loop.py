@@ -20,7 +20,7 @@ def in_loop(main: Callable[[SimLoop], Coroutine[Any, Any, None]]) -> SimLoop:
     return loop
 
 
-def test_an_hour_passes_at_once() -> None:
+def test_a_virtual_hour_passes_instantly() -> None:
     async def main(loop: SimLoop) -> None:
         await asyncio.sleep(3600)
         assert loop.time() == 3600
@@ -44,7 +44,7 @@ def test_timeouts_and_timers_keep_virtual_time() -> None:
     in_loop(main)
 
 
-def test_timers_apart_by_less_than_any_clock_shows_run_in_order() -> None:
+def test_timers_closer_than_the_clock_resolution_run_in_order() -> None:
     async def main(loop: SimLoop) -> None:
         rung: list[int] = []
         for place in reversed(range(5)):
@@ -130,7 +130,7 @@ def test_a_task_that_swallows_its_cancellation_is_ended_nevertheless() -> None:
     in_loop(main)
 
 
-def test_a_frozen_process_does_later_what_it_slept_through() -> None:
+def test_a_frozen_process_runs_its_overdue_work_when_resumed() -> None:
     async def main(loop: SimLoop) -> None:
         ticks: list[tuple[str, float]] = []
         frozen, other = Process("frozen", loop), Process("other", loop)
@@ -165,7 +165,7 @@ def test_a_frozen_process_does_later_what_it_slept_through() -> None:
     in_loop(main)
 
 
-def test_the_dead_answer_nobody() -> None:
+def test_a_killed_process_sends_no_response() -> None:
     async def main(loop: SimLoop) -> None:
         process = Process("dead", loop)
         await process.kill()

@@ -120,7 +120,7 @@ def test_frames_arrive_in_order_and_those_of_one_turn_in_one_chunk() -> None:
     simulate(main)
 
 
-def test_frames_are_dropped_before_the_stream_stands_and_to_strangers() -> None:
+def test_frames_are_dropped_before_connection_and_to_unknown_peers() -> None:
     async def main(rpc: Mesh) -> None:
         a, b = rpc.node("a"), rpc.node("b")
         await a.start(["b"])
@@ -137,7 +137,7 @@ def test_frames_are_dropped_before_the_stream_stands_and_to_strangers() -> None:
     simulate(main)
 
 
-def test_nodes_of_different_clusters_do_not_connect() -> None:
+def test_servers_of_different_clusters_do_not_connect() -> None:
     async def main(rpc: Mesh) -> None:
         a, b = rpc.node("a"), rpc.node("b")
         await a.start(["b"], cluster_id="one")
@@ -148,7 +148,7 @@ def test_nodes_of_different_clusters_do_not_connect() -> None:
     simulate(main)
 
 
-def test_a_crash_is_heard_within_milliseconds_and_a_new_process_is_connected() -> None:
+def test_a_crash_is_detected_within_milliseconds_and_a_new_process_connects() -> None:
     async def main(rpc: Mesh) -> None:
         a, b = await rpc.pair()
         a.transport.send("b", b"last words")
@@ -226,7 +226,7 @@ def test_a_one_way_cut_takes_both_streams_down_after_the_watchdog(way: tuple[str
     simulate(main)
 
 
-def test_a_short_cut_that_holds_delivers_late_and_in_order() -> None:
+def test_frames_held_during_a_short_partition_arrive_late_and_in_order() -> None:
     async def main(rpc: Mesh) -> None:
         a, b = await rpc.pair()
         rpc.network.cut("a", "b", hold=True)
@@ -281,7 +281,7 @@ def test_calls_answer_refuse_and_fail() -> None:
     simulate(main)
 
 
-def test_a_call_to_a_node_that_crashes_is_unreachable() -> None:
+def test_a_call_to_a_server_that_crashes_raises_unreachable() -> None:
     async def main(rpc: Mesh) -> None:
         a, b = rpc.node("a"), rpc.node("b")
         await b.transport.listen("b", b)
@@ -319,7 +319,7 @@ def test_the_same_seed_gives_the_same_run() -> None:
     assert first != other
 
 
-def test_raft_messages_may_stray_and_requests_may_not() -> None:
+def test_raft_messages_may_be_duplicated_and_requests_may_not() -> None:
     async def main(rpc: Mesh) -> None:
         a, b = await rpc.pair()
         rpc.network.faults.stray_rate = 0.5
@@ -340,7 +340,7 @@ def test_raft_messages_may_stray_and_requests_may_not() -> None:
     simulate(main)
 
 
-def test_what_is_far_away_takes_longer() -> None:
+def test_distant_servers_have_higher_latency() -> None:
     async def main(rpc: Mesh) -> None:
         rpc.network.distance = lambda source, target: 0.04 if target == "b" else 0.01
         a, b = await rpc.pair()

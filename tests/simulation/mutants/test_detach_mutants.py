@@ -52,11 +52,11 @@ def verdict(seed: int, **trouble: Any) -> str:
     return ""
 
 
-def test_nothing_is_found_where_nothing_is_broken() -> None:
+def test_unmutated_code_passes() -> None:
     assert not verdict(1)
 
 
-def test_intents_that_go_before_the_edges_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_removing_intents_before_the_edges_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """Intents are resolved before the edges are deleted, so nothing blocks readers meanwhile."""
     delete = IntentResolver._delete_edges
 
@@ -68,7 +68,7 @@ def test_intents_that_go_before_the_edges_are_found(monkeypatch: pytest.MonkeyPa
     assert finding()
 
 
-def test_edges_that_go_before_the_record_is_committed_are_found(
+def test_deleting_edges_before_the_record_commits_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Edges are deleted once all participants have prepared, when an abort is still possible."""
@@ -86,7 +86,7 @@ def test_edges_that_go_before_the_record_is_committed_are_found(
     assert finding()
 
 
-def test_a_forgotten_chunk_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_skipped_chunk_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """One partition's share of each page of edges is skipped."""
     halves = EdgeDeletion._halves
 
@@ -100,7 +100,7 @@ def test_a_forgotten_chunk_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     assert finding()
 
 
-def test_a_forgotten_page_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_skipped_page_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     page = EdgeDeletion._page
 
     async def first(self: EdgeDeletion, prefix: bytes, after: bytes, count: int) -> Any:
@@ -110,7 +110,7 @@ def test_a_forgotten_page_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     assert finding()
 
 
-def test_the_listed_half_first_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_deleting_the_listed_edge_half_first_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """After a crash, the deletion no longer finds an edge's other half.
 
     One run in twelve shows this, because a leader must crash between the two halves.
@@ -125,7 +125,9 @@ def test_the_listed_half_first_is_found(monkeypatch: pytest.MonkeyPatch) -> None
     assert "half an edge" in finding(13, pace=0.25, only=["crash"])
 
 
-def test_edges_that_do_not_guard_their_far_ends_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_edges_that_do_not_lock_their_far_ends_are_detected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def none(parts: Iterable[Part], view: View) -> list[Lock]:
         return []
 
@@ -134,6 +136,6 @@ def test_edges_that_do_not_guard_their_far_ends_are_found(monkeypatch: pytest.Mo
     assert finding()
 
 
-def test_reads_that_do_not_look_at_far_ends_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reads_that_ignore_far_ends_are_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Reads, "detaching", lambda _, partition: frozenset[Digest]())
     assert "half a hub" in finding()

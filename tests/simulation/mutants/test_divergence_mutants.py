@@ -27,14 +27,16 @@ pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(120)]
 
 
 @pytest.mark.slow
-def test_a_digest_of_what_may_be_collected_too_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_digest_that_includes_collectable_versions_is_detected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(RetainedVersionFilter, "__call__", lambda self, key, value: True)
     scenario = partial(play_compared, accused=False, config=COLLECTING)
     assert_found(6, lambda seed: scenario(seed, collect_at_different_times))
 
 
 @pytest.mark.slow
-def test_a_verdict_without_a_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_verdict_without_a_quorum_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def arrogant(
         self: ConsistencyChecker, replica: Replica, index: int, digests: dict[ReplicaId, bytes]
     ) -> None:
@@ -46,7 +48,7 @@ def test_a_verdict_without_a_quorum_is_found(monkeypatch: pytest.MonkeyPatch) ->
     assert_found(5, lambda seed: play_compared(seed, differ_without_a_quorum))
 
 
-def test_a_divergent_replica_that_leads_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_divergent_replica_that_leads_again_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """The diverged replica forgets its state on restart, and the others trust it."""
     monkeypatch.setattr(ConsistencyChecker, "load", lambda self, groups: None)
     monkeypatch.setattr(Raft, "distrust", lambda self: None)
@@ -54,7 +56,7 @@ def test_a_divergent_replica_that_leads_again_is_found(monkeypatch: pytest.Monke
 
 
 @pytest.mark.slow
-def test_skipping_a_missing_intent_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_skipping_a_missing_intent_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     carry_out = Replica._carry_out
 
     def careless(self: Replica, batch: Batch, transaction: bytes, commit: Timestamp) -> None:

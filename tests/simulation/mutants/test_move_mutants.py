@@ -68,12 +68,12 @@ def with_old_ids(table: GroupTable, nodes: list[NodeId]) -> GroupTable:
     )
 
 
-def test_an_id_that_is_given_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_reused_replica_id_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(placements, "with_voters", with_old_ids)
     assert_found(monkeypatch, range(5), "an id that left does not return")
 
 
-def test_a_replica_that_came_back_without_its_votes_is_found(
+def test_a_replica_that_returns_without_its_votes_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The id is reused, and neither the server nor the group remembers its earlier use."""
@@ -92,7 +92,7 @@ def test_a_replica_that_came_back_without_its_votes_is_found(
         play(2, leave_and_come_back, nodes=5)
 
 
-def test_a_change_of_two_voters_in_one_step_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_of_two_voters_in_one_step_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def at_once(old: Configuration, change: Change) -> Configuration:
         after = changed(old, change)
         return Configuration(after.voters, (), after.learners)
@@ -101,7 +101,7 @@ def test_a_change_of_two_voters_in_one_step_is_found(monkeypatch: pytest.MonkeyP
     assert_found(monkeypatch, range(5), "need not meet")
 
 
-def test_a_learner_that_votes_before_it_has_caught_up_is_found(
+def test_promoting_a_learner_before_it_catches_up_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def always(peers: Peers, learner: ReplicaId, last_index: int) -> bool:
@@ -111,7 +111,9 @@ def test_a_learner_that_votes_before_it_has_caught_up_is_found(
     assert_found(monkeypatch, range(1, 6), "has nothing")
 
 
-def test_a_removal_before_the_group_let_go_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_deleting_a_replica_before_the_group_removes_it_is_detected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The group still counts on a replica that its server has removed."""
     follow = LocalReplicas._follow
 
@@ -123,7 +125,7 @@ def test_a_removal_before_the_group_let_go_is_found(monkeypatch: pytest.MonkeyPa
     assert_found(monkeypatch, range(5), "which votes")
 
 
-def test_a_table_that_drops_what_the_group_still_has_is_found(
+def test_a_table_that_drops_a_current_replica_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def forgetful(

@@ -19,7 +19,7 @@ pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(300)]
 @pytest.mark.parametrize(
     "mutant", [one for one in CATALOGUE if one.quick], ids=lambda mutant: mutant.name
 )
-def test_a_broken_rule_is_noticed(mutant: Mutant) -> None:
+def test_each_mutant_is_detected(mutant: Mutant) -> None:
     found = hunt(mutant, print)
     assert found.sighting is not None, f"no run of {found.runs} noticed"
 

@@ -26,7 +26,9 @@ pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(120)]
 
 
 @pytest.mark.slow
-def test_a_replacement_without_its_mark_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_replica_replacement_without_its_marker_is_detected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def unmarked(self: Staging, prefix: bytes, keeps_log: bool) -> None:
         batch: Batch = self._engine.batch()
         batch.delete_range(DATA, prefix, keys.after(prefix))
@@ -37,7 +39,7 @@ def test_a_replacement_without_its_mark_is_found(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.slow
-def test_a_snapshot_that_nobody_verifies_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unverified_snapshot_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     async def whatever(self: Staging, chunks: int, digest: bytes) -> bool:
         return True
 
@@ -48,7 +50,7 @@ def test_a_snapshot_that_nobody_verifies_is_found(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.slow
-def test_a_log_that_is_truncated_under_a_transfer_is_found(
+def test_log_truncation_during_a_transfer_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def forgetful(self: Peers, index: int, *, spare_followers: bool) -> int:
@@ -62,7 +64,7 @@ def test_a_log_that_is_truncated_under_a_transfer_is_found(
 
 
 @pytest.mark.slow
-def test_chunks_that_are_answered_before_they_are_durable_are_found(
+def test_acknowledging_chunks_before_they_are_durable_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The sender discards chunks that the receiver then loses in a crash."""

@@ -92,12 +92,14 @@ async def revoke_two_at_once(world: World) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
-def test_of_two_last_admin_keys_that_are_revoked_at_once_one_stays(seed: int) -> None:
+def test_concurrent_revocation_of_the_last_two_admin_keys_keeps_one(seed: int) -> None:
     play(seed, revoke_two_at_once, config=SHUT)
 
 
 @broken
-def test_a_leader_that_forgets_what_is_in_flight_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_leader_that_ignores_revocations_in_flight_is_detected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def applied(self: ApiKeys, evaluation: Evaluation) -> Any:
         self._refresh()
         return self._table
@@ -107,7 +109,7 @@ def test_a_leader_that_forgets_what_is_in_flight_is_found(monkeypatch: pytest.Mo
     gc.collect()
 
 
-def test_a_node_that_is_cut_off_trusts_its_keys_for_a_while_only() -> None:
+def test_an_isolated_server_trusts_its_keys_for_a_limited_time() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         lone, *others = sorted(world.nodes, key=lambda node: node is leading(world, META_GROUP)[0])
@@ -149,7 +151,7 @@ def test_a_server_that_missed_the_first_key_admits_nobody_until_it_learns_of_it(
 
 
 @broken
-def test_a_node_that_believes_what_it_has_on_its_disk_is_found(
+def test_a_server_that_trusts_stale_keys_on_its_disk_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(ApiKeys, "_is_current", lambda self: True)

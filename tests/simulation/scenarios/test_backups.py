@@ -54,13 +54,13 @@ Live = Callable[[World], Coroutine[Any, Any, None]]
 
 @pytest.mark.slow
 @pytest.mark.parametrize("step", range(STEPS))
-def test_nodes_may_die_at_every_step(step: int) -> None:
+def test_a_backup_survives_server_crashes_at_every_step(step: int) -> None:
     """The victim rotates among the calling server, the meta leader and all servers."""
     play(step + step % 3 * STEPS, backups.a_node_dies_at_a_step, config=FORGETS_SOON)
 
 
 @pytest.mark.slow
-def test_backups_are_whole_through_all_faults() -> None:
+def test_backups_are_complete_under_all_faults() -> None:
     """For more seeds, run ``python -m tests.simulation --backups``."""
     run(2, seconds=8, clients=3, bank_clients=1, detach_clients=1, backups=True)
 
@@ -273,7 +273,7 @@ async def all_is_bounded(world: World) -> None:
     ],
     ids=lambda value: getattr(value, "__name__", value),
 )
-def test_backups(live: Live, nodes: int) -> None:
+def test_backup_invariants_hold_in_simulation(live: Live, nodes: int) -> None:
     """The mutation tests run the other schedules, both with and without their mutants."""
     play(0, live, nodes=nodes, config=FORGETS_SOON)
 

@@ -11,10 +11,10 @@ pytestmark = pytest.mark.simulation
 
 
 @pytest.mark.slow
-def test_each_kind_of_write_is_seen_and_the_past_stays() -> None:
+def test_each_kind_of_write_is_visible_and_historical_reads_are_unchanged() -> None:
     play(1, change_what_was_read, config=IN_CHUNKS)
 
 
 @pytest.mark.slow
-def test_what_a_snapshot_brings_is_seen() -> None:
+def test_data_from_an_installed_snapshot_is_visible() -> None:
     play(1, replace_what_was_read)

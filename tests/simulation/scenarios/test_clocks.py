@@ -73,7 +73,7 @@ def test_a_clock_that_is_set_an_hour_ahead_is_not_followed() -> None:
 
 
 @pytest.mark.slow
-def test_a_cluster_is_founded_beside_a_node_whose_clock_is_far_ahead() -> None:
+def test_a_cluster_forms_with_a_server_whose_clock_is_far_ahead() -> None:
     async def scenario(world: World) -> None:
         Watch(world)
         wrong, *others = world.nodes
@@ -95,7 +95,7 @@ def test_a_cluster_is_founded_beside_a_node_whose_clock_is_far_ahead() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-def test_a_node_whose_clock_is_an_hour_behind_is_as_good_as_any(seed: int) -> None:
+def test_a_server_whose_clock_is_an_hour_behind_works_normally(seed: int) -> None:
     async def scenario(world: World) -> None:
         watch = Watch(world)
         behind, other, third = world.nodes
@@ -113,17 +113,17 @@ def test_a_node_whose_clock_is_an_hour_behind_is_as_good_as_any(seed: int) -> No
     play(seed, scenario)
 
 
-def test_reads_of_what_is_to_come_do_not_push_the_clocks_ahead() -> None:
+def test_reads_at_future_timestamps_do_not_push_the_clocks_ahead() -> None:
     play(1, ask_for_what_is_to_come)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-def test_one_faulty_clock_does_not_end_time(seed: int) -> None:
+def test_one_faulty_clock_does_not_exhaust_the_timestamp_range(seed: int) -> None:
     play(seed, hear_of_the_end_of_time)
 
 
-def test_a_read_of_what_is_to_come_waits_until_it_has() -> None:
+def test_a_read_at_a_future_timestamp_waits_for_wall_time() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
 
@@ -141,7 +141,7 @@ def test_a_read_of_what_is_to_come_waits_until_it_has() -> None:
 
 
 @pytest.mark.slow
-def test_what_came_while_a_node_was_away_is_not_called_the_future() -> None:
+def test_timestamps_issued_while_a_server_was_down_are_not_refused_as_future() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         late = world.nodes[2]

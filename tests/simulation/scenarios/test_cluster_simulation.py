@@ -37,7 +37,7 @@ def test_a_new_cluster_does_not_wait_for_an_election_time_out() -> None:
     play(1, until_led_at_once)
 
 
-def test_nor_does_a_single_node_that_comes_back() -> None:
+def test_a_restarted_single_server_does_not_wait_for_an_election_timeout() -> None:
     async def scenario(world: World) -> None:
         await until_led_at_once(world)
         await world.nodes[0].crash()
@@ -47,7 +47,7 @@ def test_nor_does_a_single_node_that_comes_back() -> None:
 
 
 @pytest.mark.parametrize("seed", range(100, 110))
-def test_promises_hold_through_faults(seed: int) -> None:
+def test_invariants_hold_under_faults(seed: int) -> None:
     run(seed)
 
 
@@ -57,7 +57,7 @@ def test_the_same_seed_gives_the_same_run() -> None:
     assert first.world.fingerprint() != other.world.fingerprint()
 
 
-def test_nor_does_it_differ_with_more_nodes_than_replicas() -> None:
+def test_the_same_seed_gives_the_same_run_with_more_servers_than_replicas() -> None:
     first, again = run(9, nodes=5, seconds=4), run(9, nodes=5, seconds=4)
     assert first.world.trace == again.world.trace
 

@@ -43,7 +43,7 @@ async def issues_at(node):
         (damage.damage_the_server_that_began_alone, 3),
     ],
 )
-def test_schedule(schedule, nodes, seed):
+def test_a_seeded_damage_schedule_passes(schedule, nodes, seed):
     play(seed, schedule, nodes=nodes)
 
 

@@ -11,7 +11,7 @@ pytestmark = pytest.mark.simulation
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [9, 10])
-def test_a_hub_goes_with_all_of_its_edges_or_not_at_all(seed: int) -> None:
+def test_a_hub_and_its_edges_are_deleted_atomically(seed: int) -> None:
     """Seed 9 showed that the two halves of an edge must be deleted in a fixed order."""
     made = run(seed, seconds=8, clients=2, bank_clients=1, detach_clients=2)
     assert made.hubs.seen_whole > 10

@@ -13,10 +13,10 @@ pytestmark = pytest.mark.simulation
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (1, 5)])
-def test_survivors_go_on_with_all_that_they_have(seed: int, nodes: int) -> None:
+def test_survivors_recover_with_all_their_data(seed: int, nodes: int) -> None:
     play(seed, lose_a_majority, nodes=nodes)
 
 
 @pytest.mark.slow
-def test_a_partition_goes_on_at_one_node_alone() -> None:
+def test_a_partition_recovers_from_a_single_server() -> None:
     play(0, lose_a_partition, nodes=5, config=TWO_PARTITIONS)

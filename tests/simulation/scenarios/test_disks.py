@@ -90,7 +90,7 @@ def run(scenario: Scenario, seed: int, *, complaint: str = "", **how: Any) -> No
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
-def test_full_disks_refuse_writes_keep_reads_and_clear_themselves(seed: int) -> None:
+def test_full_disks_refuse_writes_serve_reads_and_recover(seed: int) -> None:
     async def scenario(world: World) -> None:
         nodes = world.nodes
         made = await create(nodes[0])
@@ -137,7 +137,7 @@ def test_leaderships_leave_a_full_disk_and_no_write_is_refused() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [4, 5, 6, 7])
-def test_a_node_that_could_not_write_rebuilds_itself_from_its_disk(seed: int) -> None:
+def test_a_server_that_could_not_write_rebuilds_itself_from_its_disk(seed: int) -> None:
     """The outcome of a failed write is unknown, so only the state on disk counts afterwards."""
 
     async def scenario(world: World) -> None:
@@ -189,7 +189,7 @@ def test_all_disks_filled_to_the_last_byte_lose_nothing() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("free_bytes", [0, RESERVE_BYTES // 4])
-def test_a_node_that_starts_on_a_full_disk_waits_and_comes_back(free_bytes: int) -> None:
+def test_a_server_that_starts_on_a_full_disk_waits_and_recovers(free_bytes: int) -> None:
     async def scenario(world: World) -> None:
         full, other = world.nodes[2], world.nodes[0]
         made = await create(other)
@@ -211,7 +211,7 @@ def test_a_node_that_starts_on_a_full_disk_waits_and_comes_back(free_bytes: int)
     run(scenario, 9)
 
 
-def test_a_new_node_on_a_full_disk_founds_its_cluster_when_there_is_room() -> None:
+def test_a_new_server_on_a_full_disk_bootstraps_once_there_is_space() -> None:
     async def scenario(world: World) -> None:
         for node in world.nodes:
             node.fill_disk(0, with_reserve=True)
@@ -227,7 +227,7 @@ def test_a_new_node_on_a_full_disk_founds_its_cluster_when_there_is_room() -> No
 
 
 @pytest.mark.slow
-def test_a_disk_that_stands_still_costs_its_node_the_leaderships_and_no_write() -> None:
+def test_a_stalled_disk_loses_its_leaderships_and_no_write() -> None:
     async def scenario(world: World) -> None:
         slow, other = world.nodes[0], world.nodes[1]
         await world.until(lambda: bool(led_by(slow)), 5, "it leads something")
@@ -248,7 +248,7 @@ def test_a_disk_that_stands_still_costs_its_node_the_leaderships_and_no_write() 
 
 
 @pytest.mark.slow
-def test_a_failed_sync_is_final_for_the_process_which_passes_requests_on() -> None:
+def test_after_a_failed_sync_the_process_only_forwards_requests() -> None:
     async def scenario(world: World) -> None:
         broken, other = world.nodes[0], world.nodes[1]
         made = await create(other)
@@ -276,7 +276,7 @@ def test_a_failed_sync_is_final_for_the_process_which_passes_requests_on() -> No
 
 
 @pytest.mark.slow
-def test_others_replace_what_was_on_a_disk_that_failed() -> None:
+def test_replicas_of_a_failed_disk_are_rereplicated() -> None:
     """Replicas are replaced although the server keeps running and stays reachable."""
     replication = replace(SIM_CONFIG.replication, node_failure_timeout_ms=5_000)
 

@@ -61,7 +61,7 @@ def test_a_divergent_follower_is_quarantined_and_rebuilt(what: Damage) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 3])
-def test_a_leader_that_differs_hands_over_first(seed: int) -> None:
+def test_a_divergent_leader_transfers_leadership_first(seed: int) -> None:
     async def scenario(world: World) -> None:
         victim, _ = leading(world, GROUP)
         damage(victim, a_lost_pair)
@@ -93,15 +93,15 @@ def test_a_server_with_a_new_disk_is_no_longer_considered_divergent() -> None:
 
 
 @pytest.mark.slow
-def test_a_restart_does_not_make_it_forget() -> None:
+def test_a_quarantine_survives_a_restart() -> None:
     play_compared(4, restart_who_differs)
 
 
 @pytest.mark.slow
-def test_without_a_quorum_that_agrees_nobody_is_accused() -> None:
+def test_no_replica_is_quarantined_without_an_agreeing_quorum() -> None:
     play_compared(5, differ_without_a_quorum)
 
 
 @pytest.mark.slow
-def test_what_is_collected_here_and_not_yet_there_is_no_difference() -> None:
+def test_uneven_gc_progress_is_not_divergence() -> None:
     play_compared(6, collect_at_different_times, config=COLLECTING, accused=False)

@@ -15,7 +15,7 @@ from tests.simulation.schedules.steps import at_home, leading, read, update
 pytestmark = pytest.mark.simulation
 
 
-def test_what_was_written_half_way_is_never_seen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_writes_of_a_failed_evaluation_are_never_visible(monkeypatch: pytest.MonkeyPatch) -> None:
     class Bug(Exception):
         pass
 

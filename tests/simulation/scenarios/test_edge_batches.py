@@ -19,9 +19,7 @@ def test_each_edge_of_a_batch_has_its_own_outcome(name: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "nodes", "ids"), [(0, 3, 0), (1, 5, 0), (4, 3, 2_000)])
-def test_edges_are_there_as_they_were_answered_whatever_fails(
-    seed: int, nodes: int, ids: int
-) -> None:
+def test_stored_edges_match_their_responses_under_faults(seed: int, nodes: int, ids: int) -> None:
     made = run(
         seed, nodes=nodes, seconds=5, clients=0, bank_clients=0, edge_batch_clients=3, ids=ids
     )

@@ -71,21 +71,21 @@ def test_a_graceful_stop_leaves_no_group_without_leader(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_one_election_a_group_and_all_within_half_a_second() -> None:
+def test_each_group_holds_one_election_within_half_a_second() -> None:
     elections = sum((fail_over(seed) for seed in range(3)), Counter[int]())
     assert elections[1] >= 0.95 * elections.total(), elections
     assert max(elections) <= 3, elections
 
 
 @pytest.mark.slow
-def test_one_election_a_group_where_votes_wait_for_slow_disks() -> None:
+def test_each_group_holds_one_election_despite_slow_disks() -> None:
     """A candidate that is waiting for votes does not start a new election."""
     elections = sum((fail_over(seed, sync_s=0.15, within_s=2) for seed in range(3)), Counter[int]())
     assert elections[1] >= 0.95 * elections.total(), elections
 
 
 @pytest.mark.slow
-def test_no_election_without_a_fault_where_nodes_are_slow() -> None:
+def test_slow_servers_cause_no_election_without_a_fault() -> None:
     """On a saturated machine everything takes up to 0.3 s longer, but no leader is deposed."""
 
     async def scenario(world: World) -> None:
@@ -103,7 +103,7 @@ def test_no_election_without_a_fault_where_nodes_are_slow() -> None:
     play(1, scenario, config=SIXTEEN_PARTITIONS)
 
 
-def test_a_member_that_names_the_last_of_all_terms_ends_no_group() -> None:
+def test_a_member_that_claims_the_maximum_term_stalls_no_group() -> None:
     async def lie(cluster: KotobaCluster) -> None:
         node = cluster.node
         for group, replica in node.host.replicas.items():

@@ -39,17 +39,17 @@ def test_every_change_is_seen_once_and_in_order() -> None:
 
 
 @pytest.mark.parametrize("seed", range(200, 206))
-def test_a_reader_that_begins_again_misses_nothing_through_faults(seed: int) -> None:
+def test_a_resuming_reader_misses_nothing_under_faults(seed: int) -> None:
     play(seed, partial(follow_through_trouble, seconds=12))
 
 
 @pytest.mark.parametrize("seed", range(300, 303))
-def test_nor_where_no_node_has_all_partitions(seed: int) -> None:
+def test_a_reader_misses_nothing_when_no_server_has_all_partitions(seed: int) -> None:
     play(seed, partial(follow_through_trouble, seconds=10), nodes=5)
 
 
 @pytest.mark.parametrize("seed", range(400, 403))
-def test_nor_while_the_past_is_collected(seed: int) -> None:
+def test_a_reader_misses_nothing_during_garbage_collection(seed: int) -> None:
     play(seed, partial(follow_through_trouble, seconds=12), config=FORGETFUL)
 
 
@@ -81,7 +81,7 @@ def _cids(events: list[Event]) -> list[str]:
     return [event.cid for event in events if isinstance(event, Change)]
 
 
-def test_since_gives_what_came_behind_it_at_any_node() -> None:
+def test_since_returns_later_changes_at_any_server() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         first = await create(world.nodes[0], n=1)
@@ -97,7 +97,7 @@ def test_since_gives_what_came_behind_it_at_any_node() -> None:
     play(11, scenario)
 
 
-def test_a_transaction_over_partitions_is_one_timestamp_and_whole() -> None:
+def test_a_cross_partition_transaction_is_complete_and_has_one_timestamp() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         ends = [await create(world.nodes[0], n=value) for value in range(8)]
@@ -111,7 +111,7 @@ def test_a_transaction_over_partitions_is_one_timestamp_and_whole() -> None:
     play(12, scenario)
 
 
-def test_a_subscription_without_since_begins_now_with_a_place_to_resume_from() -> None:
+def test_a_subscription_without_since_starts_now_with_a_resume_position() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         await create(world.nodes[0], n=1)
@@ -128,7 +128,7 @@ def test_a_subscription_without_since_begins_now_with_a_place_to_resume_from() -
     play(13, scenario)
 
 
-def test_labels_narrow_what_is_caught_up_too() -> None:
+def test_label_filters_also_apply_to_catch_up() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         first = await create(world.nodes[0], n=1)
@@ -143,7 +143,7 @@ def test_labels_narrow_what_is_caught_up_too() -> None:
 
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("queue_bytes", [16 << 20, 20_000])
-def test_each_change_brings_the_entity_as_it_was_then(nodes: int, queue_bytes: int) -> None:
+def test_each_change_includes_the_entity_as_of_that_change(nodes: int, queue_bytes: int) -> None:
     """This holds live and in catch-up, on any server, and when a few changes fill the queue."""
     limits = replace(SIM_CONFIG.limits, event_queue_bytes_max=queue_bytes)
 
@@ -213,7 +213,7 @@ def test_a_label_subscriber_sees_every_way_of_losing_the_label() -> None:
     play(19, scenario, config=replace(SIM_CONFIG, limits=HUB_LIMITS))
 
 
-def test_a_partition_without_a_leader_holds_the_feed_up_and_nothing_is_lost() -> None:
+def test_a_leaderless_partition_stalls_the_feed_and_nothing_is_lost() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         resolved: list[Timestamp] = []
@@ -244,7 +244,7 @@ def test_a_partition_without_a_leader_holds_the_feed_up_and_nothing_is_lost() ->
     play(15, scenario)
 
 
-def test_what_is_not_kept_any_more_is_refused() -> None:
+def test_a_start_beyond_the_retention_period_is_refused() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         first = await create(world.nodes[0], n=1)
@@ -297,7 +297,7 @@ def test_a_hub_that_is_deleted_with_its_edges_goes_to_live_readers_in_pieces(
     play(18, scenario, nodes=nodes, config=few)
 
 
-def test_more_changes_at_one_time_than_a_queue_holds_can_be_caught_up() -> None:
+def test_catch_up_handles_more_changes_at_one_timestamp_than_a_queue_holds() -> None:
     few = replace(SIM_CONFIG, limits=replace(SIM_CONFIG.limits, event_queue_max=20))
 
     async def scenario(world: World) -> None:

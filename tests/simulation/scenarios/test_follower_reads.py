@@ -47,7 +47,7 @@ def values(result: QueryResult) -> list[Any]:
     return [row.properties["n"] for row in result.rows]  # type: ignore[union-attr]
 
 
-def test_what_a_long_read_has_missed_meanwhile_makes_it_old(
+def test_reported_staleness_includes_the_duration_of_the_read(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def takes_long(*about: Any) -> QueryResult:
@@ -73,7 +73,7 @@ def test_what_a_long_read_has_missed_meanwhile_makes_it_old(
     play(14, scenario)
 
 
-def test_a_session_sees_its_write_at_every_node() -> None:
+def test_a_session_reads_its_write_at_every_server() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         for value in range(20):
@@ -91,7 +91,7 @@ def test_a_session_sees_its_write_at_every_node() -> None:
     play(1, scenario)
 
 
-def test_an_answer_never_takes_a_session_back() -> None:
+def test_a_response_never_moves_the_session_token_backwards() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         first = await create(world.nodes[0], n=1)
@@ -105,7 +105,7 @@ def test_an_answer_never_takes_a_session_back() -> None:
 
 
 @pytest.mark.slow
-def test_what_is_closed_is_served_without_a_leader_in_reach() -> None:
+def test_a_closed_timestamp_is_served_without_a_reachable_leader() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         made = await create(world.nodes[0], n=1)
@@ -142,7 +142,7 @@ def test_what_is_closed_is_served_without_a_leader_in_reach() -> None:
     play(3, scenario)
 
 
-def test_what_is_closed_names_what_every_replica_has_to_have_applied() -> None:
+def test_a_closed_timestamp_names_the_index_that_replicas_must_have_applied() -> None:
     """Local replicas are included, because one may be replaced before it is read."""
 
     async def scenario(world: World) -> None:
@@ -160,7 +160,7 @@ def test_what_is_closed_names_what_every_replica_has_to_have_applied() -> None:
     play(3, scenario)
 
 
-def test_a_bounded_staleness_is_served_here_where_it_can_be() -> None:
+def test_bounded_staleness_reads_are_served_locally_when_possible() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         await create(world.nodes[0], n=1)
@@ -178,7 +178,7 @@ def test_a_bounded_staleness_is_served_here_where_it_can_be() -> None:
 
 
 @pytest.mark.slow
-def test_it_is_as_well_in_a_cluster_that_has_become_smaller() -> None:
+def test_bounded_staleness_reads_are_served_locally_after_the_cluster_shrinks() -> None:
     async def scenario(world: World) -> None:
         watch = Watch(world)
         await settle(world)
@@ -213,20 +213,20 @@ async def nothing_more(world: World, node: SimNode) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mishap", [nothing_more, stands_still, is_set_back, is_set_ahead])
-def test_a_node_that_is_cut_off_knows_how_old_its_snapshot_is(
+def test_an_isolated_server_knows_the_staleness_of_its_snapshot(
     mishap: Callable[[World, SimNode], Awaitable[None]],
 ) -> None:
     play(10, partial(read_what_grew_old, mishap=mishap))
 
 
 @pytest.mark.slow
-def test_a_node_that_restarts_while_it_is_cut_off_calls_nothing_fresh() -> None:
+def test_a_server_that_restarts_while_isolated_reports_nothing_as_fresh() -> None:
     play(10, restart_while_cut_off)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
-def test_clocks_that_are_behind_make_nothing_younger(count: int) -> None:
+def test_lagging_clocks_do_not_understate_staleness(count: int) -> None:
     """For an hour, these servers' timestamps advance only when they receive messages."""
 
     async def scenario(world: World) -> None:
@@ -256,7 +256,7 @@ def shown(pages: list[QueryResult]) -> list[Any]:
 @pytest.mark.parametrize(
     "query", [FindNodes(limit=3), FindNodes(limit=3, order_by=(OrderBy("n"),))]
 )
-def test_pages_of_an_eventual_read_lose_and_double_nothing(query: FindNodes) -> None:
+def test_pages_of_an_eventual_read_neither_lose_nor_duplicate_rows(query: FindNodes) -> None:
     """This holds although transactions are resolved between pages."""
 
     async def scenario(world: World) -> None:
@@ -284,7 +284,7 @@ def test_pages_of_an_eventual_read_lose_and_double_nothing(query: FindNodes) -> 
 
 
 @pytest.mark.slow
-def test_a_node_that_is_cut_off_goes_on_turning_pages() -> None:
+def test_an_isolated_server_continues_pagination() -> None:
     """It pages through the last closed snapshot.
 
     After a restart it knows no snapshot, so it returns one page that is marked as truncated.
@@ -313,7 +313,7 @@ def test_a_node_that_is_cut_off_goes_on_turning_pages() -> None:
     play(12, scenario)
 
 
-def test_a_single_node_has_all_that_was_written_on_its_pages() -> None:
+def test_eventual_pages_on_a_single_server_include_every_write() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         query = FindNodes(limit=2, order_by=(OrderBy("n"),))
@@ -346,7 +346,7 @@ def test_a_remote_partition_is_read_at_any_surviving_replica() -> None:
     play(3, scenario, nodes=5)
 
 
-def test_nodes_without_a_replica_read_what_is_closed_elsewhere() -> None:
+def test_servers_without_a_replica_read_remotely_at_the_closed_timestamp() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         made = [await create(world.nodes[0], n=value) for value in range(8)]
@@ -372,7 +372,7 @@ SHORT: Final = replace(
 
 
 @pytest.mark.slow
-def test_the_past_is_kept_for_its_retention_and_then_gone_everywhere() -> None:
+def test_history_is_kept_for_the_retention_period_and_then_gone_everywhere() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         first = await create(world.nodes[0], n=1)
@@ -406,7 +406,7 @@ def test_the_past_is_kept_for_its_retention_and_then_gone_everywhere() -> None:
 @pytest.mark.parametrize(
     "query", [FindNodes(limit=3), FindNodes(limit=3, order_by=(OrderBy("n"),))]
 )
-def test_pages_whose_snapshot_goes_while_they_are_turned_end_with_410_and_not_short(
+def test_pagination_of_an_expired_snapshot_fails_with_410(
     query: FindNodes,
 ) -> None:
     """Until then each page shows the original snapshot, despite concurrent deletions."""
@@ -441,9 +441,7 @@ def test_pages_whose_snapshot_goes_while_they_are_turned_end_with_410_and_not_sh
 
 
 @pytest.mark.slow
-def test_a_partition_without_a_leader_for_longer_than_history_is_kept_ends_no_eventual_read() -> (
-    None
-):
+def test_eventual_reads_survive_a_partition_leaderless_beyond_retention() -> None:
     """Its closed timestamp is below the other partitions' GC thresholds, so no snapshot exists."""
 
     async def scenario(world: World) -> None:
@@ -463,7 +461,7 @@ def test_a_partition_without_a_leader_for_longer_than_history_is_kept_ends_no_ev
 
 
 @pytest.mark.slow
-def test_a_history_tells_what_is_kept_and_that_there_was_more() -> None:
+def test_a_history_lists_retained_versions_and_flags_collected_ones() -> None:
     async def scenario(world: World) -> None:
         await settle(world, CLOSED_S)
         made = await create(world.nodes[0], n=0)

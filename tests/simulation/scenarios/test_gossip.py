@@ -16,15 +16,15 @@ pytestmark = pytest.mark.simulation
 
 
 @pytest.mark.slow
-def test_a_broken_pair_of_nodes_is_no_dead_node() -> None:
+def test_a_broken_link_between_two_servers_fails_neither() -> None:
     play(1, cut_a_pair, nodes=5, config=HASTY)
 
 
 @pytest.mark.slow
-def test_a_meta_leader_that_is_deaf_to_a_node_replaces_nothing() -> None:
+def test_a_meta_leader_that_cannot_hear_a_server_replaces_nothing() -> None:
     play(2, be_deaf_to_a_node, nodes=5, config=HASTY)
 
 
 @pytest.mark.slow
-def test_a_dead_node_is_replaced_and_no_other() -> None:
+def test_only_the_dead_server_is_replaced() -> None:
     play(3, replace_the_dead, nodes=5, config=HASTY)

@@ -25,7 +25,7 @@ async def pause_moves(node: SimNode, *, paused: bool) -> None:
 
 
 @pytest.mark.parametrize("cut_off", [1, 2])
-def test_a_move_goes_on_though_its_leader_cannot_reach_the_target(cut_off: int) -> None:
+def test_a_move_continues_though_its_leader_cannot_reach_the_target(cut_off: int) -> None:
     async def scenario(world: World) -> None:
         watch = Watch(world)
         await at_home(world)

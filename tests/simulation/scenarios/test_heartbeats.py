@@ -69,7 +69,7 @@ def heartbeats(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, NodeId]
 
 
 @pytest.mark.slow
-def test_groups_at_rest_say_nothing_keep_their_leaders_and_close_the_present(
+def test_quiescent_groups_stay_silent_keep_leaders_and_close_timestamps(
     raft_messages: list[Message],
 ) -> None:
     async def scenario(world: World) -> None:
@@ -88,7 +88,7 @@ def test_groups_at_rest_say_nothing_keep_their_leaders_and_close_the_present(
 
 
 @pytest.mark.slow
-def test_a_write_wakes_its_group_alone_and_that_goes_to_sleep_again() -> None:
+def test_a_write_wakes_only_its_group_which_then_quiesces_again() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
         await rest(world)
@@ -123,7 +123,7 @@ async def is_cut_off(leader: SimNode) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fails", [stands_still, dies, is_cut_off])
-def test_a_sleeping_group_notices_that_its_leader_is_gone(
+def test_a_quiescent_group_detects_the_loss_of_its_leader(
     fails: Callable[[SimNode], asyncio.Future[None]],
 ) -> None:
     async def scenario(world: World) -> None:
@@ -143,12 +143,12 @@ def test_a_sleeping_group_notices_that_its_leader_is_gone(
 
 
 @pytest.mark.slow
-def test_a_leadership_that_is_given_up_at_rest_goes_to_another_node() -> None:
+def test_leadership_given_up_while_quiescent_goes_to_another_server() -> None:
     play(1, give_up_a_leadership_at_rest, config=IDLE)
 
 
 @pytest.mark.slow
-def test_a_group_does_not_rest_on_what_no_quorum_has() -> None:
+def test_a_group_does_not_quiesce_with_entries_that_lack_a_quorum() -> None:
     play(1, rest_on_what_one_disk_has, config=IDLE)
 
 
@@ -158,7 +158,9 @@ def test_a_leader_that_cannot_replicate_loses_what_it_would_write() -> None:
 
 
 @pytest.mark.slow
-def test_nodes_that_share_no_votes_say_less(heartbeats: Counter[tuple[NodeId, NodeId]]) -> None:
+def test_servers_that_share_no_voting_group_exchange_fewer_heartbeats(
+    heartbeats: Counter[tuple[NodeId, NodeId]],
+) -> None:
     async def scenario(world: World) -> None:
         await rest(world)
         leaders = {group: leading(world, group) for group in world.groups}
@@ -181,7 +183,7 @@ def test_nodes_that_share_no_votes_say_less(heartbeats: Counter[tuple[NodeId, No
 
 
 @pytest.mark.slow
-def test_beats_may_be_lost() -> None:
+def test_lost_heartbeats_are_tolerated() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
         leaders = {group: leading(world, group) for group in world.groups}
@@ -223,7 +225,7 @@ def test_without_coalesced_heartbeats_plain_ones_carry_the_closed_timestamp() ->
     play(1, scenario, config=IDLE)
 
 
-def test_a_round_that_is_lost_is_asked_again_though_the_group_is_at_rest() -> None:
+def test_a_lost_read_round_is_retried_in_a_quiescent_group() -> None:
     play(1, lose_a_round_at_rest, config=IDLE)
 
 

@@ -23,7 +23,7 @@ async def codes(node: SimNode) -> set[str]:
 
 
 @pytest.mark.slow
-def test_a_node_that_dies_and_comes_back() -> None:
+def test_a_dead_server_is_reported_until_it_returns() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
         first, _, third = world.nodes
@@ -43,7 +43,7 @@ def test_a_node_that_dies_and_comes_back() -> None:
 
 
 @pytest.mark.slow
-def test_without_a_majority_it_still_answers() -> None:
+def test_issues_are_reported_without_a_majority() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
         for node in world.nodes[1:]:

@@ -47,7 +47,7 @@ def test_a_server_with_more_weight_gets_more_replicas() -> None:
 
 
 @pytest.mark.slow
-def test_a_node_that_was_given_up_is_replaced_at_once_and_may_come_back() -> None:
+def test_a_server_declared_lost_is_replaced_at_once_and_may_return() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
         node, dead = world.nodes[0], world.nodes[3]
@@ -92,7 +92,7 @@ def test_an_irreplaceable_server_is_not_declared_lost() -> None:
 
 
 @pytest.mark.slow
-def test_what_is_asked_for_begins_at_once_unless_it_is_paused() -> None:
+def test_requested_rebalancing_starts_at_once_unless_paused() -> None:
     async def scenario(world: World) -> None:
         await settle(world, 2)
         node = world.nodes[1]

@@ -50,7 +50,7 @@ async def until_rest(at: SimNode) -> None:
 
 
 @pytest.mark.slow
-def test_a_node_comes_and_goes_and_everybody_is_told() -> None:
+def test_a_join_and_a_departure_are_announced_to_all_servers() -> None:
     async def scenario(world: World) -> None:
         world.start_all()
         await world.until_ready()
@@ -103,7 +103,7 @@ def test_a_node_comes_and_goes_and_everybody_is_told() -> None:
     play(1, scenario, nodes=3)
 
 
-def test_what_cannot_be_is_refused_in_a_sentence_and_changes_nothing() -> None:
+def test_an_invalid_request_is_refused_with_a_reason_and_changes_nothing() -> None:
     async def scenario(world: World) -> None:
         world.start_all()
         await world.until_ready()
@@ -128,7 +128,7 @@ def test_what_cannot_be_is_refused_in_a_sentence_and_changes_nothing() -> None:
 
 
 @pytest.mark.slow
-def test_leaders_follow_a_zone_and_a_pause_lasts() -> None:
+def test_leaders_follow_the_preferred_zone_and_a_pause_persists() -> None:
     async def scenario(world: World) -> None:
         world.start_all()
         await world.until_ready()
@@ -160,7 +160,7 @@ def test_leaders_follow_a_zone_and_a_pause_lasts() -> None:
     play(1, scenario, nodes=3)
 
 
-def test_what_was_decided_is_not_said_to_be_undone_where_nobody_hears_of_it(
+def test_a_committed_change_is_not_reported_as_failed_when_the_leader_is_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def scenario(world: World) -> None:

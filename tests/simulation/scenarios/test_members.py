@@ -42,7 +42,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.timeout(300)
 ARRIVED: Final = "every replica is where it belongs"
 
 
-def test_a_cluster_grows_from_one_node_to_five_and_shrinks_to_three_under_load(
+def test_a_cluster_grows_from_one_server_to_five_and_shrinks_to_three_under_load(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO, "kotoba.rebalancer")
@@ -101,7 +101,7 @@ def test_a_server_that_may_not_leave_stays_and_is_told_why() -> None:
     play(1, scenario)
 
 
-def test_a_stranger_with_a_name_that_is_taken_is_told_so_and_changes_nothing() -> None:
+def test_a_joining_server_with_a_taken_name_is_refused_and_changes_nothing() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         namesake = world.nodes[-1]
@@ -117,7 +117,7 @@ def test_a_stranger_with_a_name_that_is_taken_is_told_so_and_changes_nothing() -
     play(1, scenario)
 
 
-def test_a_node_that_begins_alone_where_a_cluster_misses_another_one_does_not_join_it() -> None:
+def test_a_standalone_server_at_the_address_of_a_missing_member_does_not_join() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         gone = world.nodes[-1]
@@ -132,7 +132,7 @@ def test_a_node_that_begins_alone_where_a_cluster_misses_another_one_does_not_jo
     play(1, scenario)
 
 
-def test_a_first_node_without_its_disk_does_not_count_the_time_for_which_it_stood_still() -> None:
+def test_a_wiped_first_server_does_not_count_suspended_time_toward_bootstrap() -> None:
     """Its cluster could not find it during the pause, so it must not bootstrap a second one."""
 
     async def scenario(world: World) -> None:
@@ -156,7 +156,7 @@ def test_a_server_removed_while_it_was_off_is_told_so() -> None:
     play(1, sleep_through_its_removal, nodes=1)
 
 
-def test_the_meta_group_never_has_two_voters_for_the_third_died_too_soon() -> None:
+def test_the_meta_group_never_has_two_voters_when_the_third_dies_early() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         first = world.nodes[0]
@@ -182,7 +182,7 @@ def test_the_meta_group_never_has_two_voters_for_the_third_died_too_soon() -> No
     play(1, scenario, nodes=1)
 
 
-def test_of_a_disk_and_its_copy_only_one_runs() -> None:
+def test_only_one_of_a_disk_and_its_clone_may_run() -> None:
     """A server is migrated to a new machine, and the old machine is switched on again."""
 
     async def scenario(world: World) -> None:
@@ -268,5 +268,5 @@ def test_a_server_stopped_while_it_learns_of_its_removal_stops_cleanly() -> None
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_members_come_and_go_among_all_other_faults(seed: int) -> None:
+def test_membership_changes_succeed_under_all_other_faults(seed: int) -> None:
     run(seed, seconds=8, clients=3, bank_clients=1, turnover=True)

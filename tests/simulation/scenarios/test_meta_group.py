@@ -52,7 +52,7 @@ class Motto:
 
 
 @pytest.mark.slow
-def test_what_one_node_asks_for_all_nodes_know() -> None:
+def test_a_change_requested_at_one_server_reaches_all_servers() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         founded = [node.cluster.node for node in world.nodes]
@@ -84,7 +84,7 @@ def test_a_meta_leader_without_peers_answers_in_time() -> None:
 
 
 @pytest.mark.slow
-def test_without_a_majority_it_is_certain_that_nothing_was_decided() -> None:
+def test_a_command_without_a_majority_fails_definitely() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         left, *others = world.nodes

@@ -35,7 +35,7 @@ from tests.simulation.schedules.steps import create, leading, replica_of, table_
 pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.timeout(300)]
 
 
-def test_a_replica_moves_and_nothing_of_it_stays_behind() -> None:
+def test_a_moved_replica_leaves_no_data_behind() -> None:
     async def scenario(world: World) -> None:
         watch = await with_things(world)
         source, target = insiders(world)[0], outsiders(world)[0]
@@ -127,7 +127,7 @@ def test_a_moved_replica_stays_while_the_partition_table_is_rebuilt() -> None:
     play(1, scenario, nodes=5)
 
 
-def test_a_move_to_a_dead_node_is_taken_back() -> None:
+def test_a_move_to_a_dead_server_is_cancelled() -> None:
     async def scenario(world: World) -> None:
         watch = await with_things(world)
         source, target = insiders(world)[1], outsiders(world)[0]
@@ -148,7 +148,7 @@ def test_a_move_to_a_dead_node_is_taken_back() -> None:
     play(3, scenario, nodes=5)
 
 
-def test_all_replicas_move_at_once_while_their_nodes_crash() -> None:
+def test_all_replicas_move_at_once_while_their_servers_crash() -> None:
     async def scenario(world: World) -> None:
         watch = await with_things(world)
         others = outsiders(world)
@@ -166,7 +166,7 @@ def test_all_replicas_move_at_once_while_their_nodes_crash() -> None:
     play(4, scenario, nodes=5)
 
 
-def test_a_leader_is_chosen_and_stays() -> None:
+def test_a_manually_chosen_leader_stays_leader() -> None:
     async def scenario(world: World) -> None:
         await with_things(world)
         chosen = insiders(world)[2]
@@ -180,7 +180,7 @@ def test_a_leader_is_chosen_and_stays() -> None:
     play(5, scenario, nodes=5)
 
 
-def test_what_cannot_be_is_refused() -> None:
+def test_an_invalid_move_is_refused() -> None:
     async def scenario(world: World) -> None:
         await with_things(world)
         here, there = insiders(world)[0], outsiders(world)[0]
@@ -202,7 +202,7 @@ def test_what_cannot_be_is_refused() -> None:
 
 
 @pytest.mark.parametrize("seed", range(300, 303))
-def test_promises_hold_while_replicas_move(seed: int) -> None:
+def test_invariants_hold_while_replicas_move(seed: int) -> None:
     """Uses a subset of faults. The full campaign runs all of them."""
     faults = ("crash", "crash_all", "isolate", "lose_frames", "move_replicas", "prefer_leader")
     made = run(seed, nodes=5, seconds=8, pace=0.3, clients=4, bank_clients=1, only=faults)

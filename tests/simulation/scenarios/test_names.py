@@ -15,7 +15,7 @@ from tests.simulation.schedules.names import (
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 
-def test_nobody_answers_to_the_name_of_another() -> None:
+def test_a_cid_with_a_colliding_id_does_not_resolve_to_another_entity() -> None:
     play(1, name_what_never_was)
 
 
@@ -29,5 +29,5 @@ def test_a_creation_without_a_free_cid_may_be_retried() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_a_cluster_in_which_most_names_are_taken_keeps_its_promises(seed: int) -> None:
+def test_invariants_hold_when_most_ids_collide(seed: int) -> None:
     run(seed, seconds=4, ids=600, detach_clients=seed)

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.simulation
 @pytest.mark.parametrize(
     "seed", [0, *map(partial(pytest.param, marks=pytest.mark.slow), range(1, 4))]
 )
-def test_they_are_linearizable_through_all_faults(seed: int) -> None:
+def test_point_reads_are_linearizable_under_all_faults(seed: int) -> None:
     assert PointReader(Whole(Plan(seconds=3)))(seed) > 20
 
 
@@ -33,5 +33,5 @@ def test_they_are_linearizable_through_all_faults(seed: int) -> None:
     ],
     ids=lambda scenario: scenario.live.__name__,
 )
-def test_they_keep_the_rules_of_strict_reads(scenario: Everywhere) -> None:
+def test_point_reads_follow_the_rules_of_strict_reads(scenario: Everywhere) -> None:
     PointReader(scenario)(0)

@@ -48,7 +48,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, str, NodeId]
     return counted
 
 
-def test_to_read_one_partition_its_leader_asks_its_voters_and_they_ask_it_alone(
+def test_a_single_partition_read_involves_only_its_leader_and_voters(
     asked: Counter[tuple[NodeId, str, NodeId]],
 ) -> None:
     async def scenario(world: World) -> None:
@@ -65,7 +65,7 @@ def test_to_read_one_partition_its_leader_asks_its_voters_and_they_ask_it_alone(
     play(1, scenario, config=QUIET, nodes=5)
 
 
-def test_a_node_without_a_replica_has_another_one_read(
+def test_a_server_without_a_replica_delegates_the_read(
     asked: Counter[tuple[NodeId, str, NodeId]],
 ) -> None:
     async def scenario(world: World) -> None:
@@ -82,7 +82,7 @@ def test_a_node_without_a_replica_has_another_one_read(
     play(1, scenario, config=QUIET, nodes=5)
 
 
-def test_a_snapshot_asks_nobody_without_voters(
+def test_a_snapshot_contacts_only_servers_with_voters(
     asked: Counter[tuple[NodeId, str, NodeId]],
 ) -> None:
     async def scenario(world: World) -> None:
@@ -99,7 +99,7 @@ def test_a_snapshot_asks_nobody_without_voters(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2])
-def test_by_an_old_table_the_others_are_asked_too(
+def test_with_a_stale_table_other_servers_are_also_contacted(
     count: int, asked: Counter[tuple[NodeId, str, NodeId]]
 ) -> None:
     async def scenario(world: World) -> None:
@@ -123,7 +123,7 @@ def test_by_an_old_table_the_others_are_asked_too(
 
 
 @pytest.mark.slow
-def test_a_node_that_a_voter_has_left_vouches_for_nobody() -> None:
+def test_a_server_whose_voter_moved_away_confirms_no_leader() -> None:
     play(1, read_where_a_voter_has_left, config=LONG_TERMS, nodes=5)
 
 

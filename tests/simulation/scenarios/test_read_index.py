@@ -46,14 +46,14 @@ async def read_at_a_leader_that_stood_still(world: World) -> Any:
 
 
 @pytest.mark.slow
-def test_a_leader_that_stood_still_is_not_believed() -> None:
+def test_a_paused_leader_is_not_trusted() -> None:
     async def scenario(world: World) -> None:
         assert await read_at_a_leader_that_stood_still(world) == [1]
 
     play(1, scenario)
 
 
-def test_trusting_any_claim_of_leadership_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_trusting_any_claim_of_leadership_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(world: World) -> None:
         assert await read_at_a_leader_that_stood_still(world) == [0]
 
@@ -65,7 +65,7 @@ def test_a_read_waits_for_what_its_leader_promised_to_a_snapshot() -> None:
     play(1, read_what_was_promised, config=IDLE)
 
 
-def test_readers_of_one_moment_share_a_round(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_readers_share_a_round(monkeypatch: pytest.MonkeyPatch) -> None:
     begun: list[ReadIndexBatcher] = []
     begin = ReadIndexBatcher._begin
 
@@ -85,7 +85,7 @@ def test_readers_of_one_moment_share_a_round(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.slow
-def test_a_node_that_stands_still_holds_up_only_reads_of_what_it_leads() -> None:
+def test_a_paused_server_delays_only_reads_of_partitions_it_leads() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
         still, _ = leading(world, next(iter(vertices)))
@@ -109,7 +109,7 @@ def test_a_node_that_stands_still_holds_up_only_reads_of_what_it_leads() -> None
 
 
 @pytest.mark.slow
-def test_an_answer_that_was_held_does_not_pass_a_later_table_for_its_own(
+def test_a_delayed_response_does_not_claim_a_later_leader_table(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Otherwise a leader of a later term would confirm a read index of an earlier term."""
@@ -154,7 +154,7 @@ def test_an_answer_that_was_held_does_not_pass_a_later_table_for_its_own(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("method", ["moments", "snapshot"])
-def test_an_answer_that_cannot_be_read_counts_as_none(method: str) -> None:
+def test_an_undecodable_response_is_ignored(method: str) -> None:
     async def scenario(world: World) -> None:
         (group, vertex), (_, other), *_ = (await at_home(world)).items()
         leader, _ = leading(world, group)

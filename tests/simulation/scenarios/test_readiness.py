@@ -19,5 +19,5 @@ async def doubt_all_leaders(world: World) -> None:
     await world.until_ready(2.0)
 
 
-def test_a_request_that_failed_leaves_no_node_unready() -> None:
+def test_a_failed_request_leaves_no_server_unready() -> None:
     play(0, doubt_all_leaders, nodes=5, config=IDLE)

@@ -48,7 +48,9 @@ def left(nodes: list[SimNode], table: bytes) -> int:
     return sum(len(replica.table(table)) for replica in replicas)
 
 
-def test_what_its_home_has_in_hand_is_not_recovered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_transaction_with_a_live_coordinator_is_not_recovered(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Recovery would repeat the work, and leave an ABORTED record if it came after the end."""
 
     async def scenario(world: World) -> None:
@@ -69,7 +71,7 @@ def test_what_its_home_has_in_hand_is_not_recovered(monkeypatch: pytest.MonkeyPa
     play(1, scenario, config=FIVE_PARTITIONS)
 
 
-def test_what_the_dead_left_is_recovered_within_two_seconds(
+def test_transactions_of_a_dead_server_are_recovered_within_two_seconds(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def scenario(world: World) -> None:

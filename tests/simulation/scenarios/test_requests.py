@@ -43,7 +43,7 @@ class Waiting:
         return self.answer
 
 
-def test_an_answer_to_a_process_that_is_gone_is_not_taken_for_another_one() -> None:
+def test_a_response_to_a_dead_process_is_not_delivered_to_its_successor() -> None:
     """A stale response could, for example, confirm a prepare and wrongly commit a transaction."""
 
     async def scenario(world: World) -> None:
@@ -113,7 +113,7 @@ def garble_one(node: SimNode, method: str) -> None:
     handlers[method] = garbled
 
 
-def test_a_write_whose_answer_cannot_be_read_is_one_of_which_nobody_knows() -> None:
+def test_a_write_with_an_undecodable_response_has_an_unknown_outcome() -> None:
     """With an idempotency key, the outcome is determined by a retry."""
 
     async def scenario(world: World) -> None:
@@ -130,7 +130,7 @@ def test_a_write_whose_answer_cannot_be_read_is_one_of_which_nobody_knows() -> N
     play(1, scenario)
 
 
-def test_a_prepare_whose_answer_cannot_be_read_is_tried_again() -> None:
+def test_a_prepare_with_an_undecodable_response_is_retried() -> None:
     async def scenario(world: World) -> None:
         vertices = await at_home(world)
         (_, home), (_, other), _ = (leaders := at_three_leaders(world, vertices)).items()

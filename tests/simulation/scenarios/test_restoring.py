@@ -66,7 +66,7 @@ def test_a_restore_survives_a_crash_of_any_server_at_any_step(seed: int, nodes: 
         restoring.look_into_the_gap,
     ],
 )
-def test_a_restore_keeps_its_rules(schedule: Schedule) -> None:
+def test_restore_invariants_hold(schedule: Schedule) -> None:
     play(0, schedule)
 
 
@@ -79,12 +79,12 @@ def test_a_retry_is_not_executed_again_by_a_restored_cluster(schedule: Schedule)
 
 
 @pytest.mark.slow
-def test_logs_are_short_only_while_all_keep_up() -> None:
+def test_logs_are_truncated_early_only_while_all_replicas_keep_up() -> None:
     play(0, restoring.come_back_to_short_logs, config=restoring.LONG_LOGS)
 
 
 @pytest.mark.slow
-def test_a_snapshot_has_what_was_gathered() -> None:
+def test_a_snapshot_includes_staged_restore_data() -> None:
     play(0, restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS)
 
 
@@ -103,11 +103,11 @@ def test_sst_files_continue_after_the_last_one_under_any_leader(
 
 
 @pytest.mark.slow
-def test_nothing_is_collected_before_all_is_there() -> None:
+def test_no_garbage_is_collected_before_the_restore_completes() -> None:
     play(0, restoring.bring_a_deletion_first, config=FORGETFUL)
 
 
-def test_what_cannot_be_restored_is_refused_and_changes_nothing() -> None:
+def test_an_unrestorable_backup_is_refused_and_changes_nothing() -> None:
     async def scenario(world: World) -> None:
         await backed_up(world)
         node, content = world.nodes[0], world.target.content
@@ -138,7 +138,7 @@ def test_a_backup_has_to_fit_the_cluster(partitions: int, ago_ms: int, told: str
 
 
 @pytest.mark.parametrize("then", ["mend", "insist"])
-def test_a_damaged_page_keeps_the_cluster_shut(then: str) -> None:
+def test_a_damaged_page_keeps_the_cluster_unavailable(then: str) -> None:
     async def scenario(world: World) -> None:
         past = await backed_up(world)
         node, content = world.nodes[0], world.target.content
@@ -167,7 +167,7 @@ def test_a_damaged_page_keeps_the_cluster_shut(then: str) -> None:
     play(0, scenario, nodes=1)
 
 
-def test_a_target_that_is_gone_is_told_of_and_waited_for() -> None:
+def test_a_missing_target_is_reported_and_waited_for() -> None:
     async def scenario(world: World) -> None:
         past = await backed_up(world)
         await begin(world.nodes[0])
@@ -182,7 +182,7 @@ def test_a_target_that_is_gone_is_told_of_and_waited_for() -> None:
     play(0, scenario, nodes=1)
 
 
-def test_a_full_backup_that_is_finished_meanwhile_does_not_bring_back_what_was_deleted() -> None:
+def test_a_concurrently_finished_full_backup_does_not_resurrect_deleted_data() -> None:
     """A backup schedule follows an incremental backup with a full one at the same timestamp."""
 
     async def scenario(world: World) -> None:

@@ -35,19 +35,19 @@ from tests.simulation.schedules.strict_reads import (
 pytestmark = pytest.mark.simulation
 
 
-def test_a_write_above_a_snapshot_is_answered_behind_it() -> None:
+def test_a_write_above_a_snapshot_is_acknowledged_after_it() -> None:
     play(1, write_above_a_snapshot)
 
 
-def test_a_read_that_sees_what_is_above_a_snapshot_is_answered_behind_it() -> None:
+def test_a_read_of_data_above_a_snapshot_is_answered_after_it() -> None:
     play(1, read_above_a_snapshot)
 
 
-def test_a_snapshot_whose_holds_ended_by_themselves_does_not_stand() -> None:
+def test_a_snapshot_whose_barriers_expired_is_invalid() -> None:
     play(1, dawdle_with_a_snapshot)
 
 
-def test_a_snapshot_without_holds_is_void_if_somebody_writes_meanwhile() -> None:
+def test_a_snapshot_without_barriers_is_invalidated_by_a_concurrent_write() -> None:
     play(1, end_the_quiet_under_a_snapshot, config=TWO_PARTITIONS)
 
 
@@ -72,7 +72,7 @@ def test_a_snapshot_takes_one_round_until_somebody_writes() -> None:
     play(1, scenario)
 
 
-def test_a_snapshot_whose_leader_changed_meanwhile_does_not_stand() -> None:
+def test_a_snapshot_is_invalidated_by_a_leader_change() -> None:
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)
 
@@ -90,7 +90,7 @@ def test_a_snapshot_whose_leader_changed_meanwhile_does_not_stand() -> None:
     play(1, scenario)
 
 
-def test_a_snapshot_of_a_leader_that_restarted_meanwhile_does_not_stand() -> None:
+def test_a_snapshot_is_invalidated_by_a_leader_restart() -> None:
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)
         leader, _ = leading(world, 1)
@@ -105,7 +105,7 @@ def test_a_snapshot_of_a_leader_that_restarted_meanwhile_does_not_stand() -> Non
     play(1, scenario)
 
 
-def test_readers_of_one_moment_share_a_round(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_readers_share_a_round(monkeypatch: pytest.MonkeyPatch) -> None:
     rounds: list[SnapshotRounds] = []
     ask = SnapshotRounds._ask
 
@@ -158,7 +158,7 @@ def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
     play(1, scenario)
 
 
-def test_a_leader_that_was_just_deposed_does_not_say_that_it_leads_in_the_new_term() -> None:
+def test_a_just_deposed_leader_does_not_claim_leadership_in_the_new_term() -> None:
     """Its evaluation state lasts until the next flush, and a request may arrive before that."""
 
     async def scenario(world: World) -> None:

@@ -49,7 +49,7 @@ def test_a_crash_of_the_sender_costs_another_snapshot_at_most(stage: str) -> Non
     play_trial(3, scenario)
 
 
-def test_a_leader_that_was_cut_off_and_leads_again_begins_once_more() -> None:
+def test_an_isolated_and_reelected_leader_restarts_the_transfer() -> None:
     """The first attempt is still waiting for a response, and fails during the second."""
 
     async def scenario(trial: Trial) -> None:
@@ -68,7 +68,7 @@ def test_a_leader_that_was_cut_off_and_leads_again_begins_once_more() -> None:
     play_trial(1, scenario, slow)
 
 
-def test_a_power_cut_in_the_middle_of_a_replacement() -> None:
+def test_a_replica_survives_a_power_cut_during_snapshot_installation() -> None:
     async def scenario(trial: Trial) -> None:
         trial.away.start()
         await trial.world.until(trial.replaced, 20, "half replaced", every=0.000_5)
@@ -80,11 +80,11 @@ def test_a_power_cut_in_the_middle_of_a_replacement() -> None:
     play_trial(4, scenario)
 
 
-def test_a_chunk_that_was_damaged_on_its_way_is_not_taken_in() -> None:
+def test_a_chunk_damaged_in_transit_is_rejected() -> None:
     play_trial(5, damage_a_chunk)
 
 
-def test_an_answer_of_a_receiver_that_cannot_be_read_ends_one_attempt(
+def test_an_undecodable_receiver_response_ends_one_attempt(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     garbled: list[str] = []

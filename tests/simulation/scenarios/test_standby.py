@@ -30,7 +30,7 @@ Schedule = Callable[[Pair], Coroutine[Any, Any, None]]
 
 
 @pytest.mark.slow
-def test_a_promotion_leaves_nothing_of_half_a_window() -> None:
+def test_a_promotion_leaves_no_partially_applied_window() -> None:
     play(0, in_pair(standby.promote_in_half_a_window))
 
 
@@ -48,22 +48,22 @@ def test_a_promotion_leaves_nothing_of_half_a_window() -> None:
         sources.restart_with_a_dead_follower,
     ],
 )
-def test_following_keeps_its_rules(schedule: Schedule) -> None:
+def test_standby_invariants_hold(schedule: Schedule) -> None:
     play(0, in_pair(schedule))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
-def test_an_old_cluster_that_restarts_takes_no_write(seed: int) -> None:
+def test_a_restarted_former_primary_accepts_no_write(seed: int) -> None:
     play(seed, in_pair(sources.restart_after_a_promotion))
 
 
 @pytest.mark.slow
-def test_two_clusters_change_places_through_all_faults() -> None:
+def test_two_clusters_switch_over_under_all_faults() -> None:
     play(1, in_pair(sources.switch_through_all_faults), nodes=4)
 
 
-def test_it_says_following_only_when_it_can_be_promoted() -> None:
+def test_a_standby_reports_following_only_when_it_can_be_promoted() -> None:
     play(0, in_pair(sources.lose_a_source_before_its_first_window), nodes=1)
 
 
@@ -73,7 +73,7 @@ async def _follow(pair: Pair) -> None:
     await caught_up(pair.first, pair.second)
 
 
-def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
+def test_a_standby_reports_its_read_timestamp_and_waits_for_a_session() -> None:
     async def scenario(pair: Pair) -> None:
         await settle(pair.first)
         source, follower = pair.first.nodes[0], pair.second.nodes[1]
@@ -105,7 +105,7 @@ def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
 
 
 @pytest.mark.slow
-def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:
+def test_a_backup_of_a_standby_reports_that_it_waits_for_the_source() -> None:
     async def scenario(pair: Pair) -> None:
         await settle(pair.first)
         follower = pair.second.nodes[0]
@@ -124,7 +124,7 @@ def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:
     play(0, in_pair(scenario), nodes=1)
 
 
-def test_an_increment_of_a_follower_has_the_requests_of_its_source() -> None:
+def test_an_increment_of_a_standby_has_the_idempotency_records_of_its_source() -> None:
     async def scenario(pair: Pair) -> None:
         await settle(pair.first)
         await _follow(pair)
@@ -139,7 +139,7 @@ def test_an_increment_of_a_follower_has_the_requests_of_its_source() -> None:
     play(0, in_pair(scenario), nodes=1)
 
 
-def test_a_first_copy_that_does_not_get_on_pins_nothing_for_ever(
+def test_a_stalled_initial_copy_does_not_pin_history_forever(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def load(*_: object, **__: object) -> None:
@@ -160,7 +160,7 @@ def test_a_first_copy_that_does_not_get_on_pins_nothing_for_ever(
 
 
 @pytest.mark.slow
-def test_keys_and_the_answers_of_batches_follow() -> None:
+def test_idempotency_keys_and_batch_results_are_replicated() -> None:
     admin, reader = (sha256(name).digest() for name in (b"admin", b"reader"))
 
     async def scenario(pair: Pair) -> None:

@@ -21,11 +21,11 @@ CONFIGS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", statements.__all__)
-def test_a_statement_is_committed_only_while_its_premises_hold(name: str) -> None:
+def test_a_statement_commits_only_while_its_read_set_is_valid(name: str) -> None:
     play(1, getattr(statements, name), config=CONFIGS.get(name, SIM_CONFIG))
 
 
 @pytest.mark.slow
-def test_statements_are_strictly_serializable_whatever_fails() -> None:
+def test_statements_are_strictly_serializable_under_faults() -> None:
     cypher_history = run(0, seconds=3, clients=0, bank_clients=0, cypher_clients=4).cypher_history
     assert len(cypher_history.happened) > 20

@@ -43,7 +43,7 @@ def test_snapshots_respect_real_time(seed: int) -> None:
     run_strict(seed)
 
 
-def test_answers_that_are_not_held_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_responses_that_bypass_the_barrier_are_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def at_once(_: AckBarrier, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
         if not future.done():
             future.set_result(timestamp)
@@ -52,7 +52,7 @@ def test_answers_that_are_not_held_are_found(monkeypatch: pytest.MonkeyPatch) ->
     assert found_within(range(4, 14))
 
 
-def test_holds_that_end_early_and_unnoticed_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_barriers_that_silently_expire_early_are_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     begin, end = AckBarrier.begin, AckBarrier.end
 
     def shortly(holds: AckBarrier, reader: Reader, timestamp: Timestamp, _: float) -> bool:

@@ -152,7 +152,7 @@ def test_an_entity_gets_one_version_from_a_transaction() -> None:
     in_a_cluster(scenario)
 
 
-def test_the_first_operation_that_fails_is_told_wherever_it_is() -> None:
+def test_the_first_failing_operation_is_reported_from_any_partition() -> None:
     async def scenario(graph: Graph) -> None:
         x, y, z = await graph.spread(3, n=0)
         nobody = bytes(32)
@@ -222,7 +222,7 @@ def test_deletions_see_the_edges_of_the_same_transaction() -> None:
     in_a_cluster(scenario)
 
 
-def test_a_retry_under_a_key_gives_the_first_answer() -> None:
+def test_a_retry_under_an_idempotency_key_returns_the_stored_result() -> None:
     async def scenario(graph: Graph) -> None:
         x, y = await graph.spread(2)
         operations = [
@@ -284,7 +284,7 @@ def test_transactions_in_every_order_of_their_operations_do_not_block_each_other
 
 
 @pytest.mark.slow
-def test_the_bank_without_faults() -> None:
+def test_bank_invariants_hold_without_faults() -> None:
     made = run(3, seconds=5, clients=0, bank_clients=4, chaos=False)
     transactions = made.bank.transactions
     assert sum(1 for one in transactions if one.writes and not one.failed) > 50
@@ -293,5 +293,5 @@ def test_the_bank_without_faults() -> None:
 
 @pytest.mark.parametrize("seed", range(200, 204))
 @pytest.mark.slow
-def test_the_bank_through_faults(seed: int) -> None:
+def test_bank_invariants_hold_under_faults(seed: int) -> None:
     run(seed, seconds=8, clients=0, bank_clients=5)

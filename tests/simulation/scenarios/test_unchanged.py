@@ -15,7 +15,7 @@ pytestmark = pytest.mark.simulation
 
 
 @pytest.mark.slow
-def test_its_retry_does_not_undo_a_later_write_however_old_the_vertex_is() -> None:
+def test_a_retried_no_op_update_does_not_undo_a_later_write() -> None:
     async def scenario(world: World) -> None:
         vertex, *_ = (await at_home(world)).values()
         node, unchanged = world.nodes[0], UpdateNode(vertex, {"n": 0})

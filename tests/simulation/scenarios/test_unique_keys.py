@@ -29,17 +29,17 @@ def test_duplicates_must_be_resolved_before_an_index_is_ready(seed: int) -> None
     play(seed, resolve_duplicates)
 
 
-def test_what_is_deleted_while_an_index_is_built_has_no_key() -> None:
+def test_a_node_deleted_during_an_index_build_leaves_no_unique_key() -> None:
     play(1, delete_while_an_index_is_built)
 
 
 @pytest.mark.slow
-def test_a_partition_that_has_not_heard_of_an_index_is_in_nobodys_way() -> None:
+def test_a_partition_unaware_of_an_index_blocks_nothing() -> None:
     play(1, hear_late_of_an_index)
 
 
 @pytest.mark.slow
-def test_a_dropped_index_does_not_say_that_nobody_has_a_key() -> None:
+def test_a_dropped_index_does_not_report_a_key_as_absent() -> None:
     play(1, ask_by_a_dropped_index, nodes=5)
 
 
@@ -54,7 +54,7 @@ def test_a_dropped_index_leaves_replicas_equal(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", keyed_writes.__all__)
-def test_writes_agree_about_keys(name: str) -> None:
+def test_concurrent_writes_agree_on_key_ownership(name: str) -> None:
     play(1, getattr(keyed_writes, name))
 
 
@@ -65,5 +65,5 @@ def test_the_key_of_a_hub_is_free_before_its_edges_are_gone() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
-def test_each_name_has_one_owner_whatever_fails(seed: int) -> None:
+def test_each_unique_key_has_one_owner_under_faults(seed: int) -> None:
     run(seed, seconds=5, clients=0, bank_clients=0, unique_key_clients=4)

@@ -18,7 +18,7 @@ LATER = Protocols(SPOKEN.newest + 1, SPOKEN.newest + 1)
 
 
 @pytest.mark.slow
-def test_nodes_are_updated_one_after_the_other() -> None:
+def test_servers_are_upgraded_one_at_a_time() -> None:
     """Upgrade to a release that also supports the old protocol, then to one that does not."""
 
     async def scenario(world: World) -> None:

@@ -11,10 +11,10 @@ pytestmark = pytest.mark.simulation
 
 
 @pytest.mark.slow
-def test_a_region_is_lost_and_reads_and_writes_go_on() -> None:
+def test_reads_and_writes_continue_after_a_region_is_lost() -> None:
     play(1, lose_a_region, nodes=6)
 
 
 @pytest.mark.slow
-def test_the_region_with_most_machines_is_lost_and_reads_and_writes_go_on() -> None:
+def test_reads_and_writes_continue_after_the_largest_region_is_lost() -> None:
     play(1, lose_the_largest_region, nodes=6)

@@ -40,7 +40,7 @@ async def events_of(subscription: Subscription) -> list[Event]:
     return [event async for event in subscription]
 
 
-async def test_a_subscription_begins_where_the_others_are(bus: EventBus) -> None:
+async def test_a_subscription_starts_at_the_current_position(bus: EventBus) -> None:
     first = bus.subscribe()
     bus.resolved = 10
     bus.publish_changes([change(11)], 12)
@@ -65,7 +65,7 @@ async def test_catching_up_neither_repeats_nor_misses_a_change() -> None:
     assert [await anext(late) for _ in expected] == expected
 
 
-async def test_since_ahead_of_the_others_waits_for_its_time(bus: EventBus) -> None:
+async def test_a_since_ahead_of_the_bus_skips_earlier_changes(bus: EventBus) -> None:
     bus.subscribe()
     bus.resolved = 10
     ahead = bus.subscribe(since=12)
@@ -74,13 +74,13 @@ async def test_since_ahead_of_the_others_waits_for_its_time(bus: EventBus) -> No
     assert await events_of(ahead) == [change(13)]
 
 
-async def test_cluster_events_do_not_wait_for_the_past(bus: EventBus) -> None:
+async def test_cluster_events_do_not_wait_for_catch_up(bus: EventBus) -> None:
     late = bus.subscribe(since=5)
     bus.publish(FAILED)
     assert await events_of(late) == [FAILED]
 
 
-async def test_resolved_goes_along_with_changes_only(bus: EventBus) -> None:
+async def test_resolved_events_go_only_to_change_subscribers(bus: EventBus) -> None:
     changes = bus.subscribe({"Change"}, labels={"Person"}, partitions={1})
     others = bus.subscribe({"NodeFailed"})
     for event in (change(1, partition=1), change(2), change(3, partition=1, label="X")):
@@ -100,7 +100,7 @@ async def test_a_label_subscriber_sees_nodes_lose_the_label(bus: EventBus) -> No
     assert await events_of(follower) == [leaves]
 
 
-async def test_a_slow_reader_is_told_how_far_it_came(bus: EventBus) -> None:
+async def test_a_slow_reader_is_told_its_resume_position(bus: EventBus) -> None:
     slow = bus.subscribe()
     bus.publish(resolved(1))
     assert await anext(slow) == resolved(1)
@@ -111,7 +111,7 @@ async def test_a_slow_reader_is_told_how_far_it_came(bus: EventBus) -> None:
     assert dropped.value.last_resolved == 1
 
 
-async def test_catching_up_waits_for_the_reader_and_passes_what_is_larger_than_a_queue(
+async def test_catch_up_applies_backpressure_and_can_exceed_the_queue_size(
     bus: EventBus,
 ) -> None:
     late = bus.subscribe(since=0)
@@ -125,7 +125,7 @@ async def test_catching_up_waits_for_the_reader_and_passes_what_is_larger_than_a
     assert late.open
 
 
-async def test_all_subscribers_catch_up_on_what_is_too_large_to_publish() -> None:
+async def test_changes_too_large_to_publish_put_all_subscribers_into_catch_up() -> None:
     bus = EventBus(10, BYTES)
     live, ahead, other = bus.subscribe(), bus.subscribe(since=30), bus.subscribe({"NodeFailed"})
     bus.resolved = 10
@@ -155,7 +155,7 @@ async def test_a_subscriber_that_joined_ahead_falls_back_to_its_own_position() -
     assert ahead.behind == 15
 
 
-async def test_nobody_waits_for_a_reader_that_left(bus: EventBus) -> None:
+async def test_a_departed_reader_blocks_nothing(bus: EventBus) -> None:
     late = bus.subscribe(since=0)
     late.catch_up([change(7) for _ in range(20)], 7)
     waiting = asyncio.ensure_future(late.room())
@@ -165,7 +165,7 @@ async def test_nobody_waits_for_a_reader_that_left(bus: EventBus) -> None:
     assert bus.behind == []
 
 
-async def test_an_error_comes_after_what_was_given(bus: EventBus) -> None:
+async def test_an_error_follows_the_events_already_queued(bus: EventBus) -> None:
     broken, other = bus.subscribe(), bus.subscribe({"NodeFailed"})
     bus.resolved = 1
     bus.publish(change(2))
@@ -178,7 +178,7 @@ async def test_an_error_comes_after_what_was_given(bus: EventBus) -> None:
     assert bus.resolved is None
 
 
-async def test_a_queue_counts_bytes_too() -> None:
+async def test_a_queue_is_also_bounded_in_bytes() -> None:
     bus = EventBus(100, BYTES)
     slow, quick = bus.subscribe(), bus.subscribe()
     bus.resolved = 10

@@ -43,7 +43,7 @@ class Node:
         return self.asked
 
 
-def test_nothing_is_known_before_enough_have_answered() -> None:
+def test_staleness_is_unknown_before_a_quorum_responds() -> None:
     node = Node(size=5, quorum=2)
     asked = node.ask()
     node.staleness_bound.hear("a", asked, 10)
@@ -55,7 +55,7 @@ def test_nothing_is_known_before_enough_have_answered() -> None:
     assert (node.staleness_bound.of(29), node.staleness_bound.of(30)) == (None, 0)
 
 
-def test_an_age_counts_from_the_question_not_from_the_answer() -> None:
+def test_staleness_is_measured_from_the_request_not_the_response() -> None:
     node = Node(size=3, quorum=2)
     asked = node.ask()
     node.clocks.advance(60_000)
@@ -65,7 +65,7 @@ def test_an_age_counts_from_the_question_not_from_the_answer() -> None:
     assert node.staleness_bound.oldest_within(60_000) == 10
 
 
-def test_an_answer_that_was_overtaken_changes_nothing() -> None:
+def test_an_outdated_response_changes_nothing() -> None:
     node = Node(size=3, quorum=2)
     early = node.ask()
     node.clocks.advance(100)
@@ -86,7 +86,7 @@ def test_a_response_to_a_later_request_answers_all_earlier_ones() -> None:
 
 
 @pytest.mark.parametrize(("steady_s", "wall_ms"), [(0, 60_000), (60, -3_600_000)])
-def test_the_clock_that_says_more_is_believed(steady_s: int, wall_ms: int) -> None:
+def test_the_clock_with_more_elapsed_time_determines_staleness(steady_s: int, wall_ms: int) -> None:
     """The machine slept, or its wall clock was set back."""
     node = Node(size=3, quorum=2)
     node.staleness_bound.hear("a", node.ask(), 10)
@@ -96,7 +96,7 @@ def test_the_clock_that_says_more_is_believed(steady_s: int, wall_ms: int) -> No
     assert node.staleness_bound.oldest_within(59_999) is None
 
 
-def test_an_answer_to_what_nobody_remembers_is_none() -> None:
+def test_a_response_to_an_unknown_request_is_ignored() -> None:
     """As to a question of an earlier life of this node."""
     node = Node(size=3, quorum=2)
     node.staleness_bound.hear("a", node.ask() - 1, 10)
@@ -107,14 +107,14 @@ def test_an_answer_to_what_nobody_remembers_is_none() -> None:
     assert node.staleness_bound.of(10) is None
 
 
-def test_a_node_without_which_no_quorum_is_needs_no_answer() -> None:
+def test_a_server_that_is_in_every_quorum_needs_no_response() -> None:
     node = Node(size=1, quorum=1)
     node.clock.merge(10)
     node.ask()
     assert node.staleness_bound.of(10) == 0
 
 
-def test_old_times_are_remembered_in_larger_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_older_timestamps_are_kept_at_coarser_granularity(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(staleness, "KNOWN_MAX", 16)
     node = Node(size=3, quorum=2)
     for clock in range(1_000):

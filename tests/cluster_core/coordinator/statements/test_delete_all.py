@@ -44,7 +44,9 @@ async def clear(node: KotobaCluster, label: str | None, limit: int = 7) -> list[
     return steps
 
 
-async def test_all_with_a_label_go_with_their_edges_and_others_stay(node: KotobaCluster) -> None:
+async def test_deleting_by_label_removes_only_those_nodes_and_their_edges(
+    node: KotobaCluster,
+) -> None:
     persons = await people(node, 30)
     cities = await execute(node, [CreateNode(("City",)) for _ in range(5)])
     links: list[Operation] = [CreateEdge("LIVES_IN", one, cities[0]) for one in persons]
@@ -56,7 +58,7 @@ async def test_all_with_a_label_go_with_their_edges_and_others_stay(node: Kotoba
     assert await count_of(node, "edges") == 1
 
 
-async def test_everything_goes_whatever_label_it_has(node: KotobaCluster) -> None:
+async def test_deleting_all_nodes_ignores_labels(node: KotobaCluster) -> None:
     hub, *rest = [*await people(node, 12), *await execute(node, [CreateNode(), CreateNode(("X",))])]
     await execute(node, [CreateEdge("KNOWS", hub, one) for one in (hub, *rest)])
     steps = await clear(node, None)
@@ -65,7 +67,7 @@ async def test_everything_goes_whatever_label_it_has(node: KotobaCluster) -> Non
     assert await clear(node, None) == [Cleared(nodes=0, edges=0, left=0, cursor=None)]
 
 
-async def test_edges_with_a_label_go_and_nodes_stay(node: KotobaCluster) -> None:
+async def test_deleting_edges_by_label_keeps_the_nodes(node: KotobaCluster) -> None:
     hub, *rest = await people(node, 12)
     await execute(node, [CreateEdge("KNOWS", hub, one) for one in rest])
     await execute(node, [CreateEdge("LIKES", hub, one) for one in rest])
@@ -78,7 +80,7 @@ async def test_edges_with_a_label_go_and_nodes_stay(node: KotobaCluster) -> None
     assert (await node.delete_edges()).edges == 11
 
 
-async def test_a_hub_goes_in_small_pieces(
+async def test_a_hub_is_deleted_in_small_chunks(
     node: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(delete_all, "DELETIONS_IN_FLIGHT", 10)
@@ -90,7 +92,7 @@ async def test_a_hub_goes_in_small_pieces(
     assert await count_of(node, "nodes") == 0
 
 
-async def test_a_repeated_step_does_no_harm(node: KotobaCluster) -> None:
+async def test_a_repeated_step_is_idempotent(node: KotobaCluster) -> None:
     await people(node, 20)
     first = await node.delete_nodes("Person", limit=8)
     second = await node.delete_nodes("Person", cursor=first.cursor, limit=8)
@@ -99,7 +101,7 @@ async def test_a_repeated_step_does_no_harm(node: KotobaCluster) -> None:
     assert (again.left, again.cursor) == (second.left, second.cursor)
 
 
-async def test_what_is_written_meanwhile_stays(node: KotobaCluster) -> None:
+async def test_concurrently_written_entities_are_kept(node: KotobaCluster) -> None:
     persons = await people(node, 20)
     first = await node.delete_nodes("Person", limit=1)
     left = (await node.execute_query(Get(cids=tuple(persons)))).rows
@@ -115,12 +117,14 @@ async def test_what_is_written_meanwhile_stays(node: KotobaCluster) -> None:
 
 
 @pytest.mark.parametrize("cursor", ["", "x", "-1.abc", "1.abc", "²."])
-async def test_a_strange_cursor_is_refused(node: KotobaCluster, cursor: str) -> None:
+async def test_an_invalid_cursor_is_refused(node: KotobaCluster, cursor: str) -> None:
     with pytest.raises(InvalidRequest, match="cursor"):
         await node.delete_nodes("Person", cursor=cursor)
 
 
-async def test_who_loses_the_label_before_its_turn_keeps_its_edges(node: KotobaCluster) -> None:
+async def test_a_node_that_loses_the_label_mid_deletion_keeps_its_edges(
+    node: KotobaCluster,
+) -> None:
     persons = await people(node, 5)
     (city,) = await execute(node, [CreateNode(("City",))])
     await execute(node, [CreateEdge("LIVES_IN", one, city) for one in persons])
@@ -133,7 +137,7 @@ async def test_who_loses_the_label_before_its_turn_keeps_its_edges(node: KotobaC
     assert await count_of(node, "edges") == 1
 
 
-async def test_those_go_too_that_have_outgrown_their_page() -> None:
+async def test_nodes_that_have_outgrown_their_page_are_also_deleted() -> None:
     limits = LimitConfig(query_bytes_max=10_000)
     async with single_node(ClusterConfig(partition_count=8, limits=limits)) as node:
         persons = await people(node, 10)

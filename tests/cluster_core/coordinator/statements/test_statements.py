@@ -57,7 +57,7 @@ async def count(cluster: KotobaCluster, pattern: str = "()") -> int:
 
 
 @pytest.mark.parametrize("is_unique", [False, True])
-async def test_merges_at_a_time_make_one_and_lose_nothing(
+async def test_concurrent_merges_create_one_node_and_lose_no_update(
     cluster: KotobaCluster, is_unique: bool
 ) -> None:
     if is_unique:
@@ -79,7 +79,7 @@ async def test_only_the_net_effect_is_written(cluster: KotobaCluster) -> None:
     assert (same.effects, same.rows[0][0].record) == (Effects(), record)
 
 
-async def test_a_cid_that_was_told_stays(cluster: KotobaCluster) -> None:
+async def test_a_cid_observed_by_the_statement_is_stable(cluster: KotobaCluster) -> None:
     (((cid,),)) = await rows(cluster, "CREATE (a) SET a.own = elementId(a) RETURN a.own")
     (stored,) = (await cluster.execute_query(Get(cids=(parse_cid(cid),)))).rows
     assert stored.properties == {"own": cid}  # type: ignore[union-attr]
@@ -87,7 +87,7 @@ async def test_a_cid_that_was_told_stays(cluster: KotobaCluster) -> None:
     assert (len(history.rows), history.bound) == (1, "history"), "as if the first were collected"
 
 
-async def test_a_constraint_holds_once_it_is_made(cluster: KotobaCluster) -> None:
+async def test_a_constraint_is_enforced_once_created(cluster: KotobaCluster) -> None:
     await rows(cluster, "CREATE (:P {name: 'a', twin: true}), (:P {name: 'a'})")
     with pytest.raises(CypherError, match="have the same name"):
         await rows(cluster, UNIQUE)
@@ -103,12 +103,12 @@ async def test_a_constraint_holds_once_it_is_made(cluster: KotobaCluster) -> Non
 @pytest.mark.parametrize(
     "how", [{"consistency": "eventual"}, {"as_of": 1}, {"max_staleness_ms": 9}]
 )
-async def test_who_writes_cannot_choose_a_snapshot(cluster: KotobaCluster, how: Any) -> None:
+async def test_a_write_statement_cannot_choose_a_snapshot(cluster: KotobaCluster, how: Any) -> None:
     with pytest.raises(InvalidRequest, match="read-only"):
         await rows(cluster, "CREATE ()", **how)
 
 
-async def test_who_reads_can(cluster: KotobaCluster) -> None:
+async def test_a_read_statement_can_choose_a_snapshot(cluster: KotobaCluster) -> None:
     first = await cluster.execute_cypher("CREATE ()")
     second = await cluster.execute_cypher("CREATE ()")
     counting = "MATCH (n) RETURN count(n)"
@@ -128,7 +128,7 @@ async def test_who_reads_can(cluster: KotobaCluster) -> None:
         "UNWIND [1, 2] AS i CALL { WITH i CREATE (a) RETURN a } IN TRANSACTIONS OF 1 ROW RETURN a",
     ],
 )
-async def test_a_retry_gets_the_first_answer(cluster: KotobaCluster, statement: str) -> None:
+async def test_a_retry_returns_the_stored_response(cluster: KotobaCluster, statement: str) -> None:
     first = await cluster.execute_cypher(statement, idempotency_key="k")
     again = await cluster.execute_cypher(statement, idempotency_key="k")
     assert (again.columns, again.rows, again.effects) == (
@@ -141,14 +141,14 @@ async def test_a_retry_gets_the_first_answer(cluster: KotobaCluster, statement: 
         await rows(cluster, "CREATE ()", idempotency_key="k")
 
 
-async def test_a_large_answer_is_remembered_without_its_rows(cluster: KotobaCluster) -> None:
+async def test_a_large_response_is_stored_without_its_rows(cluster: KotobaCluster) -> None:
     statement = "CREATE () WITH 1 AS one RETURN range(1, 40000)"
     assert not (await cluster.execute_cypher(statement, idempotency_key="k")).truncated
     again = await cluster.execute_cypher(statement, idempotency_key="k")
     assert (again.rows, again.bound, again.effects.nodes_created) == ([], "remembered", 1)
 
 
-async def test_a_refusal_is_remembered(cluster: KotobaCluster) -> None:
+async def test_a_refusal_is_stored_under_the_idempotency_key(cluster: KotobaCluster) -> None:
     await rows(cluster, "CREATE (:A)-[:T]->()")
     for _ in range(2):
         with pytest.raises(KotobaError) as caught:
@@ -160,7 +160,7 @@ async def test_a_refusal_is_remembered(cluster: KotobaCluster) -> None:
 # Several statements
 
 
-async def test_a_transaction_is_seen_by_itself_alone_until_its_commit(
+async def test_uncommitted_writes_are_visible_only_to_their_transaction(
     cluster: KotobaCluster,
 ) -> None:
     transaction = cluster.begin_cypher()
@@ -186,7 +186,9 @@ async def test_an_error_ends_a_transaction(cluster: KotobaCluster) -> None:
     assert await count(cluster) == 0
 
 
-async def test_who_was_told_nothing_that_has_changed_is_replayed(cluster: KotobaCluster) -> None:
+async def test_a_conflicting_transaction_is_replayed_if_its_results_are_unchanged(
+    cluster: KotobaCluster,
+) -> None:
     await rows(cluster, "CREATE (:C {n: 0})")
     quiet, curious = cluster.begin_cypher(), cluster.begin_cypher()
     made = await quiet.run("MATCH (c:C) SET c.n = c.n + 1 CREATE (d:D) RETURN elementId(d)")
@@ -224,7 +226,7 @@ async def test_transactions_are_bounded_in_number_and_time(cluster: KotobaCluste
         ),
     ],
 )
-async def test_only_what_would_have_been_read_is_in_the_way(
+async def test_only_writes_that_affect_the_read_set_conflict(
     cluster: KotobaCluster,
     monkeypatch: pytest.MonkeyPatch,
     reading: str,
@@ -244,7 +246,7 @@ async def test_only_what_would_have_been_read_is_in_the_way(
 
 
 @pytest.mark.parametrize("bound", [(read_tracker, "LISTED_MAX"), (read_validation, "WALKED_MAX")])
-async def test_what_is_too_much_to_list_is_a_premise_all_the_same(
+async def test_a_read_set_too_large_to_list_is_still_validated(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch, bound: Any
 ) -> None:
     monkeypatch.setattr(bound[0], bound[1], 2)
@@ -263,7 +265,7 @@ async def test_what_is_too_much_to_list_is_a_premise_all_the_same(
 # Limits
 
 
-async def test_more_than_a_transaction_may_change_goes_in_several(cluster: KotobaCluster) -> None:
+async def test_changes_beyond_the_transaction_limit_can_be_batched(cluster: KotobaCluster) -> None:
     with pytest.raises(TooLarge, match=r"IN TRANSACTIONS.*statement_changes_max"):
         await rows(cluster, "UNWIND range(1, 41) AS i CREATE ()")
     several = "UNWIND range(1, 41) AS i CALL { WITH i CREATE (:A) } IN TRANSACTIONS OF 20 ROWS"
@@ -272,7 +274,7 @@ async def test_more_than_a_transaction_may_change_goes_in_several(cluster: Kotob
     assert await rows(cluster, changed) == [[41]]
 
 
-async def test_an_error_says_how_many_transactions_stay(cluster: KotobaCluster) -> None:
+async def test_an_error_reports_how_many_transactions_committed(cluster: KotobaCluster) -> None:
     failing = "UNWIND [2, 1, 0] AS i CALL { WITH i CREATE ({n: 2 / i}) } IN TRANSACTIONS OF 1 ROW"
     with pytest.raises(CypherError, match="2 of its transactions are committed"):
         await rows(cluster, failing)
@@ -317,7 +319,7 @@ async def test_a_timeout_during_the_commit_of_a_batch_is_in_doubt_and_logs_nothi
     assert "never retrieved" not in caplog.text
 
 
-async def test_relationships_that_go_with_their_nodes_are_bounded(cluster: KotobaCluster) -> None:
+async def test_relationships_deleted_with_their_nodes_are_bounded(cluster: KotobaCluster) -> None:
     await rows(cluster, "CREATE (h:Hub) WITH h UNWIND range(1, 11) AS i CREATE (h)-[:T]->()")
     with pytest.raises(TooLarge, match="statement_detach_edges_max"):
         await rows(cluster, "MATCH (h:Hub) DETACH DELETE h")

@@ -15,7 +15,7 @@ from tests.cluster_core.coordinator.statements.programs import perform
 from tests.cluster_core.single_node import count, execute
 
 
-async def test_counts_and_values_are_near_the_truth() -> None:
+async def test_estimated_counts_and_values_are_close_to_exact() -> None:
     async def ask(store: Store) -> GraphStatistics:
         return await store.graph_stats(["Many", "Few", "None", "\0"], ["T"])
 

@@ -84,7 +84,7 @@ async def change(store: Store, random: Random, number: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("indexed", [False, True])
-async def test_changes_are_seen_as_they_are_committed(indexed: bool) -> None:
+async def test_uncommitted_changes_read_the_same_as_committed_ones(indexed: bool) -> None:
     async def declare(store: Store) -> None:
         await store.create_index(Index("A", ("v",)))
         await store.create_index(Index("A", ("n",), unique=True))

@@ -99,7 +99,7 @@ async def test_a_batch_merges_the_same_key_several_times(cluster: KotobaCluster)
 
 
 @pytest.mark.slow
-async def test_of_a_batch_that_takes_too_long_those_are_known_that_had_their_turn(
+async def test_a_timed_out_batch_reports_executed_and_unexecuted_merges(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """And of the others, that they were not executed."""
@@ -117,7 +117,7 @@ async def test_of_a_batch_that_takes_too_long_those_are_known_that_had_their_tur
     assert {type(one) for one in results[10:]} == {Overloaded}
 
 
-async def test_a_transaction_finds_what_it_made(cluster: KotobaCluster) -> None:
+async def test_a_transaction_finds_what_it_created(cluster: KotobaCluster) -> None:
     ends = {"source_cid": by("ann"), "target_cid": by("bob")}
     done = await cluster.execute_transaction(
         [
@@ -135,7 +135,7 @@ async def test_a_transaction_finds_what_it_made(cluster: KotobaCluster) -> None:
 
 
 @pytest.mark.slow
-async def test_one_edge_or_one_for_each_value(cluster: KotobaCluster) -> None:
+async def test_edges_merge_once_or_once_per_key_value(cluster: KotobaCluster) -> None:
     for email in ("ann", "bob"):
         await cluster.execute_operation(merge(email))
     ends = {"source_cid": by("ann"), "target_cid": by("bob")}
@@ -151,7 +151,7 @@ async def test_one_edge_or_one_for_each_value(cluster: KotobaCluster) -> None:
     assert await made(None) == author, "the oldest of several"
 
 
-async def test_a_key_that_nobody_has_is_not_found(cluster: KotobaCluster) -> None:
+async def test_an_unknown_key_is_not_found(cluster: KotobaCluster) -> None:
     with pytest.raises(NotFound):
         await cluster.execute_operation(
             FindingOperation(UpdateNode(b"", {"n": 1}), {"cid": by("nobody")})
@@ -163,14 +163,16 @@ async def test_a_merge_without_its_index_says_how_to_declare_it(cluster: KotobaC
         await cluster.execute_operation(MergeNode(label="Person", key={"name": "Ann"}))
 
 
-async def test_a_key_of_a_request_gives_the_first_answer(cluster: KotobaCluster) -> None:
+async def test_an_idempotency_key_returns_the_stored_response(cluster: KotobaCluster) -> None:
     first = await cluster.execute_operation(merge("ann"), idempotency_key="once")
     assert await cluster.execute_operation(merge("ann"), idempotency_key="once") == first
     with pytest.raises(IdempotencyKeyReused):
         await cluster.execute_operation(merge("bob"), idempotency_key="once")
 
 
-async def test_another_index_refuses_a_merge(cluster: KotobaCluster) -> None:
+async def test_a_merge_that_violates_another_unique_index_is_refused(
+    cluster: KotobaCluster,
+) -> None:
     await cluster.declare_index("Person", "number", unique=True)
     await until(cluster, "ready")
     await cluster.execute_operation(merge("ann", number=1))
@@ -180,7 +182,7 @@ async def test_another_index_refuses_a_merge(cluster: KotobaCluster) -> None:
 
 
 @pytest.mark.slow
-async def test_duplicates_are_reported_until_they_differ(cluster: KotobaCluster) -> None:
+async def test_duplicates_are_reported_until_they_are_resolved(cluster: KotobaCluster) -> None:
     twins = [
         (await cluster.execute_operation(CreateNode(("Car",), {"plate": "ZH 1"}))).digest
         for _ in range(2)
@@ -266,7 +268,7 @@ async def test_a_merged_node_may_be_renamed_and_merged_again(
     assert [one.created for one in done.results] == [True, False, True]
 
 
-async def test_a_graph_may_be_merged_again_and_again(cluster: KotobaCluster) -> None:
+async def test_merging_a_graph_is_idempotent(cluster: KotobaCluster) -> None:
     ends = {"source_cid": "ann", "target_cid": "bob"}
     graph = [
         FindingOperation(merge("ann"), ref="ann"),
@@ -281,14 +283,16 @@ async def test_a_graph_may_be_merged_again_and_again(cluster: KotobaCluster) -> 
     assert [one.digest for one in again.results] == [one.digest for one in first.results]
 
 
-async def test_a_transaction_is_checked_as_an_operation_is(cluster: KotobaCluster) -> None:
+async def test_a_transaction_is_validated_like_a_single_operation(cluster: KotobaCluster) -> None:
     other = MergeNode(label="Person", key={"email": "ann"}, properties={"email": "bob"})
     with pytest.raises(InvalidRequest, match="differs from its value in key") as refused:
         await cluster.execute_transaction([FindingOperation(merge("x")), FindingOperation(other)])
     assert refused.value.extra["index"] == 1
 
 
-async def test_a_retry_is_answered_though_what_it_found_is_gone(cluster: KotobaCluster) -> None:
+async def test_a_retry_returns_the_stored_response_after_its_match_is_deleted(
+    cluster: KotobaCluster,
+) -> None:
     await cluster.execute_operation(merge("ann"))
     first = await cluster.execute_operation(deletion("ann"), idempotency_key="once")
     assert await cluster.execute_operation(deletion("ann"), idempotency_key="once") == first
@@ -297,7 +301,7 @@ async def test_a_retry_is_answered_though_what_it_found_is_gone(cluster: KotobaC
     assert "index" not in missing.value.extra
 
 
-async def test_a_retry_is_answered_though_it_would_find_what_it_made(
+async def test_a_retry_returns_the_stored_response_instead_of_matching_its_creation(
     cluster: KotobaCluster,
 ) -> None:
     twice = [FindingOperation(merge("ann")), FindingOperation(merge("ann", n=1))]
@@ -307,7 +311,7 @@ async def test_a_retry_is_answered_though_it_would_find_what_it_made(
 
 
 @pytest.mark.slow
-async def test_a_merge_that_changes_nothing_is_remembered(cluster: KotobaCluster) -> None:
+async def test_a_no_op_merge_is_stored_under_its_idempotency_key(cluster: KotobaCluster) -> None:
     """The first try may still be under way when the second is answered, and the node deleted."""
     for number in range(20):  # in some of them node, key and request are of one partition
         email = f"p{number}"
@@ -318,7 +322,7 @@ async def test_a_merge_that_changes_nothing_is_remembered(cluster: KotobaCluster
 
 
 @pytest.mark.slow
-async def test_all_edges_that_are_there_are_found_at_once(cluster: KotobaCluster) -> None:
+async def test_existing_edges_are_looked_up_together(cluster: KotobaCluster) -> None:
     nodes = [FindingOperation(merge(f"p{number}")) for number in range(151)]
     await cluster.execute_transaction(nodes)
     edges = [
@@ -334,7 +338,7 @@ async def test_all_edges_that_are_there_are_found_at_once(cluster: KotobaCluster
     assert not any(one.created for one in again.results)
 
 
-async def test_a_plan_by_a_key_that_cannot_be_is_refused_as_its_query_is(
+async def test_explain_refuses_an_invalid_key_as_the_query_does(
     cluster: KotobaCluster,
 ) -> None:
     asked = KeyedQuery(Get(cids=(b"1" * 32,)), {b"1" * 32: NodeKey("Person", {})})
@@ -344,7 +348,7 @@ async def test_a_plan_by_a_key_that_cannot_be_is_refused_as_its_query_is(
 
 
 @pytest.mark.slow
-async def test_others_get_their_turns_while_many_are_merged(cluster: KotobaCluster) -> None:
+async def test_many_merges_yield_the_event_loop(cluster: KotobaCluster) -> None:
     turns: list[float] = []
 
     async def watch() -> None:
@@ -388,7 +392,7 @@ async def test_a_merge_finds_the_node_that_takes_the_key_in_the_same_transaction
     assert [one.digest for one in done.results] == [ann.digest] * 2
 
 
-async def test_a_merge_that_is_renamed_to_what_another_has_is_refused_at_once(
+async def test_a_merge_that_is_renamed_to_a_taken_key_is_refused_at_once(
     cluster: KotobaCluster,
 ) -> None:
     bob = await cluster.execute_operation(merge("bob"))
@@ -450,7 +454,9 @@ async def test_a_merged_edge_has_its_key(cluster: KotobaCluster) -> None:
 
 
 @pytest.mark.slow
-async def test_a_key_that_is_held_keeps_no_other_merge_of_its_batch(cluster: KotobaCluster) -> None:
+async def test_a_locked_key_does_not_block_other_merges_of_the_batch(
+    cluster: KotobaCluster,
+) -> None:
     (index,) = cluster.node.indexes.known()
     held, transaction = unique_key(index.id, ["ann"]), (1, b"undecided")
     assert held is not None
@@ -471,7 +477,7 @@ async def test_a_key_that_is_held_keeps_no_other_merge_of_its_batch(cluster: Kot
         FindingOperation(merge("bob", number=1)),
     ],
 )
-async def test_nobody_is_refused_what_an_earlier_try_may_still_do(
+async def test_a_retry_reports_an_unknown_outcome_while_an_earlier_attempt_may_commit(
     cluster: KotobaCluster,
     operation: BatchOperation | FindingOperation,
     monkeypatch: pytest.MonkeyPatch,
@@ -495,7 +501,7 @@ async def test_nobody_is_refused_what_an_earlier_try_may_still_do(
         await cluster.execute_transaction([operation], idempotency_key="once")
 
 
-async def test_a_swap_needs_both(cluster: KotobaCluster) -> None:
+async def test_a_key_swap_requires_both_keys_to_exist(cluster: KotobaCluster) -> None:
     """A key names who had it before, not who was just given it."""
     await cluster.execute_operation(merge("ann"))
     with pytest.raises(NotFound):
@@ -508,14 +514,14 @@ def wrote(ref: str | None = None, **key: Value) -> FindingOperation:
 
 
 @pytest.mark.parametrize("key", [None, "once"])
-async def test_keys_find_what_their_batch_has_merged_before(
+async def test_keys_resolve_to_nodes_merged_earlier_in_the_batch(
     cluster: KotobaCluster, key: str | None
 ) -> None:
     batch = [FindingOperation(merge("ann")), wrote()]
     assert created(await cluster.execute_batch(batch, idempotency_key=key)) == {True: 2}
 
 
-async def test_equal_numbers_are_one_key_of_an_edge(cluster: KotobaCluster) -> None:
+async def test_equal_numbers_are_the_same_edge_key(cluster: KotobaCluster) -> None:
     await cluster.execute_operation(merge("ann"))
     done = await cluster.execute_transaction([wrote(part=1), wrote(part=1.0), wrote(part=True)])
     assert [one.created for one in done.results] == [True, False, True]

@@ -88,7 +88,7 @@ async def read(node: KotobaCluster) -> Model:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
-async def test_each_operation_sees_those_before_it(seed: int) -> None:
+async def test_each_operation_sees_the_effects_of_earlier_ones(seed: int) -> None:
     random, model = Random(seed), Model()
     async with single_node(ClusterConfig(partition_count=4)) as node:
         await node.declare_index("P", "name", unique=True)

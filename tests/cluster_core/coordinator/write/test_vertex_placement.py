@@ -71,7 +71,7 @@ def placed_over(
     return loop.run_until_complete(run())
 
 
-def test_a_creation_is_the_one_of_its_nonce(loop: SimLoop) -> None:
+def test_a_placed_creation_is_determined_by_its_nonce(loop: SimLoop) -> None:
     async def run() -> None:
         made = placement_of(Leaders()).place(VERTEX)
         assert made is not None
@@ -80,7 +80,7 @@ def test_a_creation_is_the_one_of_its_nonce(loop: SimLoop) -> None:
     loop.run_until_complete(run())
 
 
-def test_a_single_creation_goes_to_a_partition_led_here(loop: SimLoop) -> None:
+def test_a_single_creation_goes_to_a_locally_led_partition(loop: SimLoop) -> None:
     leaders = Leaders()
     moments = placed_over(loop, placement_of(leaders).place, 20, 40)
     used = {partition for moment in moments for partition in moment}
@@ -104,7 +104,7 @@ def test_a_run_ends_with_the_leadership_of_its_partition(loop: SimLoop) -> None:
     assert before[-1] not in placed_over(loop, placement.place, 1, 10)[0]
 
 
-def test_a_large_vertex_takes_any_partition_that_is_led_here(loop: SimLoop) -> None:
+def test_a_large_vertex_goes_to_any_locally_led_partition(loop: SimLoop) -> None:
     placement, large = placement_of(Leaders()), CreateNode((), {"text": "x" * 100_000})
     placed_over(loop, placement.place, 1, 1_000)
     (placed,) = placed_over(loop, lambda _: placement.place(large), 1, 20)
@@ -118,7 +118,7 @@ def in_batches(placement: StickyPlacement, size: int) -> Callable[[CreateNode], 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 32, 1_000])
-def test_creations_of_batches_share_partitions_and_reach_all_of_them_alike(
+def test_batch_creations_are_grouped_and_spread_evenly_over_partitions(
     loop: SimLoop, size: int
 ) -> None:
     moments = placed_over(loop, in_batches(placement_of(Leaders()), size), 640, 20)
@@ -129,7 +129,7 @@ def test_creations_of_batches_share_partitions_and_reach_all_of_them_alike(
     assert all(mean / 2 < count < 2 * mean for count in counts.values()), counts
 
 
-def test_what_batches_create_in_one_moment_goes_to_one_node_or_two(loop: SimLoop) -> None:
+def test_simultaneous_batch_creations_go_to_at_most_two_servers(loop: SimLoop) -> None:
     leaders = Leaders()
     moments = placed_over(loop, in_batches(placement_of(leaders), 100), 12, 100)
     nodes = [{leaders.ready_leader(group_of(one)) for one in moment} for moment in moments]

@@ -31,7 +31,7 @@ async def cluster() -> AsyncIterator[KotobaCluster]:
         yield node
 
 
-async def test_a_batch_whose_edges_cannot_be_looked_for_says_what_was_executed_all_the_same(
+async def test_a_failed_edge_lookup_does_not_hide_the_executed_operations_of_a_batch(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def in_vain(*_: Any) -> None:
@@ -54,7 +54,7 @@ async def test_a_batch_whose_edges_cannot_be_looked_for_says_what_was_executed_a
     assert found.rows == [CountRow(count=1)]
 
 
-async def test_a_large_batch_leaves_the_event_loop_to_others_now_and_then(
+async def test_a_large_batch_yields_the_event_loop(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     turn = 0
@@ -81,7 +81,7 @@ async def test_a_large_batch_leaves_the_event_loop_to_others_now_and_then(
 
 
 @pytest.mark.slow
-async def test_the_edges_of_a_large_batch_are_made_each_once(cluster: KotobaCluster) -> None:
+async def test_each_edge_of_a_large_batch_is_created_once(cluster: KotobaCluster) -> None:
     """They are transactions, begun in portions."""
     made = await cluster.execute_batch([BatchOperation(CreateNode())] * 50)
     people = [outcome.digest for outcome in made if isinstance(outcome, OperationResult)]

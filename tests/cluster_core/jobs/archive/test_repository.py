@@ -28,7 +28,7 @@ def repository(request: pytest.FixtureRequest, tmp_path: Path) -> BackupReposito
     )
 
 
-async def test_a_backup_is_one_once_it_is_finished(repository: BackupRepository) -> None:
+async def test_a_backup_is_visible_only_once_it_is_finished(repository: BackupRepository) -> None:
     full = await shelve(repository, None, 10, [vertex("Ada", 1)])
     begun = Span("c1", 10, 20)
     await repository.begin(begun)
@@ -52,7 +52,7 @@ async def test_a_backup_is_never_replaced_nor_finished_without_its_pages(
         await repository.finish(replace(full, pages=(bytes(32),)))
 
 
-async def test_a_chain_is_found_beyond_a_full_backup_that_was_given_up(
+async def test_a_chain_is_found_past_an_abandoned_full_backup(
     repository: BackupRepository,
 ) -> None:
     spans = ((None, 10), (10, 20), (20, 30))
@@ -63,18 +63,22 @@ async def test_a_chain_is_found_beyond_a_full_backup_that_was_given_up(
     assert (await repository.chain(as_of=25)).backups == (first, *rest)
 
 
-async def test_a_page_with_times_above_its_backup_is_refused(repository: BackupRepository) -> None:
+async def test_a_page_with_timestamps_after_its_backup_is_refused(
+    repository: BackupRepository,
+) -> None:
     full = await shelve(repository, None, 10, [vertex("Ada", 11)])
     with pytest.raises(BackupDamaged, match="timestamps outside its backup"):
         await repository.page(full.span, full.pages[0])
 
 
-async def test_another_place_of_the_same_name_is_noticed(repository: BackupRepository) -> None:
+async def test_a_different_target_with_the_same_name_is_detected(
+    repository: BackupRepository,
+) -> None:
     with pytest.raises(TargetFailed, match="all servers must see the same"):
         await repository.require_shared(Span("c1", None, 10))
 
 
-async def test_a_folder_that_is_gone_is_not_made_again(tmp_path: Path) -> None:
+async def test_a_missing_folder_is_not_recreated(tmp_path: Path) -> None:
     target = open_store(str(tmp_path))
     await target.put("a/b", b"")
     shutil.rmtree(tmp_path)
@@ -82,7 +86,7 @@ async def test_a_folder_that_is_gone_is_not_made_again(tmp_path: Path) -> None:
         await target.put("a/c", b"")
 
 
-def test_no_flipped_bit_of_a_manifest_changes_what_it_says() -> None:
+def test_no_bit_flip_silently_changes_a_manifest() -> None:
     manifest = replace(listed(10, 20), pages=(bytes(32),), indexes=(ArchivedIndex("A", "b"),))
     content = encode_manifest(manifest)
     assert decode_manifest(content) == manifest
@@ -107,7 +111,7 @@ TARGETS = Targets(["/var/backups/", "s3://bucket/graph"], MemoryTarget)
     ("url", "opened"),
     [("file:///var//backups/a/", "/var/backups/a"), ("s3://bucket/graph", "s3://bucket/graph")],
 )
-def test_what_lies_below_an_allowed_target_is_opened(url: str, opened: str) -> None:
+def test_a_path_below_an_allowed_target_is_opened(url: str, opened: str) -> None:
     assert TARGETS.open(url).url == opened
 
 
@@ -119,6 +123,6 @@ def test_what_lies_below_an_allowed_target_is_opened(url: str, opened: str) -> N
         "/var/backups/a\n",
     ],
 )
-def test_nothing_else_is(url: str) -> None:
+def test_a_path_outside_the_allowed_targets_is_refused(url: str) -> None:
     with pytest.raises(InvalidRequest):
         TARGETS.open(url)

@@ -51,13 +51,13 @@ KEY = RequestKey(1, bytes(16), msgpack.encode([b"print", [], 4, b"", {}]))
 PAGE = Segment([ADA, BOB, KNOWS, updated(ADA, 4), deleted(KNOWS, 5), deleted(BOB, 6)], [KEY])
 
 
-def test_a_page_is_read_as_it_was_written() -> None:
+def test_a_page_round_trips() -> None:
     name, packed = encode_page(PAGE)
     assert decode_page(packed, name) == PAGE
     assert PAGE.rows[4].ends == Ends("KNOWS", ADA.entity, BOB.entity)
 
 
-def test_the_format_stays_what_it_is() -> None:
+def test_the_page_format_is_stable() -> None:
     """Backups outlive programs. What changes this needs a new FORMAT, and a reader of the old."""
     assert encode_page(PAGE)[0].hex()[:16] == "970fe2b5df1bdd16"
     assert f"{sum_of(PAGE.rows):064x}"[:16] == "5cd9774749475f9c"
@@ -71,7 +71,7 @@ USUAL = Segment(
 
 
 @pytest.mark.parametrize("count", [0, 1, 23, 24, 255, 256])
-def test_usual_rows_are_written_as_any_library_would(count: int) -> None:
+def test_fast_path_rows_match_the_generic_encoding(count: int) -> None:
     page = Segment((USUAL.rows * count)[:count])
     name, packed = encode_page(page)
     rows = [
@@ -83,7 +83,7 @@ def test_usual_rows_are_written_as_any_library_would(count: int) -> None:
     assert decode_page(packed, name) == page
 
 
-def test_a_forged_root_is_read_alike_at_one_look_and_part_by_part(
+def test_fast_and_general_decoders_agree_on_a_corrupted_root(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     (_, root), *blocks = archived_blocks(zstd.decompress(encode_page(USUAL)[1]))
@@ -106,7 +106,7 @@ def test_a_forged_root_is_read_alike_at_one_look_and_part_by_part(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("at", [5, 1 << 33, 1 << 60])
-def test_first_versions_are_cut_into_pages_that_have_their_rows(at: int) -> None:
+def test_first_versions_are_split_into_pages_with_their_rows(at: int) -> None:
     for rows in ([vertex("Ada", at)] * 5_001, [vertex("a" * (1 << 20), at)] * 17, []):
         digests, blocks = [row.entity for row in rows], [row.block for row in rows]
         sent = list(pages_of_firsts(digests, blocks, at))
@@ -116,7 +116,7 @@ def test_first_versions_are_cut_into_pages_that_have_their_rows(at: int) -> None
             assert decode_firsts(page, at) == FirstVersionBatch.among(decode_page(page).rows)[0]
 
 
-def test_a_page_of_a_first_load_has_nothing_else_and_nothing_damaged() -> None:
+def test_a_bulk_load_page_holds_only_intact_first_versions() -> None:
     at = 1 << 60
     rows = [vertex("Ada", at), vertex("Bob", at)]
     assert decode_firsts(encode_page(Segment())[1], at) == FirstVersionBatch([], [], [])
@@ -131,18 +131,18 @@ def test_a_page_of_a_first_load_has_nothing_else_and_nothing_damaged() -> None:
                 decode_firsts(zstd.compress(damaged), at)
 
 
-def test_a_row_comes_back_from_its_record() -> None:
+def test_a_row_is_rebuilt_from_its_record() -> None:
     for row in (ADA, KNOWS):
         assert row_of(id_of(row.entity), row.written, record_of(row, content_of(row).kind)) == row
 
 
-def test_changes_carry_a_sum_forward() -> None:
+def test_changes_update_the_checksum_incrementally() -> None:
     assert added(sum_of(PAGE.rows[:3]), sum_of(PAGE.rows[3:])) == sum_of(
         [Row(ADA.entity, PAGE.rows[3].version, 4, 1)]
     )
 
 
-def test_no_flipped_bit_and_no_cut_goes_unnoticed() -> None:
+def test_every_bit_flip_and_truncation_is_detected() -> None:
     name, packed = encode_page(PAGE)
     unpacked = zstd.decompress(packed)
     for at in range(len(unpacked)):
@@ -156,12 +156,12 @@ def test_no_flipped_bit_and_no_cut_goes_unnoticed() -> None:
             assert decode_page(flipped, name) == PAGE
 
 
-def test_a_bomb_is_not_unpacked() -> None:
+def test_a_decompression_bomb_is_refused() -> None:
     with pytest.raises(BackupDamaged, match="more than 16777216 bytes"):
         decode_page(zstd.compress(bytes(17 << 20)))
 
 
-def test_no_room_is_made_for_lists_in_lists_that_only_say_they_are_long() -> None:
+def test_declared_lengths_of_nested_lists_cause_no_allocation() -> None:
     """Some hundred bytes of a page; making room for all took gigabytes, and seconds."""
     root = b"\x9a\x00\x0f\x00\x00" * 900 + bytes(1_000_000)
     with pytest.raises(BackupDamaged, match="nesting depth"):
@@ -201,7 +201,7 @@ def test_a_block_that_the_database_would_not_write_is_refused(block: bytes) -> N
         content_of(created(block, 1))
 
 
-def test_a_draft_is_full_long_before_a_page_is_too_large() -> None:
+def test_a_segment_builder_fills_well_below_the_page_size_limit() -> None:
     draft, large = SegmentBuilder(), vertex("a" * (1 << 20), 1)
     while not draft.is_full:
         draft.add(large)
@@ -223,7 +223,7 @@ def test_an_entity_beyond_the_limits_of_writes_is_refused(block: bytes, told: st
         bounded_content_of(created(block, 1), LimitConfig())
 
 
-def test_an_entity_at_the_limits_is_not() -> None:
+def test_an_entity_at_the_write_limits_is_accepted() -> None:
     labels = [f"{n:0256}" for n in range(100)]
     row = created(first_node_block(labels, {"many": [0] * 10_000}, bytes(16)), 1)
     assert bounded_content_of(row, LimitConfig()) == content_of(row)

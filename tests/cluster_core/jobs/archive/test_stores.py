@@ -107,7 +107,7 @@ def test_only_the_settings_of_the_store_in_use_are_checked():
     assert "AZURE_STORAGE_ACCOUNT_KEY" in malformed_setting("AZURE_", environment)
 
 
-async def test_a_panic_that_no_check_foresaw_is_a_failure_of_the_target(endpoint, monkeypatch):
+async def test_an_unexpected_panic_is_reported_as_a_target_failure(endpoint, monkeypatch):
     monkeypatch.setattr(stores, "malformed_setting", lambda *_: None)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "id\n")
     with pytest.raises(TargetFailed, match=r"panicked; check the AWS_\* variables"):

@@ -34,14 +34,14 @@ async def test_links_are_checked(changes: list[Row], told: str) -> None:
         await verify(repository, Chain((full, await shelve(repository, 10, 20, changes)), 20))
 
 
-async def test_a_page_that_no_manifest_names_is_missed() -> None:
+async def test_a_page_missing_from_the_manifest_fails_the_checksum() -> None:
     repository = BackupRepository(MemoryTarget())
     full = await shelve(repository, None, 10, [ADA, BOB])
     with pytest.raises(BackupDamaged, match="do not match its checksum"):
         await verify(repository, Chain((replace(full, pages=full.pages[1:]),), 10))
 
 
-async def test_no_read_is_left_under_way_when_a_page_is_damaged() -> None:
+async def test_no_read_is_left_in_flight_when_a_page_is_damaged() -> None:
     """With a real target, ``kotoba verify`` then ended by SIGABRT instead of with 1."""
     answered: list[str] = []
 

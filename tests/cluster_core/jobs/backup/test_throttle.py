@@ -11,7 +11,7 @@ from cluster_core.jobs.backup.throttle import Throttle
 
 @pytest.mark.parametrize("share", [0.05, 0.2, 1.0])
 @pytest.mark.parametrize("turn_s", [0.0001, 0.002, 0.01])
-async def test_all_together_have_the_share(
+async def test_concurrent_workers_share_one_time_budget(
     monkeypatch: pytest.MonkeyPatch, share: float, turn_s: float
 ) -> None:
     now, sleep = [0.0], asyncio.sleep

@@ -37,7 +37,7 @@ def carried(declared: list[IndexDefinition], built: list[IndexDefinition]) -> di
     return {one.id: one.state for one in found}
 
 
-def test_members_and_tables_are_those_of_the_founding_and_all_else_goes_along() -> None:
+def test_members_and_tables_are_reset_and_other_catalog_state_is_kept() -> None:
     other = keys.state(META_GROUP, b"api-keys")
     before = [
         (other, b"as they are"),
@@ -58,22 +58,22 @@ def test_an_index_is_checked_again() -> None:
     assert carried([index(1, READY)], [index(1, READY), index(1, BUILDING)]) == {1: BUILDING}
 
 
-def test_an_index_that_only_partitions_know_was_declared() -> None:
+def test_an_index_known_only_to_partitions_counts_as_declared() -> None:
     assert carried([], [index(3, READY)]) == {3: BUILDING}
 
 
-def test_an_index_that_anybody_saw_dropped_goes() -> None:
+def test_an_index_that_any_survivor_saw_dropped_is_removed() -> None:
     assert carried([index(1, READY)], [index(1, READY), index(1, GONE)]) == {1: DROPPING}
     assert carried([index(1, DROPPING)], [index(1, READY)]) == {1: DROPPING}
     assert carried([], [index(1, GONE)]) == {}
 
 
-def test_of_two_on_the_same_property_the_later_stays() -> None:
+def test_the_later_of_two_indexes_on_one_property_is_kept() -> None:
     found = carried([index(1, READY)], [index(1, READY), index(2, BUILDING), index(3, READY, "x")])
     assert found == {1: DROPPING, 2: BUILDING, 3: BUILDING}
 
 
-def test_no_index_gets_an_id_that_a_partition_remembers() -> None:
+def test_no_index_reuses_an_id_known_to_a_partition() -> None:
     after = dict(carried_over([], NEW, [index(7, GONE)]))
     assert after[keys.state(META_GROUP, LAST_INDEX_STATE)] == (7).to_bytes(4, "big")
 

@@ -28,7 +28,7 @@ async def planned(*stores: Store, now: int = 100) -> RecoveryPlan:
     return plan(await inspected(*stores, now=now))
 
 
-async def test_what_is_left_goes_on_above_all_that_was() -> None:
+async def test_a_plan_keeps_surviving_replicas_and_reports_the_loss_per_partition() -> None:
     one, *_ = await found("node1", "node2", "node3")
     one.write(1, 4, at=50)
     made = await planned(one)
@@ -48,13 +48,13 @@ async def test_what_is_left_goes_on_above_all_that_was() -> None:
     assert made.initial_cluster.lost == ((0, 100),)
 
 
-async def test_each_plan_makes_another_cluster() -> None:
+async def test_each_plan_creates_a_new_cluster_identity() -> None:
     one, *_ = await found("node1", "node2", "node3")
     ids = {(await planned(one, now=now)).initial_cluster.cluster_id for now in (100, 101)}
     assert len(ids) == 2
 
 
-async def test_no_time_comes_again_and_a_clock_that_is_ahead_is_not_followed() -> None:
+async def test_the_clock_ceiling_covers_all_writes_and_ignores_a_fast_clock() -> None:
     one, two, *_ = await found("node1", "node2", "node3", "node4", "node5")
     ahead, right = await inspected(one, now=9_000) + await inspected(two, now=100)
     assert plan([ahead, right]).ceiling == 100
@@ -62,7 +62,7 @@ async def test_no_time_comes_again_and_a_clock_that_is_ahead_is_not_followed() -
     assert (await planned(one)).ceiling == 5_000
 
 
-async def test_members_are_where_they_were_last() -> None:
+async def test_members_keep_their_last_known_addresses() -> None:
     (remains,) = await inspected((await found("node1", "node2", "node3"))[0])
     moved = msgspec.structs.replace(remains.known, places={"node1": Endpoints(7, "a:2", "b:2")})
     made = plan([msgspec.structs.replace(remains, known=moved)])
@@ -71,7 +71,7 @@ async def test_members_are_where_they_were_last() -> None:
     assert made.known.places == moved.places
 
 
-async def test_nothing_is_lost_where_a_majority_is_left() -> None:
+async def test_nothing_is_lost_where_a_majority_survives() -> None:
     *most, _ = await found("node1", "node2", "node3")
     for store in most:
         for group in (1, 2, 3):
@@ -80,7 +80,7 @@ async def test_nothing_is_lost_where_a_majority_is_left() -> None:
         await planned(*most)
 
 
-async def test_several_share_what_all_of_them_have_and_what_nobody_has() -> None:
+async def test_fully_shared_and_fully_lost_partitions_are_spread_over_survivors() -> None:
     one, two, *_ = await found("node1", "node2", "node3", "node4", "node5")
     made = await planned(one, two)
     assert [fate.node for fate in made.partitions] == ["node1", "node2", "node1"]
@@ -94,7 +94,7 @@ async def test_the_meta_group_has_an_odd_number_of_voters() -> None:
         assert len(made.known.members.members) == count
 
 
-async def test_a_witness_that_is_alone_votes() -> None:
+async def test_a_lone_witness_becomes_a_voter() -> None:
     stores = await found("node1", "node2", "node3", witness="node3")
     stores[2].write(1, 1)
     (member,) = (await planned(stores[2])).initial_cluster.members
@@ -129,7 +129,7 @@ async def test_a_removed_server_is_refused() -> None:
         plan([msgspec.structs.replace(remains, known=known)])
 
 
-async def test_files_say_all_of_it() -> None:
+async def test_inspections_and_plans_round_trip_through_json() -> None:
     one, *_ = await found("node1", "node2", "node3")
     one.write(1, 1)
     (remains,) = await inspected(one)

@@ -28,7 +28,7 @@ async def carry_out(store: Store, recovery_plan: RecoveryPlan) -> bool:
         engine.close()
 
 
-async def test_a_node_goes_on_alone_and_takes_writes() -> None:
+async def test_a_lone_survivor_recovers_and_accepts_writes() -> None:
     one, *_ = await found("node1", "node2", "node3")
     one.write(1, 1)
     recovery_plan = await planned(one)
@@ -64,13 +64,13 @@ async def test_a_client_that_has_seen_lost_history_must_start_again() -> None:
     await node.stop()
 
 
-async def test_once_is_enough() -> None:
+async def test_applying_a_plan_is_idempotent() -> None:
     one, *_ = await found("node1", "node2", "node3")
     recovery_plan = await planned(one)
     assert [await carry_out(one, recovery_plan) for _ in range(3)] == [True, False, False]
 
 
-async def test_a_plan_is_for_the_stores_that_it_was_made_of_as_they_were() -> None:
+async def test_a_plan_applies_only_to_the_unchanged_stores_it_was_made_for() -> None:
     one, two, _ = await found("node1", "node2", "node3")
     recovery_plan = await planned(one)
     newer = msgspec.structs.replace(recovery_plan, format=99)
@@ -87,7 +87,7 @@ async def test_a_plan_is_for_the_stores_that_it_was_made_of_as_they_were() -> No
     assert await carry_out(one, await planned(one))
 
 
-async def test_a_plan_that_was_changed_on_its_way_changes_nothing() -> None:
+async def test_a_modified_plan_changes_nothing() -> None:
     one, *_ = await found("node1", "node2", "node3")
     recovery_plan = await planned(one)
     written = msgspec.json.encode(recovery_plan)
@@ -98,7 +98,7 @@ async def test_a_plan_that_was_changed_on_its_way_changes_nothing() -> None:
     assert await carry_out(one, msgspec.json.decode(written, type=RecoveryPlan))
 
 
-async def test_a_node_without_a_cluster_has_nothing_to_recover() -> None:
+async def test_a_server_without_a_cluster_has_nothing_to_recover() -> None:
     store = Store("node1")
     await store.identify()
     with pytest.raises(InvalidRequest, match="never belonged to a cluster"):

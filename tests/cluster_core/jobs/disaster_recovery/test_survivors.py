@@ -37,20 +37,20 @@ def group(**replicas: ReplicaInspection) -> SurvivingGroup:
     )
 
 
-def test_the_one_goes_on_that_would_win_a_vote() -> None:
+def test_the_replica_with_the_most_up_to_date_log_is_chosen() -> None:
     assert group(a=replica(1, "111"), b=replica(2, "1111")).heirs() == ["b"]
     assert group(a=replica(1, "1111"), b=replica(2, "12")).heirs() == ["b"]
     assert group(a=replica(1, "12"), b=replica(2, "12")).heirs() == ["a", "b"]
 
 
-def test_but_not_without_what_another_one_has_applied() -> None:
+def test_a_replica_lacking_entries_that_another_applied_is_not_chosen() -> None:
     """The leader of term 4 has committed the second entry by one of its own, which went to the
     lost; ``a`` has an entry of term 3 that nobody else ever had (Raft, figure 8)."""
     older, newer = replica(1, "13"), replica(2, "12", applied=2)
     assert group(a=older, b=newer).heirs() == ["b"]
 
 
-def test_what_was_truncated_is_not_missing() -> None:
+def test_truncated_entries_do_not_count_as_missing() -> None:
     short = replica(1, "11111")
     begun = ReplicaInspection(
         id=2,
@@ -68,13 +68,13 @@ def test_what_was_truncated_is_not_missing() -> None:
     assert group(b=begun, c=behind).heirs() == ["b"]
 
 
-def test_one_that_differs_goes_on_only_where_no_other_can() -> None:
+def test_a_divergent_replica_is_the_last_resort() -> None:
     doubtful = replica(1, "111", applied=2, differs=True)
     assert group(a=doubtful, b=replica(2, "11")).heirs() == ["b"]
     assert group(a=doubtful, b=replica(2, "1")).heirs() == ["a"]
 
 
-def test_an_empty_replica_has_nothing_to_go_on_with() -> None:
+def test_an_empty_replica_is_not_a_candidate() -> None:
     empty = group(a=replica(1, ""))
     assert empty.heirs() == []
     assert empty.loss(None) == "everything"
@@ -92,7 +92,7 @@ def test_a_majority_of_the_replicas_has_all_that_was_acknowledged(
     assert found.loss("node1") == loss
 
 
-def test_ids_and_terms_go_on_above_all_that_was_seen() -> None:
+def test_ids_and_terms_continue_above_all_that_were_seen() -> None:
     found = SurvivingGroup(
         {
             "a": GroupInspection(highest=7, replica=replica(2, "13"), indexes=()),

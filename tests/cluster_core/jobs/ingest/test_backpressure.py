@@ -23,7 +23,7 @@ async def test_only_a_request_of_late_known_size_may_exceed_the_bound() -> None:
     assert most == 12
 
 
-async def test_one_that_is_too_large_goes_alone() -> None:
+async def test_an_oversized_request_is_admitted_alone() -> None:
     allowance = ByteBudget(10)
     with allowance.taken(1):
         waiting = asyncio.ensure_future(allowance.room(99))

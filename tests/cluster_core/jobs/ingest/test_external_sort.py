@@ -46,7 +46,7 @@ PAIRS = st.builds(pair_of, st.sampled_from([b"E", b"I", b"N", b"O", b"V"]), st.i
 
 @pytest.mark.slow
 @given(st.lists(st.lists(PAIRS, max_size=40), max_size=6), st.none() | PAIRS)
-def test_a_merge_has_each_key_of_its_stretch_once(
+def test_a_merge_yields_each_key_of_its_range_once(
     all_: list[list[Pair]], behind: Pair | None
 ) -> None:
     last = behind[0] if behind else b""
@@ -57,7 +57,7 @@ def test_a_merge_has_each_key_of_its_stretch_once(
     assert found == sorted({pair for pairs in all_ for pair in pairs if pair[0] > last})
 
 
-def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
+def test_a_merge_holds_only_one_chunk_per_run() -> None:
     numbers = random.Random(0).sample(range(10**6), 40_000)
     with patch.object(external_sort, "CHUNK_BYTES_MAX", size := 8 << 10):
         engine = gathered([[pair_of(b"E", n) for n in numbers[run::4]] for run in range(4)])
@@ -72,7 +72,7 @@ def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
 
 
 @pytest.mark.slow
-def test_no_turn_of_a_merge_grows_with_the_number_of_runs() -> None:
+def test_the_cost_of_a_merge_step_does_not_grow_with_the_number_of_runs() -> None:
     numbers = random.Random(0).sample(range(10**6), 60_000)
     engine = gathered([[pair_of(b"I", n) for n in numbers[run::2_000]] for run in range(2_000)])
     with patch.object(external_sort, "LIST_PAIRS", 1_000):
@@ -81,7 +81,7 @@ def test_no_turn_of_a_merge_grows_with_the_number_of_runs() -> None:
     assert max(map(len, merged)) < 1_000
 
 
-def test_a_long_key_makes_few_others_as_wide_and_no_table_shorter() -> None:
+def test_a_long_key_widens_few_other_keys_and_shortens_no_table() -> None:
     numbers = random.Random(0).sample(range(10**6), 60_000)
     all_ = [[pair_of(b"P", n) for n in numbers[run::20]] for run in range(20)]
     all_[0][0] = (all_[0][0][0] + b"x" * 500, b"")
@@ -92,7 +92,7 @@ def test_a_long_key_makes_few_others_as_wide_and_no_table_shorter() -> None:
     assert merge.taken_bytes == sum(len(key + value) for pairs in all_ for key, value in pairs)
 
 
-def test_what_format_5_has_gathered_is_refused_with_what_to_do() -> None:
+def test_runs_staged_by_format_5_are_refused_with_a_remedy() -> None:
     engine, (key, _) = MemoryEngine(), pair_of(b"E", 1)
     batch = engine.batch()
     chunk = zstd.compress(msgspec.msgpack.encode([key + len(key).to_bytes(2)]))

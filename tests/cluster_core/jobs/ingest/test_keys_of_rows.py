@@ -89,7 +89,7 @@ def packed(rows: list[Row]) -> tuple[list[Pair], list[Row]]:
 
 
 @pytest.mark.slow
-def test_what_goes_the_short_way_has_the_keys_that_the_long_one_gives_it() -> None:
+def test_the_fast_path_produces_the_same_keys_as_the_general_path() -> None:
     blocks = dict.fromkeys((*USUAL, *UNUSUAL, *chain(*(damaged(USUAL[n]) for n in (0, 1, -1)))))
     rows = [created(block, 255 + number) for number, block in enumerate(blocks)]
     pairs, others = packed(rows)
@@ -124,7 +124,7 @@ def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
 
 @pytest.mark.parametrize("indexes", [{}, {"A": (("a", 1),)}])
 @pytest.mark.parametrize("checksum", ChecksumKind)
-def test_records_count_the_same_either_way(indexes: Any, checksum: ChecksumKind) -> None:
+def test_record_checksums_match_on_both_paths(indexes: Any, checksum: ChecksumKind) -> None:
     versions, living = stored(keys.ENTITY)
     quickly, slowly = (
         RecordCounter(CountContext(1, 1, indexes, {}, 9, checksum)) for _ in range(2)
@@ -155,7 +155,7 @@ def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
         )
 
 
-def test_entries_count_while_they_live() -> None:
+def test_only_live_entries_are_counted() -> None:
     versions, living = stored(keys.OUT)
     tally, vertices = count_entries(*columns(versions))
     assert Tally() + tally == sum(
@@ -164,7 +164,7 @@ def test_entries_count_while_they_live() -> None:
     assert sorted(vertices.tolist()) == [int.from_bytes(key[3:11]) for key, _ in living]
 
 
-def test_the_checksum_of_entries_tells_of_any_bit_and_of_fields_that_changed_places() -> None:
+def test_the_entry_checksum_detects_bit_flips_and_swapped_fields() -> None:
     def checksum(*entries: bytes) -> Tally:
         timed = [keys.versioned(entry, 5) for entry in entries]
         return Tally() + count_entries(timed, [b"1"] * len(timed)).tally
@@ -178,7 +178,7 @@ def test_the_checksum_of_entries_tells_of_any_bit_and_of_fields_that_changed_pla
     assert checksum(entry, other) != checksum(*crossed)
 
 
-def test_a_vertex_counts_as_there_only_if_it_was_passed() -> None:
+def test_a_vertex_counts_as_present_only_once_it_was_scanned() -> None:
     ids = np.array([0, 5, 7, 1 << 63, (1 << 63) + 1, (1 << 64) - 1], np.uint64)
     passed = verifier._Vertices(SimpleNamespace(), 1)  # type: ignore[arg-type]
     assert passed.lacks(ids).tolist() == ids.tolist()
@@ -187,7 +187,7 @@ def test_a_vertex_counts_as_there_only_if_it_was_passed() -> None:
     assert passed.lacks(ids).tolist() == ids[[2, 4, 5]].tolist()
 
 
-def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
+def test_bulk_load_blocks_equal_those_of_regular_operations() -> None:
     nonce = b"%b" * 8
     plain: list[dict[str, Any]] = [{}, {"b": "%", "aa": -1, "c": True}]
     many = {"é" * number: 1e300 for number in range(1, 30)}
@@ -203,11 +203,11 @@ def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
 @pytest.mark.parametrize(
     "value", ["x", "José", "\ud800", 1 << 63, 0.5, float("nan"), None, [1], b""]
 )
-def test_properties_are_simple_together_if_each_is(value: Any) -> None:
+def test_a_property_batch_is_simple_if_each_member_is(value: Any) -> None:
     assert are_all_scalar([*SIMPLE.values(), value]) == are_simple({"v": value})
 
 
-def test_pieces_are_small_and_have_all_pairs() -> None:
+def test_chunks_are_small_and_cover_all_pairs() -> None:
     sizes = [10, 1 << 20, *[1_000] * 500]
     pairs = [(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(s)) for n, s in enumerate(sizes)]
     pairs.append((keys.unique(1, b"key"), ADA))
@@ -221,7 +221,7 @@ def test_pieces_are_small_and_have_all_pairs() -> None:
     assert sorted(found) == sorted(pairs)
 
 
-async def test_what_waits_is_gathered_by_turn_and_shares_its_fate() -> None:
+async def test_waiting_runs_are_batched_by_turn_and_fail_together() -> None:
     loaded: list[tuple[int, list[bytes]]] = []
     large = bytes(key_buffer.ENTRY_BYTES)
 
@@ -238,7 +238,7 @@ async def test_what_waits_is_gathered_by_turn_and_shares_its_fate() -> None:
     assert loaded == [(1, [b"x", b"y"]), (2, [b"b", large]), (2, [b"c"])]
 
 
-def test_pages_wait_for_each_other_as_long_as_they_keep_coming() -> None:
+def test_pages_are_batched_as_long_as_more_keep_arriving() -> None:
     loaded: list[int] = []
 
     async def load(group: GroupId, turn: int, runs: list[bytes]) -> None:

@@ -27,7 +27,7 @@ def pairs(draw: st.DrawFn) -> Pair:
 
 @pytest.mark.slow
 @given(st.lists(st.lists(pairs(), max_size=12), min_size=1, max_size=4), pairs(), st.integers(0, 7))
-def test_they_are_sorted_and_searched_by_their_keys(
+def test_pairs_are_sorted_and_searched_by_key(
     lists: list[list[Pair]], other: Pair, size: int
 ) -> None:
     merged = PairBatch.merged(list(map(PairBatch.of, lists)))
@@ -48,13 +48,13 @@ def test_they_are_sorted_and_searched_by_their_keys(
 
 @pytest.mark.slow
 @given(st.lists(pairs(), min_size=1))
-def test_they_travel(some: list[Pair]) -> None:
+def test_pairs_round_trip_over_the_wire(some: list[Pair]) -> None:
     assert list(PairBatch.decode(PairBatch.of(some).encode())) == some
 
 
 @pytest.mark.parametrize(
     "sent", [(5, b"", []), (5, b"abcd\1", [b"", b""]), (0, b"", [b""]), (5, b"abcd\1", [1]), 7]
 )
-def test_what_is_no_pairs_is_refused(sent: object) -> None:
+def test_malformed_pairs_are_refused(sent: object) -> None:
     with pytest.raises((ValueError, msgspec.MsgspecError)):
         PairBatch.decode(msgspec.msgpack.encode(sent))

@@ -20,7 +20,7 @@ CONFIG = ClusterConfig(partition_count=2)
 
 
 @pytest.mark.parametrize("founder", [True, False])
-async def test_only_a_founder_begins_with_replicas(founder: bool) -> None:
+async def test_only_a_founding_member_starts_with_replicas(founder: bool) -> None:
     """Another store may get the name of one, and would vote again without remembering."""
     disk = MemoryDisk()
     engine = MemoryEngine(disk)

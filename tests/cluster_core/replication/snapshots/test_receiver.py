@@ -119,7 +119,7 @@ def run(scenario: Coroutine[Any, Any, None]) -> None:
         runner.run(scenario)
 
 
-def test_chunks_are_taken_in_order_and_each_may_come_twice() -> None:
+def test_chunks_are_accepted_in_order_and_duplicates_are_tolerated() -> None:
     async def scenario() -> None:
         here = Here()
         assert await here.ask(begin()) == Position(0)
@@ -169,7 +169,7 @@ def test_a_sender_must_match_its_certificate() -> None:
     run(scenario())
 
 
-def test_a_sender_that_came_back_with_another_disk_has_the_certificate_of_its_name() -> None:
+def test_a_sender_with_a_replaced_disk_is_authenticated_by_its_name() -> None:
     async def scenario() -> None:
         here = Here()
         here.host.replicas[1].members[1] = "node1#7"
@@ -181,7 +181,7 @@ def test_a_sender_that_came_back_with_another_disk_has_the_certificate_of_its_na
     run(scenario())
 
 
-def test_what_is_no_request_is_refused() -> None:
+def test_a_malformed_request_is_refused() -> None:
     async def scenario() -> None:
         with pytest.raises(InvalidRequest):
             await Here().receiver.serve(b"\xc1")
@@ -189,7 +189,7 @@ def test_what_is_no_request_is_refused() -> None:
     run(scenario())
 
 
-def test_a_damaged_chunk_is_refused_and_comes_again() -> None:
+def test_a_damaged_chunk_is_refused_and_resent() -> None:
     async def scenario() -> None:
         here = Here()
         await here.ask(begin())
@@ -219,7 +219,7 @@ def test_the_offer_is_stepped_and_the_senders_clock_is_merged() -> None:
     run(scenario())
 
 
-def test_a_few_at_a_time_the_others_come_again() -> None:
+def test_concurrent_transfers_are_limited_and_the_rest_retry() -> None:
     async def scenario() -> None:
         here = Here()
         await here.ask(begin(1))
@@ -233,7 +233,7 @@ def test_a_few_at_a_time_the_others_come_again() -> None:
     run(scenario())
 
 
-def test_chunks_are_answered_no_faster_than_the_rate() -> None:
+def test_chunk_acknowledgements_are_rate_limited() -> None:
     async def scenario() -> None:
         here, loop = Here(), asyncio.get_running_loop()
         await here.ask(begin())
@@ -245,7 +245,7 @@ def test_chunks_are_answered_no_faster_than_the_rate() -> None:
     run(scenario())
 
 
-def test_without_room_nothing_is_taken_in() -> None:
+def test_nothing_is_accepted_without_disk_space() -> None:
     async def scenario() -> None:
         here = Here()
         here.engine.disk.capacity_bytes = 100_000
@@ -255,7 +255,7 @@ def test_without_room_nothing_is_taken_in() -> None:
     run(scenario())
 
 
-def test_it_goes_on_in_another_process() -> None:
+def test_a_transfer_resumes_after_a_restart() -> None:
     async def scenario() -> None:
         here = Here()
         await here.ask(begin())
@@ -268,7 +268,7 @@ def test_it_goes_on_in_another_process() -> None:
     run(scenario())
 
 
-def test_what_nobody_continues_is_removed() -> None:
+def test_an_abandoned_transfer_is_removed() -> None:
     async def scenario() -> None:
         here = Here()
         await here.ask(begin())

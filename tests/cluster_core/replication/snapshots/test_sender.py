@@ -24,7 +24,7 @@ def pairs_of(encoded: bytes) -> list[tuple[bytes, bytes]]:
     return list(zip(parts, parts, strict=True))
 
 
-def test_chunks_hold_everything_in_order_and_little_more_than_they_may() -> None:
+def test_chunks_hold_all_pairs_in_order_and_stay_near_the_size_limit() -> None:
     engine = engine_with([100] * 500)
     chunks = [pairs_of(one) for one in _chunks([engine.scan(DATA, b"", b"\xff")], CHUNK_BYTES)]
     assert [pair for chunk in chunks for pair in chunk] == list(engine.scan(DATA, b"", b"\xff"))
@@ -33,7 +33,7 @@ def test_chunks_hold_everything_in_order_and_little_more_than_they_may() -> None
     assert len(chunks) == 50
 
 
-def test_a_pair_that_is_larger_than_a_chunk_is_one() -> None:
+def test_an_oversized_pair_gets_its_own_chunk() -> None:
     engine = engine_with([5_000, 10, 10])
     chunks = [pairs_of(one) for one in _chunks([engine.scan(DATA, b"", b"\xff")], CHUNK_BYTES)]
     assert [len(chunk) for chunk in chunks] == [1, 2]
@@ -43,7 +43,7 @@ def test_a_partition_without_data_has_no_chunk() -> None:
     assert list(_chunks([MemoryEngine().scan(DATA, b"", b"\xff")], CHUNK_BYTES)) == []
 
 
-def test_what_is_written_meanwhile_is_in_none() -> None:
+def test_concurrent_writes_are_not_in_the_snapshot() -> None:
     engine = engine_with([600] * 4)
     chunks = _chunks([engine.scan(DATA, b"", b"\xff")], CHUNK_BYTES)
     seen = pairs_of(next(chunks))

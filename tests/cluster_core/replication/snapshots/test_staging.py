@@ -108,7 +108,7 @@ def test_nothing_of_the_replica_changes_while_chunks_arrive() -> None:
     assert is_old(node)
 
 
-def test_it_becomes_the_replica_and_leaves_nothing_behind() -> None:
+def test_the_staged_snapshot_replaces_the_replica_without_leftovers() -> None:
     node = Node()
     staging = node.staging()
     stage(staging)
@@ -116,7 +116,7 @@ def test_it_becomes_the_replica_and_leaves_nothing_behind() -> None:
     assert is_new(node)
 
 
-def test_another_process_knows_how_far_it_was() -> None:
+def test_staging_progress_survives_a_restart() -> None:
     node = Node()
     assert node.load() is None
     staging = node.staging()
@@ -128,7 +128,7 @@ def test_another_process_knows_how_far_it_was() -> None:
     assert not found.manifest.replacing
 
 
-def test_another_transfer_begins_with_nothing() -> None:
+def test_a_different_transfer_starts_from_scratch() -> None:
     node = Node()
     stage(node.staging())
     node.staging(b"two").begin()
@@ -137,7 +137,7 @@ def test_another_transfer_begins_with_nothing() -> None:
     assert (found.next, found.manifest.transfer) == (0, b"two")
 
 
-def test_one_that_is_dropped_leaves_the_replica_alone() -> None:
+def test_a_dropped_transfer_leaves_the_replica_unchanged() -> None:
     node = Node()
     staging = node.staging()
     stage(staging)
@@ -159,7 +159,7 @@ def test_what_was_sent_is_verified_chunk_by_chunk_and_as_a_whole() -> None:
 
 
 @pytest.mark.parametrize("number", [0, 2])
-def test_what_the_disk_has_changed_is_noticed(number: int) -> None:
+def test_disk_corruption_of_staged_data_is_detected(number: int) -> None:
     node = Node()
     staging = node.staging()
     stage(staging)
@@ -172,7 +172,7 @@ def test_what_the_disk_has_changed_is_noticed(number: int) -> None:
     assert not verify(staging, 3, digest())
 
 
-def test_a_log_that_goes_on_from_the_snapshot_may_stay() -> None:
+def test_a_log_that_continues_the_snapshot_may_be_kept() -> None:
     node = Node()
     batch = node.engine.batch()
     batch.put(RAFT, keys.distrusted(GROUP), b"mark")
@@ -187,7 +187,7 @@ def test_a_log_that_goes_on_from_the_snapshot_may_stay() -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.parametrize("writes", range(6))
-def test_a_crash_at_any_write_leaves_the_old_one_or_the_new_one(writes: int, seed: int) -> None:
+def test_a_crash_at_any_write_leaves_the_old_or_the_new_replica(writes: int, seed: int) -> None:
     """Or the mark: then it is made the new one, also if that is interrupted again."""
     node = Node()
     staging = node.staging()

@@ -96,7 +96,7 @@ class Nodes:
         return found
 
 
-def test_three_nodes_propose_when_all_have_seen_the_same_and_found_when_all_have_proposed() -> None:
+def test_three_servers_propose_on_equal_views_and_form_once_all_have_proposed() -> None:
     nodes = Nodes({"a": "bc", "b": "ac", "c": "ab"})
     assert nodes.turn("a") == Wait(None, ())  # The others have seen nobody yet.
     assert nodes.turn("b") == Wait(None, ())  # c has not seen anybody yet.
@@ -110,7 +110,7 @@ def test_three_nodes_propose_when_all_have_seen_the_same_and_found_when_all_have
     assert len(initial_cluster.cluster_id) == 32
 
 
-def test_nobody_founds_while_one_has_not_proposed() -> None:
+def test_no_cluster_forms_until_every_server_has_proposed() -> None:
     nodes = Nodes({"a": "bc", "b": "ac", "c": "ab"})
     for _ in range(3):
         nodes.turn("a")
@@ -121,20 +121,20 @@ def test_nobody_founds_while_one_has_not_proposed() -> None:
     assert isinstance(nodes.turn("a"), Found)
 
 
-def test_a_witness_alone_founds_nothing() -> None:
+def test_a_lone_witness_forms_no_cluster() -> None:
     witness = Profile("a", "store of a", "a:1", role="witness")
     machine = Bootstrap(witness, [], CONFIG, None)
     assert problem_of(machine) == "all servers are witnesses; at least one has to be a voter"
 
 
-def test_one_node_founds_alone_when_nobody_has_looked_for_it() -> None:
+def test_a_server_bootstraps_alone_when_no_peer_has_contacted_it() -> None:
     nodes = Nodes({"a": ""})
     assert nodes.turn("a") == Wait(None, ())
     nodes.machines["a"].on_silence()
     assert nodes.turn("a") == Found(InitialCluster.of([member("a")], CONFIG))
 
 
-def test_the_first_node_of_a_cluster_that_has_grown_founds_none_beside_it_with_a_new_disk() -> None:
+def test_a_wiped_first_server_joins_instead_of_forming_a_second_cluster() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "ababab":
         nodes.turn(name)
@@ -144,7 +144,7 @@ def test_the_first_node_of_a_cluster_that_has_grown_founds_none_beside_it_with_a
     assert nodes.turn("a") == Join(("b:1",))
 
 
-def test_the_nodes_of_one_machine_wait_as_well_whether_somebody_looks_for_them() -> None:
+def test_processes_of_one_machine_also_wait_for_contact_from_a_cluster() -> None:
     nodes = Nodes({})
     for name in "ab":
         own = structs.replace(member(name), zone="machine")
@@ -175,7 +175,7 @@ def test_a_peer_may_be_known_under_several_addresses() -> None:
     assert decision == b.next()
 
 
-def test_a_late_node_adopts_the_cluster_that_names_it() -> None:
+def test_a_late_server_adopts_the_cluster_that_lists_it() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "abab":
         nodes.turn(name)
@@ -207,13 +207,13 @@ def replace_address(one: Profile, address: str) -> Profile:
     return Profile(one.node_id, one.store_id, address, one.zone, one.role)
 
 
-def test_a_shorter_list_of_peers_cannot_bind_itself_to_half_a_set() -> None:
+def test_a_shorter_peer_list_cannot_propose_a_subset() -> None:
     nodes = Nodes({"a": "bc", "b": "a"})  # c is not started yet.
     assert nodes.problems() == {"a": None, "b": None}
     assert nodes.machines["b"].report().proposed is None
 
 
-def test_unequal_lists_are_named() -> None:
+def test_mismatched_peer_lists_are_reported() -> None:
     nodes = Nodes({"a": "bc", "b": "a", "c": "ab"})
     problems = nodes.problems()
     assert problems["b"] == (
@@ -223,7 +223,7 @@ def test_unequal_lists_are_named() -> None:
     assert problems["a"].startswith("unequal lists of peers")
 
 
-def test_nodes_that_would_not_understand_each_other_found_nothing() -> None:
+def test_servers_with_incompatible_protocols_form_no_cluster() -> None:
     machine = Bootstrap(member("a"), ["b:1"], CONFIG, None)
     later = Bootstrap(member("b"), ["a:1"], CONFIG, None).report()
     later = structs.replace(later, protocols=Protocols(SPOKEN.newest + 1, 99))
@@ -233,7 +233,7 @@ def test_nodes_that_would_not_understand_each_other_found_nothing() -> None:
     assert problem.startswith("the program of a is too old for that of b")
 
 
-def test_two_nodes_of_one_name_are_named() -> None:
+def test_duplicate_server_names_are_reported() -> None:
     machine = Bootstrap(member("a"), ["x:1", "y:1"], CONFIG, None)
     other = Bootstrap(member("a", "another store"), [], CONFIG, None)
     machine.on_report("x:1", other.report())
@@ -253,14 +253,14 @@ def problem_of(machine: Bootstrap) -> str | None:
     ("name", "value"),
     [("partition_count", 8), ("replication_factor", 5)],
 )
-def test_unequal_settings_are_named(name: str, value: int) -> None:
+def test_mismatched_settings_are_reported(name: str, value: int) -> None:
     other = replace(CONFIG, **{name: value})  # type: ignore[arg-type]
     nodes = Nodes({"a": "b", "b": "a"}, {"b": other})
     ours = getattr(CONFIG, name)
     assert nodes.problems()["a"] == f"b has {name} {value}, a has {ours}"
 
 
-def test_founders_may_count_as_different_numbers_of_nodes() -> None:
+def test_founding_members_may_have_different_weights() -> None:
     nodes = Nodes({"a": "b", "b": "a"}, {"b": replace(CONFIG, virtual_nodes=200)})
     for name in "ababab":
         nodes.turn(name)
@@ -301,7 +301,7 @@ def test_a_server_that_has_proposed_a_cluster_joins_none() -> None:
     assert problem.startswith("a cluster was created without d, which had agreed to create another")
 
 
-def test_a_disk_that_was_wiped_after_its_proposal_stops_the_founding_and_is_named() -> None:
+def test_a_disk_wiped_after_its_proposal_blocks_bootstrap_and_is_reported() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "aba":
         nodes.turn(name)
@@ -314,13 +314,13 @@ def test_a_disk_that_was_wiped_after_its_proposal_stops_the_founding_and_is_name
     assert "a has agreed to a cluster without this disk of b" in problems["b"]
 
 
-def test_a_node_without_an_answer_is_waited_for() -> None:
+def test_an_unresponsive_server_is_waited_for() -> None:
     nodes = Nodes({"a": "bc", "b": "ac"})
     nodes.turn("b")
     assert nodes.turn("a") == Wait(None, ("c:1",))
 
 
-def test_a_report_travels_as_it_is() -> None:
+def test_a_report_round_trips_over_the_wire() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "abab":
         nodes.turn(name)
@@ -372,7 +372,7 @@ async def run(name: str, peers: str, wire: Wire, problems: list[str | None]) -> 
     return founded[0]
 
 
-async def test_the_driver_forms_a_cluster_of_nodes_that_start_one_after_the_other() -> None:
+async def test_the_driver_forms_a_cluster_of_servers_that_start_in_sequence() -> None:
     wire = Wire()
     runs = []
     for name, peers in (("a", "bc"), ("b", "ac"), ("c", "ab")):
@@ -419,7 +419,7 @@ async def reported(problems: list[str | None], count: int) -> None:
         (Unavailable("it is starting"), None),
     ],
 )
-async def test_the_driver_goes_on_after_a_refusal_and_says_why(
+async def test_the_driver_continues_after_a_refusal_and_reports_the_reason(
     error: KotobaError, said: str | None
 ) -> None:
     wire = Wire()
@@ -441,7 +441,7 @@ async def test_the_driver_goes_on_after_a_refusal_and_says_why(
         await bootstrap
 
 
-async def test_what_is_awaited_is_said_when_it_takes_long(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_slow_bootstrap_reports_what_it_waits_for(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster_core.topology.membership.bootstrap.PATIENCE_S", 0.01)
     wire = Wire()
     problems: list[str | None] = []
@@ -470,7 +470,7 @@ def nobody() -> bytes:
     raise Unreachable("no answer from b:1")
 
 
-async def test_the_driver_bears_an_answer_that_it_cannot_read() -> None:
+async def test_the_driver_tolerates_an_undecodable_response() -> None:
     wire = Wire()
     problems: list[str | None] = []
     wire.answers["b:1"] = lambda: b"\xc1"
@@ -489,7 +489,7 @@ async def test_the_driver_bears_an_answer_that_it_cannot_read() -> None:
         (b"", b"2" * 32, "b was given an admin key, and a none"),
     ],
 )
-def test_nodes_with_unequal_admin_keys_found_nothing(
+def test_servers_with_different_admin_keys_form_no_cluster(
     of_a: bytes, of_b: bytes, problem: str
 ) -> None:
     configs = {
@@ -502,7 +502,7 @@ def test_nodes_with_unequal_admin_keys_found_nothing(
         assert "same one" in said
 
 
-def test_the_admin_key_is_part_of_what_is_founded() -> None:
+def test_the_admin_key_is_part_of_the_initial_cluster() -> None:
     config = replace(CONFIG, keys=KeyConfig(admin=b"1" * 32))
     nodes = Nodes({"a": "b", "b": "a"}, {"a": config, "b": config})
     for name in "abab" * 2:
@@ -512,7 +512,7 @@ def test_the_admin_key_is_part_of_what_is_founded() -> None:
 
 
 @pytest.mark.parametrize("name", ["..", "a/b", ".hidden", "-x", "", "a\n", "a" * 65])
-def test_a_name_that_is_no_plain_one_is_refused_wherever_it_comes_from(name: str) -> None:
+def test_an_invalid_server_name_is_refused_from_any_source(name: str) -> None:
     with pytest.raises(InvalidRequest, match="not a valid server name"):
         KotobaCluster(name)
     report = Bootstrap(member(name), [], CONFIG, None).report()

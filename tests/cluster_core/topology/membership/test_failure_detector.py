@@ -20,7 +20,7 @@ def watch(*members: str) -> FailureDetector:
     return FailureDetector(CONFIG, members, now=100.0)
 
 
-def test_a_node_that_is_heard_stays_active() -> None:
+def test_a_responsive_server_stays_active() -> None:
     detector = watch("b")
     for step in range(100):
         detector.heard("b", 100.0 + step / 2)
@@ -28,7 +28,7 @@ def test_a_node_that_is_heard_stays_active() -> None:
     assert detector.state("b") == "active"
 
 
-def test_silence_makes_a_node_suspected_and_then_failed() -> None:
+def test_silence_makes_a_server_suspected_and_then_failed() -> None:
     detector = watch("b")
     assert detector.tick(101.0) == []
     assert detector.tick(101.1) == [Transition("b", "active", "suspected")]
@@ -37,7 +37,7 @@ def test_silence_makes_a_node_suspected_and_then_failed() -> None:
     assert detector.tick(200.0) == []
 
 
-def test_a_node_that_is_heard_again_has_recovered() -> None:
+def test_a_server_that_is_heard_again_has_recovered() -> None:
     detector = watch("b")
     detector.tick(110.0)
     assert detector.state("b") == "failed"
@@ -47,7 +47,7 @@ def test_a_node_that_is_heard_again_has_recovered() -> None:
     assert transition.event == "NodeRecovered"
 
 
-def test_a_broken_stream_is_suspicious_unless_it_stands_again_soon() -> None:
+def test_a_broken_stream_raises_suspicion_unless_it_reconnects_soon() -> None:
     detector = watch("b", "c")
     for node in ("b", "c"):
         detector.lost(node, 100.5)
@@ -57,7 +57,7 @@ def test_a_broken_stream_is_suspicious_unless_it_stands_again_soon() -> None:
     assert detector.states() == {"b": "suspected", "c": "active"}
 
 
-def test_a_stream_that_breaks_again_and_again_does_not_put_suspicion_off() -> None:
+def test_a_flapping_stream_does_not_delay_suspicion() -> None:
     detector = watch("b")
     for step in range(4):
         detector.lost("b", 100.0 + step / 10)
@@ -68,7 +68,7 @@ def test_a_long_silence_between_ticks_is_one_transition() -> None:
     assert watch("b").tick(1000.0) == [Transition("b", "active", "failed")]
 
 
-def test_members_come_and_go() -> None:
+def test_members_can_be_added_and_removed() -> None:
     detector = watch("b")
     detector.tick(110.0)
     detector.set_members(["c", "b"], 110.0)
@@ -84,11 +84,11 @@ def test_transitions_come_in_the_order_of_names() -> None:
     assert [t.node for t in watch("c", "a", "b").tick(200.0)] == ["a", "b", "c"]
 
 
-def test_a_node_that_is_not_watched_is_ourselves() -> None:
+def test_an_unmonitored_server_is_the_local_one() -> None:
     assert watch("b").state("a") == "active"
 
 
-def test_a_node_is_heard_while_its_stream_stands_and_brings_something() -> None:
+def test_a_server_is_heard_while_its_stream_is_up_and_carries_traffic() -> None:
     detector = watch("b")
     assert detector.hears("b", 101.0)
     assert not detector.hears("b", 101.1)
@@ -99,7 +99,7 @@ def test_a_node_is_heard_while_its_stream_stands_and_brings_something() -> None:
     assert not detector.hears("c", 100.0), "it is no member"
 
 
-def test_time_that_a_node_slept_does_not_count() -> None:
+def test_time_spent_suspended_does_not_count_as_silence() -> None:
     awake = AwakeTime(100.0, 0.5)
     assert awake.look(100.4) == 100.4
     assert awake.at(100.8) == 100.8

@@ -150,14 +150,14 @@ A, B, C, D, E = (f"n{number:03}" for number in range(5))
 # Who is gone.
 
 
-def test_where_all_are_heard_nothing_is_sent() -> None:
+def test_no_gossip_is_sent_while_all_servers_are_heard() -> None:
     network = Network(10)
     network.run(60)
     assert network.sent == 0
 
 
 @pytest.mark.parametrize("size", [2, 3, 5, 20])
-def test_a_node_that_dies_is_suspected_within_a_second_and_failed_after_five(size: int) -> None:
+def test_a_dead_server_is_suspected_within_a_second_and_failed_after_five(size: int) -> None:
     network = Network(size)
     network.run(2)
     network.crash(A)
@@ -187,7 +187,7 @@ def test_a_failure_is_known_to_all_in_log_n_rounds(size: int) -> None:
     assert network.opinions(A) == {"failed"}
 
 
-def test_the_more_accusers_confirm_a_suspicion_the_sooner_it_is_believed() -> None:
+def test_more_confirmations_shorten_the_suspicion_timeout() -> None:
     def patience(*confirming: str) -> float:
         """Of one of ten nodes, which hears all others and gets no answer."""
         network = Network(10)
@@ -214,7 +214,7 @@ def test_the_more_accusers_confirm_a_suspicion_the_sooner_it_is_believed() -> No
 
 
 @pytest.mark.slow
-def test_on_an_overbooked_machine_nobody_is_wrongly_accused() -> None:
+def test_an_overloaded_machine_causes_no_false_suspicion() -> None:
     """For ten minutes most processes stand still again and again, for up to four seconds, and a
     tenth of all that is sent is lost. Nobody is called failed; and those who are well are not even
     suspected by those who are not."""
@@ -231,7 +231,7 @@ def test_on_an_overbooked_machine_nobody_is_wrongly_accused() -> None:
     assert set(well).isdisjoint(network.taken_for("suspected"))
 
 
-def test_a_machine_that_was_suspended_with_all_its_nodes_goes_on_as_if_nothing_was() -> None:
+def test_a_suspended_machine_resumes_without_false_suspicion() -> None:
     network = Network(5)
     network.run(2)
     for node in network.nodes.values():
@@ -241,7 +241,7 @@ def test_a_machine_that_was_suspended_with_all_its_nodes_goes_on_as_if_nothing_w
     assert network.nodes[A].gossip.silent_s(B, sorted(network.nodes), network.now) < 1
 
 
-def test_a_broken_pair_of_nodes_is_no_dead_node() -> None:
+def test_a_broken_link_between_two_servers_fails_neither() -> None:
     network = Network(5)
     network.cut_both_ways([A], [B])
     network.run(600)
@@ -315,7 +315,7 @@ def test_a_newcomer_does_not_vouch_for_the_dead() -> None:
     assert network.opinions(A) == {"failed"}
 
 
-def test_an_accusation_counts_less_than_the_word_of_a_witness() -> None:
+def test_first_hand_contact_outweighs_an_accusation() -> None:
     node = Network(4).nodes[A]
     node.ears.lost(B, 0.0)
     node.gossip.step(C, Message(silent_ms={B: 0}), 0.1)
@@ -327,7 +327,7 @@ def test_an_accusation_counts_less_than_the_word_of_a_witness() -> None:
 # Refutation.
 
 
-def test_a_node_that_has_forgotten_its_incarnation_refutes_what_was_said_before() -> None:
+def test_a_server_that_lost_its_incarnation_refutes_earlier_claims() -> None:
     """D hears nothing of it, neither now nor then."""
     network = Network(4)
     for _ in range(3):
@@ -383,7 +383,7 @@ def test_a_joining_server_learns_which_members_are_gone() -> None:
     assert newcomer.gossip.state(A) == "failed"
 
 
-def test_opinions_go_with_their_members() -> None:
+def test_claims_are_dropped_with_their_members() -> None:
     network = Network(3)
     network.crash(A)
     network.run(7)
@@ -430,7 +430,7 @@ def test_silence_counts_when_a_majority_of_the_members_confirms_it() -> None:
     assert silent_s(B) == silent_s(E) == 0, "two of five have nothing to say"
 
 
-def test_a_testimony_is_of_one_silence() -> None:
+def test_a_silence_report_applies_to_one_outage_only() -> None:
     """What was said when it was away the last time says nothing of this one."""
     node = Network(3).nodes[A]
     node.gossip.step(C, Message(silent_ms={B: 100_000}), 0.0)

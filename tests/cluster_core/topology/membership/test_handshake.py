@@ -13,7 +13,7 @@ OURS = Hello(Protocols(3, 4), "cluster 7", "a", "store of a")
 THEIRS = Hello(Protocols(3, 4), "cluster 7", "b", "store of b")
 
 
-def test_a_peer_with_its_store_is_accepted() -> None:
+def test_a_peer_with_its_known_store_is_accepted() -> None:
     judge(THEIRS, OURS, "store of b")
     judge(THEIRS, OURS, "store of b", certified="b")
 
@@ -40,7 +40,7 @@ def test_anybody_else_is_refused_and_learns_nothing(
 @pytest.mark.parametrize(
     ("theirs", "agreed"), [((3, 4), 4), ((4, 9), 4), ((1, 3), 3), ((3, 3), 3), ((1, 9), 4)]
 )
-def test_two_nodes_speak_the_newest_protocol_that_both_know(
+def test_two_servers_negotiate_the_newest_common_protocol(
     theirs: tuple[int, int], agreed: int
 ) -> None:
     said = msgspec.structs.replace(THEIRS, protocols=Protocols(*theirs))
@@ -63,7 +63,7 @@ def test_two_nodes_speak_the_newest_protocol_that_both_know(
         ),
     ],
 )
-def test_both_say_which_of_two_is_too_old(theirs: tuple[int, int], sentence: str) -> None:
+def test_both_sides_report_which_one_is_too_old(theirs: tuple[int, int], sentence: str) -> None:
     said = msgspec.structs.replace(THEIRS, protocols=Protocols(*theirs))
     for one, other, store in ((said, OURS, "store of b"), (OURS, said, "store of a")):
         with pytest.raises(Refused) as refused:
@@ -78,7 +78,7 @@ def test_the_hello_of_a_later_version_can_be_read() -> None:
     assert judge(msgspec.msgpack.decode(later, type=Hello), OURS, "store of b") == 4
 
 
-def test_a_session_of_another_length_is_none() -> None:
+def test_a_session_id_of_the_wrong_length_is_refused() -> None:
     short = msgspec.msgpack.encode((THEIRS, bytes(SESSION_BYTES - 1)))
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(short, type=Welcome)

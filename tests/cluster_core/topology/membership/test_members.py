@@ -24,13 +24,13 @@ def states(of: MemberList) -> dict[str, State]:
     return {member.node_id: member.state for member in of.members}
 
 
-def test_founders_are_active_and_their_numbers_are_those_of_their_replicas() -> None:
+def test_founding_members_are_active_and_numbered_like_their_replicas() -> None:
     assert states(FOUNDED) == dict.fromkeys("abc", "active")
     assert FOUNDED.meta_table().members == {1: "a", 2: "b", 3: "c"}
     assert (FOUNDED.version, FOUNDED.next_number) == (0, 4)
 
 
-def test_a_store_that_asks_again_is_the_member_that_it_was() -> None:
+def test_a_repeated_join_returns_the_same_member() -> None:
     joined = FOUNDED.admit(profile("d"), heard=())
     assert states(joined)["d"] == "joining"
     assert joined.meta_table().learners == (4,)
@@ -47,7 +47,7 @@ def test_a_name_stays_taken_until_its_server_is_lost() -> None:
         again.keep("b")
 
 
-def test_a_disk_that_was_emptied_before_it_arrived_gives_its_name_back() -> None:
+def test_a_disk_wiped_before_joining_completes_releases_its_name() -> None:
     joined = FOUNDED.admit(profile("d"), heard=())
     again = joined.admit(profile("d", disk=2), heard=())
     assert states(again) == {**states(FOUNDED), "d": "removed", "d#5": "joining"}
@@ -66,7 +66,7 @@ def test_a_removed_server_cannot_return_with_the_same_disk() -> None:
     assert left.meta_table().wanted == (1, 2)
 
 
-def test_somebody_always_stays() -> None:
+def test_the_last_member_cannot_be_removed() -> None:
     with pytest.raises(InvalidRequest, match="`kotoba members keep NAME`"):
         FOUNDED.lose("a").lose("b").lose("c")
 
@@ -75,7 +75,7 @@ def test_a_server_that_never_arrived_does_not_serve_once_removed() -> None:
     assert states(FOUNDED.admit(profile("d"), heard=()).lose("d"))["d"] == "removed"
 
 
-def test_only_the_last_of_the_removed_are_remembered_and_no_id_is_given_twice(
+def test_only_recent_removals_are_kept_and_no_id_is_reused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(members, "REMOVED_MAX", 2)
@@ -88,13 +88,15 @@ def test_only_the_last_of_the_removed_are_remembered_and_no_id_is_given_twice(
 
 
 @pytest.mark.parametrize("leave", [MemberList.drain, MemberList.lose])
-def test_what_was_decided_can_be_taken_back(leave: Callable[[MemberList, str], MemberList]) -> None:
+def test_a_membership_decision_can_be_reverted(
+    leave: Callable[[MemberList, str], MemberList],
+) -> None:
     leaving = leave(FOUNDED, "a")
     assert leaving.version == 1
     assert states(leaving.keep("a")) == states(FOUNDED)
 
 
-def test_what_changes_nothing_is_no_new_version() -> None:
+def test_a_no_op_change_does_not_bump_the_version() -> None:
     assert FOUNDED.keep("a") is FOUNDED
     assert FOUNDED.activate("a") is FOUNDED
     assert FOUNDED.prefer(FOUNDED.voters) is FOUNDED
@@ -103,7 +105,7 @@ def test_what_changes_nothing_is_no_new_version() -> None:
     assert drained.drain("a") is drained
 
 
-def test_a_lone_voters_clock_is_the_clusters() -> None:
+def test_voters_that_are_not_lost_are_the_cluster_time_sources() -> None:
     alone = initial_members(InitialCluster.of([profile("a")], ClusterConfig()))
     two = alone.admit(profile("b"), heard=()).activate("b")
     assert two.timekeepers == ["a"]
@@ -111,7 +113,7 @@ def test_a_lone_voters_clock_is_the_clusters() -> None:
     assert FOUNDED.lose("a").timekeepers == ["b", "c"]
 
 
-def test_there_are_only_so_many(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_members_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(members, "MEMBERS_MAX", 3)
     with pytest.raises(InvalidRequest, match="at most 3 members"):
         FOUNDED.admit(profile("d"), heard=())

@@ -28,7 +28,7 @@ def require_even(counts: Mapping[NodeId, int], nodes: int, most: float = 1.1) ->
 
 
 @pytest.mark.parametrize("size", range(3, 13))
-def test_a_new_node_gets_its_share_and_hardly_more_is_moved(size: int) -> None:
+def test_a_new_server_gets_its_share_with_near_minimal_movement(size: int) -> None:
     cluster = PaperCluster(named(size), partitions=64)
     cluster.join(Holder(node="new"))
     copies = cluster.rest()
@@ -40,7 +40,7 @@ def test_a_new_node_gets_its_share_and_hardly_more_is_moved(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", range(4, 13))
-def test_a_node_that_leaves_takes_nothing_along_and_hardly_more_is_moved(size: int) -> None:
+def test_a_leaving_server_is_drained_with_near_minimal_movement(size: int) -> None:
     cluster = PaperCluster(named(size), partitions=64)
     had = cluster.replicas()["node2"]
     cluster.turn("draining", "node2")
@@ -50,7 +50,7 @@ def test_a_node_that_leaves_takes_nothing_along_and_hardly_more_is_moved(size: i
     require_even(cluster.leaders(), size - 1)
 
 
-def test_a_single_node_grows_to_many_and_everything_is_even_all_the_time() -> None:
+def test_placement_stays_balanced_while_one_server_grows_to_many() -> None:
     cluster = PaperCluster(named(1), partitions=64)
     for size in range(2, 10):
         cluster.join(Holder(node=f"node{size}"))
@@ -61,14 +61,14 @@ def test_a_single_node_grows_to_many_and_everything_is_even_all_the_time() -> No
             require_even(cluster.leaders(), size)
 
 
-def test_a_node_of_double_weight_has_double_the_share() -> None:
+def test_a_server_of_double_weight_has_double_the_share() -> None:
     cluster = PaperCluster(named(5), partitions=64)
     cluster.join(Holder(node="big", weight=200))
     cluster.rest()
     assert 49 <= cluster.replicas()["big"] <= 61  # a tenth around 54.9
 
 
-def test_a_node_that_is_full_gets_nothing_more_and_keeps_what_it_has() -> None:
+def test_a_full_server_gets_no_new_replicas_and_keeps_its_own() -> None:
     cluster = PaperCluster(named(4))
     cluster.turn("full", "node1")
     had = cluster.replicas()["node1"]
@@ -84,7 +84,7 @@ stories = st.lists(st.tuples(st.sampled_from(EVENTS), st.integers(0, 20)), max_s
 
 @settings(deadline=None, max_examples=50)
 @given(founders=st.integers(1, 6), factor=st.sampled_from([1, 3, 5]), story=stories)
-def test_whatever_happens_it_comes_to_rest_and_is_even(
+def test_placement_converges_to_balance_after_any_changes(
     founders: int, factor: int, story: list[tuple[str, int]]
 ) -> None:
     cluster = PaperCluster(named(founders), partitions=16, factor=factor)
@@ -95,7 +95,7 @@ def test_whatever_happens_it_comes_to_rest_and_is_even(
 
 @settings(deadline=None, max_examples=50)
 @given(sizes=st.tuples(*[st.integers(1, 3)] * 3), story=stories)
-def test_whatever_happens_no_zone_has_a_majority_in_the_end(
+def test_no_zone_holds_a_majority_after_any_changes(
     sizes: tuple[int, int, int], story: list[tuple[str, int]]
 ) -> None:
     cluster = PaperCluster(zoned(**dict(zip("abc", sizes, strict=True))), partitions=16)
@@ -140,7 +140,7 @@ def happen(cluster: PaperCluster, event: str, node: NodeId) -> None:
 # One look.
 
 
-def test_the_same_question_has_the_same_answer_in_any_order() -> None:
+def test_planning_is_deterministic_for_any_input_order() -> None:
     one, other = (PaperCluster(named(5)) for _ in range(2))
     other.holders = dict(reversed(one.holders.items()))
     other.tables = dict(reversed(one.tables.items()))
@@ -152,7 +152,7 @@ def test_the_same_question_has_the_same_answer_in_any_order() -> None:
         other.arrive()
 
 
-def test_only_so_many_partitions_move_at_a_time() -> None:
+def test_concurrent_moves_are_limited() -> None:
     cluster = PaperCluster(named(3), moves_max=3)
     cluster.join(Holder(node="new"))
     for _ in range(3):
@@ -160,7 +160,7 @@ def test_only_so_many_partitions_move_at_a_time() -> None:
         assert sum(not table.settled for table in cluster.tables.values()) == 3
 
 
-def test_partitions_without_a_quorum_are_left_alone_and_take_nobodys_turn() -> None:
+def test_partitions_without_a_quorum_are_skipped_and_use_no_move_slot() -> None:
     cluster = PaperCluster(named(6), moves_max=1)
     cluster.turn("silent", "node1", "node2")
     cluster.rest()
@@ -173,7 +173,7 @@ def test_partitions_without_a_quorum_are_left_alone_and_take_nobodys_turn() -> N
     require_even(cluster.replicas(), 6)
 
 
-def test_a_move_towards_a_node_that_leaves_goes_elsewhere() -> None:
+def test_a_move_to_a_leaving_server_is_redirected() -> None:
     cluster = PaperCluster(named(4))
     cluster.join(Holder(node="new"))
     moved = cluster.look()
@@ -183,7 +183,7 @@ def test_a_move_towards_a_node_that_leaves_goes_elsewhere() -> None:
     assert cluster.replicas()["new"] == 0
 
 
-def test_moves_towards_a_full_disk_are_called_off_and_take_nobodys_turn() -> None:
+def test_moves_to_a_full_disk_are_cancelled_and_use_no_move_slot() -> None:
     cluster = PaperCluster(named(5))
     cluster.join(Holder(node="new"))
     moved = cluster.look()
@@ -195,7 +195,7 @@ def test_moves_towards_a_full_disk_are_called_off_and_take_nobodys_turn() -> Non
     assert cluster.replicas().keys().isdisjoint({"new", "node1"})
 
 
-def test_a_move_that_is_called_off_in_time_copies_nothing() -> None:
+def test_a_move_cancelled_in_time_copies_nothing() -> None:
     cluster = PaperCluster(named(4))
     cluster.join(Holder(node="new"))
     cluster.look()
@@ -206,7 +206,7 @@ def test_a_move_that_is_called_off_in_time_copies_nothing() -> None:
 # What operators do.
 
 
-def test_a_partition_that_somebody_moved_by_hand_stays_where_it_is() -> None:
+def test_a_manually_moved_partition_is_pinned() -> None:
     cluster = PaperCluster(named(4), partitions=64)
     table = next(one for one in cluster.tables.values() if "node4" not in one.nodes)
     group = next(group for group, one in cluster.tables.items() if one is table)
@@ -216,7 +216,7 @@ def test_a_partition_that_somebody_moved_by_hand_stays_where_it_is() -> None:
     assert cluster.tables[group].nodes == moved.nodes
 
 
-def test_where_that_makes_it_uneven_others_make_up_for_it() -> None:
+def test_other_partitions_compensate_for_pinned_ones() -> None:
     cluster = PaperCluster(named(5), partitions=4)
     before = cluster.tables[1].nodes
     others = [node for node in cluster.holders if node not in before]
@@ -226,14 +226,14 @@ def test_where_that_makes_it_uneven_others_make_up_for_it() -> None:
     require_even(cluster.replicas(), 5)
 
 
-def test_a_drain_is_refused_without_places_for_what_the_node_has() -> None:
+def test_a_drain_is_refused_without_targets_for_its_replicas() -> None:
     cluster = PaperCluster(named(3))
     found = shortfall(cluster.holders.values(), cluster.tables, ["node1"])
     assert found == Shortfall(needed=3, left=2)
     assert "start 1 more first" in str(found)
 
 
-def test_drains_are_judged_all_together() -> None:
+def test_drains_are_validated_together() -> None:
     cluster = PaperCluster(named(4))
     holders, tables = cluster.holders, cluster.tables
     assert shortfall(holders.values(), tables, ["node1"]) is None
@@ -243,13 +243,13 @@ def test_drains_are_judged_all_together() -> None:
     assert shortfall(holders.values(), tables, ["node2"]) == Shortfall(3, 2)
 
 
-def test_a_node_without_room_is_no_place_for_what_drains() -> None:
+def test_a_full_server_is_not_a_drain_target() -> None:
     cluster = PaperCluster(named(4))
     cluster.turn("full", "node4")
     assert shortfall(cluster.holders.values(), cluster.tables, ["node1"]) == Shortfall(3, 2)
 
 
-def test_what_is_yet_to_move_is_known_before() -> None:
+def test_pending_moves_are_known_in_advance() -> None:
     def left() -> int:
         return yet_to_move(cluster.holders.values(), cluster.tables, replication_factor=3)
 

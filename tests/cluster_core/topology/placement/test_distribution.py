@@ -20,7 +20,7 @@ def counting(**weights: int) -> list[Holder]:
     return [Holder(node=node, weight=weight) for node, weight in weights.items()]
 
 
-def test_where_all_count_alike_it_is_the_variance_of_the_counts() -> None:
+def test_with_equal_weights_imbalance_is_the_variance_of_the_counts() -> None:
     found = stats(counting(a=100, b=100), ["a"], ["a"], ["b"], factor=1)
     assert [(one.replicas, one.leads) for one in found.nodes] == [(2, 2), (1, 1)]
     assert (found.variance, found.leads_variance) == (0.25, 0.25)
@@ -32,7 +32,7 @@ def test_twice_the_weight_means_twice_the_share() -> None:
     assert stats(counting(a=100, b=200), ["a"], ["a"], ["b"], factor=1).variance == 1.0
 
 
-def test_nobody_should_have_more_than_one_replica_of_a_partition() -> None:
+def test_a_share_is_capped_at_one_replica_per_partition() -> None:
     """Three nodes have three replicas of each, whatever they count as. But one leads more."""
     found = stats(counting(a=200, b=100, c=100), *["abc", "abc", "bca", "cab"], factor=3)
     assert (found.variance, found.leads_variance) == (0.0, 0.0)

@@ -22,21 +22,21 @@ def test_nothing_moves_in_a_new_cluster(size: int, zones: int) -> None:
     assert PaperCluster(founders, partitions=16, factor=5).look() == []
 
 
-def test_nor_where_founders_count_as_different_numbers_of_nodes() -> None:
+def test_nothing_moves_in_a_new_cluster_with_unequal_weights() -> None:
     founders = [Holder(node=f"node{number}", weight=100 * number) for number in range(1, 6)]
     cluster = PaperCluster(founders, partitions=64)
     assert cluster.look() == []
     assert cluster.replicas()["node5"] > 3 * cluster.replicas()["node1"]
 
 
-def test_nor_do_the_voters_of_its_meta_group_change() -> None:
+def test_meta_group_voters_do_not_change_in_a_new_cluster() -> None:
     for size in range(1, 10):
         meta = first_places(named(size), 4, 3)[0]
         voters = [f"node{number + 1}" for number in meta.nodes[: meta.voters]]
         assert next_voters(named(size), voters) == voters
 
 
-def test_four_founders_have_three_replicas_of_five() -> None:
+def test_four_founding_members_with_replication_factor_five_get_three_replicas() -> None:
     """A fourth voter would let nobody more fail."""
     assert all(len(table.voters) == 3 for table in PaperCluster(named(4), factor=5).tables.values())
 

@@ -7,7 +7,7 @@ from cluster_core.topology.placement.table import with_voters
 from tests.cluster_core.topology.placement.paper_cluster import PaperCluster, named, zoned
 
 
-def test_leaders_stand_in_the_zone_that_is_preferred_and_are_even_there() -> None:
+def test_leaders_are_balanced_within_the_preferred_zone() -> None:
     cluster = PaperCluster(zoned(a=3, b=3, c=3), partitions=64)
     cluster.leader_zones = ["b"]
     assert cluster.rest() == 0
@@ -16,7 +16,7 @@ def test_leaders_stand_in_the_zone_that_is_preferred_and_are_even_there() -> Non
     assert max(leaders.values()) <= 24  # a tenth above 21.3
 
 
-def test_where_the_first_choice_has_no_voter_the_next_one_leads() -> None:
+def test_the_next_preferred_zone_leads_when_the_first_has_no_voter() -> None:
     cluster = PaperCluster(zoned(a=2, b=2, c=2, d=2), partitions=64)
     cluster.leader_zones = ["b", "c"]
     cluster.rest()
@@ -36,7 +36,7 @@ def test_a_region_can_be_preferred() -> None:
     assert set(cluster.leaders()) == {"west1", "west2"}
 
 
-def test_no_preference_any_more_spreads_them_again() -> None:
+def test_clearing_the_preference_spreads_leaders_again() -> None:
     cluster = PaperCluster(zoned(a=1, b=1, c=1), partitions=30)
     cluster.leader_zones = ["a"]
     cluster.rest()
@@ -45,7 +45,7 @@ def test_no_preference_any_more_spreads_them_again() -> None:
     assert min(cluster.leaders().values()) >= 9
 
 
-def test_a_leader_that_somebody_chose_by_hand_stays() -> None:
+def test_a_manually_chosen_leader_is_pinned() -> None:
     cluster = PaperCluster(named(4), partitions=64)
     group, table = next(iter(cluster.tables.items()))
     first, second, third = table.voter_nodes
@@ -62,7 +62,7 @@ def test_uneven_zones_share_as_evenly_as_zones_allow() -> None:
     assert all(11 <= replicas[f"a{number}"] <= 15 for number in range(1, 6))
 
 
-def test_a_fourth_zone_takes_its_part() -> None:
+def test_a_fourth_zone_takes_its_share() -> None:
     cluster = PaperCluster(zoned(a=1, b=2, c=3), partitions=48)
     cluster.join(*zoned(d=2))
     cluster.rest()

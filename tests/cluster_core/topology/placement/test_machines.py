@@ -31,7 +31,9 @@ def assert_apart(cluster: PaperCluster, factor: int) -> None:
 
 
 @pytest.mark.parametrize(("factor", "holders"), LAYOUTS)
-def test_no_two_replicas_share_a_machine_of_founders(factor: int, holders: list[Holder]) -> None:
+def test_no_two_replicas_share_a_machine_in_a_new_cluster(
+    factor: int, holders: list[Holder]
+) -> None:
     cluster = PaperCluster(holders, partitions=64, factor=factor)
     assert_apart(cluster, factor)
     assert cluster.look() == []
@@ -40,7 +42,9 @@ def test_no_two_replicas_share_a_machine_of_founders(factor: int, holders: list[
 
 
 @pytest.mark.parametrize(("factor", "holders"), LAYOUTS)
-def test_nor_where_the_machines_came_one_by_one(factor: int, holders: list[Holder]) -> None:
+def test_no_two_replicas_share_a_machine_after_incremental_growth(
+    factor: int, holders: list[Holder]
+) -> None:
     founders = [one for one in holders if one.zone == "a"]
     cluster, meta = PaperCluster(founders, partitions=16, factor=factor), first_voters(founders)
     for machine in "bcde":
@@ -52,7 +56,7 @@ def test_nor_where_the_machines_came_one_by_one(factor: int, holders: list[Holde
     assert 2 * most_on_one_machine(meta) < len(meta)
 
 
-def test_nor_when_a_machine_is_back_that_was_replaced_by_the_other_two() -> None:
+def test_no_two_replicas_share_a_machine_after_a_replaced_machine_returns() -> None:
     cluster = PaperCluster(zoned(a=2, b=2, c=2), partitions=16)
     cluster.turn("silent", "a1", "a2")
     cluster.rest()
@@ -61,7 +65,7 @@ def test_nor_when_a_machine_is_back_that_was_replaced_by_the_other_two() -> None
     assert_apart(cluster, 3)
 
 
-def test_what_a_process_had_that_leaves_stays_on_its_machine() -> None:
+def test_replicas_of_a_leaving_process_stay_on_its_machine() -> None:
     cluster = PaperCluster(zoned(a=2, b=2, c=2), partitions=16)
     cluster.turn("lost", "a2")
     cluster.rest()

@@ -34,7 +34,7 @@ def test_voters_go_from_one_to_three_to_five_in_one_change_each() -> None:
     assert list(dict.fromkeys(voters)) == [1, 3, 5]
 
 
-def test_many_nodes_that_join_at_once_make_no_even_number_either() -> None:
+def test_many_servers_joining_at_once_never_give_an_even_voter_count() -> None:
     cluster = alone(1, factor=5)
     cluster.join(*named(6)[1:])
     widths = []
@@ -44,7 +44,7 @@ def test_many_nodes_that_join_at_once_make_no_even_number_either() -> None:
     assert list(dict.fromkeys(widths)) == [3, 5]
 
 
-def test_the_second_node_has_a_copy_and_no_vote() -> None:
+def test_the_second_server_is_a_learner() -> None:
     cluster = alone(1)
     cluster.join(Holder(node="node2"))
     cluster.rest()
@@ -52,13 +52,13 @@ def test_the_second_node_has_a_copy_and_no_vote() -> None:
     assert learners(only(cluster)) == {"node2"}
 
 
-def test_two_that_found_a_cluster_both_vote() -> None:
+def test_two_founding_members_both_vote() -> None:
     cluster = alone(2)
     cluster.rest()
     assert len(only(cluster).voters) == 2
 
 
-def test_with_one_replica_there_is_no_second() -> None:
+def test_replication_factor_one_adds_no_second_replica() -> None:
     cluster = alone(1, factor=1)
     cluster.join(Holder(node="node2"))
     cluster.rest()
@@ -83,7 +83,7 @@ def test_a_leaving_server_keeps_its_replica_until_there_is_a_replacement(standin
     assert only(cluster).voter_nodes == ["node4" if one == "node2" else one for one in before]
 
 
-def test_a_silent_node_that_returns_in_time_has_lost_nothing() -> None:
+def test_a_silent_server_that_returns_in_time_keeps_its_replicas() -> None:
     cluster = PaperCluster(named(3))
     before = dict(cluster.tables)
     cluster.turn("silent", "node1")
@@ -93,7 +93,7 @@ def test_a_silent_node_that_returns_in_time_has_lost_nothing() -> None:
     assert cluster.tables == before
 
 
-def test_a_silent_learner_beside_a_lone_voter_keeps_its_place_too_and_a_lost_one_does_not() -> None:
+def test_a_silent_learner_of_a_lone_voter_is_kept_and_a_lost_one_is_not() -> None:
     cluster = alone(1)
     cluster.join(Holder(node="node2"))
     cluster.rest()
@@ -105,13 +105,13 @@ def test_a_silent_learner_beside_a_lone_voter_keeps_its_place_too_and_a_lost_one
     assert not only(cluster).learners
 
 
-def test_a_node_that_has_not_come_yet_gets_nothing() -> None:
+def test_a_server_that_is_still_joining_gets_no_replicas() -> None:
     cluster = alone(1)
     cluster.join(Holder(node="node2", standing="keeps"), Holder(node="node3", standing="keeps"))
     assert cluster.look() == []
 
 
-def test_voters_do_not_become_two_when_one_of_the_newcomers_is_not_heard() -> None:
+def test_voters_do_not_become_two_when_a_new_server_is_unreachable() -> None:
     cluster = alone(1)
     cluster.join(Holder(node="node2"))
     cluster.rest()
@@ -121,7 +121,7 @@ def test_voters_do_not_become_two_when_one_of_the_newcomers_is_not_heard() -> No
     assert len(only(cluster).voters) in (1, 3)
 
 
-def test_no_partition_waits_for_the_vote_of_a_node_that_is_not_heard() -> None:
+def test_no_partition_depends_on_the_vote_of_an_unreachable_server() -> None:
     cluster = alone(1)
     cluster.join(Holder(node="node2"))
     cluster.rest()
@@ -131,7 +131,7 @@ def test_no_partition_waits_for_the_vote_of_a_node_that_is_not_heard() -> None:
     assert set(only(cluster).voter_nodes) == {"node1", "node3", "node4"}
 
 
-def test_where_the_successor_dies_on_the_way_the_node_that_drains_is_kept() -> None:
+def test_a_draining_server_is_kept_when_its_replacement_dies() -> None:
     cluster = alone(4)
     (left,) = set(cluster.holders).difference(only(cluster).nodes)
     before = only(cluster).voter_nodes
@@ -143,7 +143,7 @@ def test_where_the_successor_dies_on_the_way_the_node_that_drains_is_kept() -> N
     assert left not in only(cluster).members.values()
 
 
-def test_partitions_in_danger_come_first() -> None:
+def test_partitions_at_risk_are_repaired_first() -> None:
     cluster = PaperCluster(named(6), partitions=64, factor=5, moves_max=4)
     cluster.turn("draining", "node1")
     cluster.turn("silent", "node2", "node3")
@@ -152,7 +152,7 @@ def test_partitions_in_danger_come_first() -> None:
         assert {"node2", "node3"} <= set(cluster.groups[wanted.group].nodes)
 
 
-def test_a_witness_is_a_learner_of_all_and_no_voter_of_any() -> None:
+def test_a_witness_is_a_learner_in_every_group_and_never_a_voter() -> None:
     cluster = PaperCluster([*named(3), Holder(node="w1", witness=True)])
     cluster.join(Holder(node="w2", witness=True), Holder(node="node4"))
     cluster.rest()
@@ -164,7 +164,7 @@ def test_a_witness_is_a_learner_of_all_and_no_voter_of_any() -> None:
     assert {"w2"} == set.union(*map(learners, cluster.tables.values()))
 
 
-def test_a_voter_that_becomes_a_witness_votes_until_there_is_another() -> None:
+def test_a_voter_that_becomes_a_witness_votes_until_it_is_replaced() -> None:
     cluster = alone(3)
     cluster.join(Holder(node="node1", witness=True))
     cluster.rest()
@@ -177,7 +177,7 @@ def test_a_voter_that_becomes_a_witness_votes_until_there_is_another() -> None:
 # Zones.
 
 
-def test_of_three_zones_none_ever_has_a_majority_while_each_has_a_place() -> None:
+def test_none_of_three_zones_gets_a_majority_while_each_has_capacity() -> None:
     cluster = PaperCluster(zoned(a=3, b=2, c=4), partitions=16)
     for node in ("a1", "b1", "c4", "a2"):
         cluster.turn("silent", node)
@@ -204,7 +204,7 @@ def test_five_voters_wait_for_zones_that_have_room_for_them() -> None:
     assert all(cluster.zones(group) == {"a": 2, "b": 2, "c": 1} for group in cluster.tables)
 
 
-def test_of_two_zones_both_are_used() -> None:
+def test_both_of_two_zones_are_used() -> None:
     cluster = PaperCluster(zoned(a=3, b=3))
     cluster.turn("draining", "a1")
     cluster.rest()

@@ -32,7 +32,7 @@ def moved(before: Placement, after: Placement) -> int:
 
 @settings(deadline=None)
 @given(clusters, widths, counts, st.integers(1, 100))
-def test_replicas_are_distinct_and_no_node_is_above_its_bounds(
+def test_replicas_are_distinct_and_no_server_exceeds_its_bounds(
     nodes: dict[str, str | None], width: int, count: int, points_each: int
 ) -> None:
     placement = place(count, nodes, width, points_each)
@@ -48,16 +48,16 @@ def test_replicas_are_distinct_and_no_node_is_above_its_bounds(
 
 @settings(deadline=None)
 @given(clusters, st.randoms(use_true_random=False))
-def test_the_order_in_which_nodes_are_given_does_not_matter(
-    nodes: dict[str, str | None], random: Random
-) -> None:
+def test_the_order_of_servers_does_not_matter(nodes: dict[str, str | None], random: Random) -> None:
     shuffled = sorted(nodes.items(), key=lambda _: random.random())
     assert place(64, dict(shuffled), 3, 20) == place(64, nodes, 3, 20)
 
 
 @settings(deadline=None)
 @given(clusters, names, widths)
-def test_the_ring_walks_every_node_once(nodes: dict[str, str | None], key: str, width: int) -> None:
+def test_a_ring_walk_visits_every_server_once(
+    nodes: dict[str, str | None], key: str, width: int
+) -> None:
     ring = Ring(nodes, 10)
     assert sorted(ring.walk(key)) == sorted(nodes)
     replicas = ring.replicas(key, width)
@@ -67,7 +67,7 @@ def test_the_ring_walks_every_node_once(nodes: dict[str, str | None], key: str, 
 
 
 @pytest.mark.parametrize("size", [3, 4, 5, 6, 8])
-def test_a_node_that_joins_or_leaves_moves_little_more_than_its_share(size: int) -> None:
+def test_a_joining_or_leaving_server_moves_little_more_than_its_share(size: int) -> None:
     moves = ideal = 0.0
     for sample in range(15):
         few = {f"node-{sample}-{number}": None for number in range(size)}
@@ -78,7 +78,7 @@ def test_a_node_that_joins_or_leaves_moves_little_more_than_its_share(size: int)
     assert moves <= 1.5 * ideal
 
 
-def test_replicas_stand_in_distinct_zones_where_there_are_enough() -> None:
+def test_replicas_are_in_distinct_zones_when_there_are_enough() -> None:
     nodes = {f"{zone}{number}": zone for zone in ("a", "b", "c") for number in (1, 2)}
     for replicas in place(64, nodes, 3, 100):
         assert {nodes[node] for node in replicas} == {"a", "b", "c"}
@@ -90,13 +90,13 @@ def test_balance_wins_over_zones() -> None:
     assert loads["lonely"] <= 22
 
 
-def test_three_nodes_hold_everything_and_share_the_leaderships() -> None:
+def test_three_servers_hold_everything_and_share_the_leaderships() -> None:
     placement = place(64, {"node1": None, "node2": None, "node3": None}, 3, 100)
     assert all(sorted(replicas) == ["node1", "node2", "node3"] for replicas in placement)
     assert max(Counter(replicas[0] for replicas in placement).values()) <= 24
 
 
-def test_one_node_has_everything() -> None:
+def test_a_single_server_holds_all_replicas() -> None:
     assert place(4, {"only": None}, 3, 100) == [("only",)] * 4
 
 
@@ -119,7 +119,7 @@ def test_every_process_computes_the_same_placement() -> None:
     assert outputs == {f"{place(16, nodes, 3, 100)}\n"}
 
 
-def test_neighbours_on_the_circle_differ_from_partition_to_partition() -> None:
+def test_ring_neighbours_differ_between_partitions() -> None:
     ring = Ring(dict.fromkeys("abcdefgh"), 100)
     walks = [tuple(ring.walk(f"partition-{partition}")) for partition in range(64)]
     assert sum(one != two for one, two in pairwise(walks)) > 55

@@ -24,7 +24,7 @@ def table_of(*nodes: str) -> GroupTable:
     return initial_group(nodes, len(nodes))
 
 
-def test_a_founding_group_counts_from_one() -> None:
+def test_replica_ids_of_an_initial_group_start_at_one() -> None:
     table = initial_group(["a", "b", "c", "w"], 3)
     assert table.members == {1: "a", 2: "b", 3: "c", 4: "w"}
     assert (table.voters, table.learners, table.next_id) == ((1, 2, 3), (4,), 5)
@@ -32,7 +32,7 @@ def test_a_founding_group_counts_from_one() -> None:
     assert table.nodes == ["a", "b", "c", "w"]
 
 
-def test_a_new_node_gets_a_new_id_and_the_others_keep_theirs() -> None:
+def test_a_new_server_gets_a_new_replica_id_and_the_others_keep_theirs() -> None:
     table = with_voters(table_of("a", "b", "c"), ["a", "d", "c"])
     assert table.members == {1: "a", 2: "b", 3: "c", 4: "d"}
     assert table.voters == (1, 4, 3)
@@ -40,7 +40,7 @@ def test_a_new_node_gets_a_new_id_and_the_others_keep_theirs() -> None:
     assert table.replica_at("b") is None
 
 
-def test_wanting_the_same_changes_nothing() -> None:
+def test_an_unchanged_target_changes_nothing() -> None:
     table = table_of("a", "b", "c")
     assert with_voters(table, ["a", "b", "c"]) is table
 
@@ -52,7 +52,7 @@ def test_another_order_of_preference_moves_nothing() -> None:
     assert table.version == 1
 
 
-def test_a_move_that_is_taken_back_in_time_keeps_the_replica() -> None:
+def test_a_move_cancelled_in_time_keeps_the_replica() -> None:
     table = with_voters(with_voters(table_of("a", "b", "c"), ["a", "b", "d"]), ["a", "b", "c"])
     assert table.voters == (1, 2, 3)
     assert not table.settled  # the group may have a learner at d by now
@@ -64,7 +64,7 @@ def test_a_move_that_is_taken_back_in_time_keeps_the_replica() -> None:
     assert settled.settled
 
 
-def test_a_move_that_is_taken_back_too_late_gives_a_new_id() -> None:
+def test_a_move_cancelled_too_late_assigns_a_new_id() -> None:
     table = with_voters(with_voters(table_of("a", "b", "c"), ["a", "b", "d"]), ["a", "b", "c"])
     let_go = Configuration.of([1, 2, 4])  # the group was faster
     assert next_change(table, let_go, 4) is None
@@ -74,7 +74,7 @@ def test_a_move_that_is_taken_back_too_late_gives_a_new_id() -> None:
     assert next_change(again, let_go, 4) == Change(add_learners=(5,))
 
 
-def test_until_a_move_is_seen_to_be_over_any_replica_may_vote() -> None:
+def test_any_replica_may_be_a_voter_until_a_move_is_observed_complete() -> None:
     table = initial_group(["a", "b", "c", "d"], 3)
     assert table.electorate == ["a", "b", "c"]
     assert sorted(with_voters(table, ["a", "b", "e"]).electorate) == ["a", "b", "c", "d", "e"]
@@ -88,7 +88,7 @@ def test_a_replica_is_added_and_then_replaces_the_other_in_one_change() -> None:
     assert next_change(table, Configuration.of([1, 2, 4]), 4) is None
 
 
-def test_a_group_that_moves_may_be_decided_by_as_few_as_founded_it() -> None:
+def test_a_moving_group_may_still_have_its_initial_quorum_size() -> None:
     founded = {1: initial_group("a", 1), 2: initial_group("abc", 3)}
     moving = with_voters(founded[1], "abc")
     assert smallest_quorum({**founded, 1: moving}, founded) == 1
@@ -96,7 +96,7 @@ def test_a_group_that_moves_may_be_decided_by_as_few_as_founded_it() -> None:
     assert smallest_quorum({**founded, 1: there}, founded) == 2
 
 
-def test_an_old_table_takes_no_step_against_a_newer_configuration() -> None:
+def test_a_stale_table_takes_no_step_against_a_newer_configuration() -> None:
     assert next_change(table_of("a", "b", "c"), Configuration.of([1, 2, 4]), 4) is None
 
 
@@ -109,7 +109,7 @@ def test_learners_move_as_well() -> None:
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_any_changes_end_where_they_should_and_give_no_id_twice(seed: int) -> None:
+def test_any_changes_converge_and_reuse_no_replica_id(seed: int) -> None:
     """A group and a table that change in turn, the table also in the middle of a move; what the
     leader reports may be late. Whatever happens, ids are given once and voters are never too few.
     """
