@@ -38,7 +38,7 @@ from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["BulkDelete", "Cleared"]
 
-log = logging.getLogger("kotoba.clearing")
+log = logging.getLogger("kotoba.delete_all")
 
 DELETIONS_PER_TRANSACTION: Final = 500
 """Deletions per transaction. Writers of these entities wait for the whole transaction."""
