@@ -72,18 +72,24 @@ def _composed(
 
     operands = dict(parts)
     plain = [part for part in parts.values() if isinstance(part, Plain)]
-    makes = not isinstance(expression, _NOT_ALLOCATING + _PICKING) or any(it.makes for it in plain)
-    size = _terms(expression.labels) if isinstance(expression, expressions.HasLabels) else 1
     is_constant = _is_constant(expression, plain, len(parts))
     whole = Plain(
         closure_of(expression, closure),
-        size + sum(part.size for part in plain),
-        makes,
+        _size(expression) + sum(part.size for part in plain),
+        _makes(expression) or any(part.makes for part in plain),
         cache(partial(_on_columns, expression, operands)),
         is_constant or (_has_kernel(expression) and all(part.has_kernels for part in plain)),
         is_constant,
     )
     return evaluators.Prepared(ahead, whole) if ahead else whole
+
+
+def _size(expression: Expression) -> int:
+    return _terms(expression.labels) if isinstance(expression, expressions.HasLabels) else 1
+
+
+def _makes(expression: Expression) -> bool:
+    return not isinstance(expression, _NOT_ALLOCATING + _PICKING)
 
 
 def _terms(labels: expressions.Labels | str) -> int:
@@ -125,7 +131,7 @@ def _on_columns(expression: Expression, parts: dict[int, Evaluator]) -> Evaluato
         return lazy
     places = {part: place for place, part in enumerate(parts)}
     closure = closure_of(expression, lambda part: reader_of(places[id(part)]))
-    by_value = Plain(closure, makes=not isinstance(expression, _NOT_ALLOCATING + _PICKING))
+    by_value = Plain(closure, _size(expression), _makes(expression))
     common = list(parts.values()), _kernel_of(expression), by_value, _is_random(expression)
     if isinstance(expression, expressions.Property):
         return vectorized.PropertyRead(*common, expression.key)

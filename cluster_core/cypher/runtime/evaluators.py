@@ -39,6 +39,8 @@ from cluster_core.cypher.runtime.vectors import Numbers, Objects, Vector
 from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.values import Datum, Element, NotLoaded, kind_of
 
+KERNEL_ROWS_MIN: Final = 64
+"""For fewer rows of Python objects, a closure is faster than array kernels."""
 _ERROR_WORK: Final = 20
 _LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
 
@@ -98,7 +100,7 @@ class Plain(Evaluator):
     makes: bool = False
     """True if it may allocate new values, whose memory must be counted."""
     on_columns: Callable[[], Evaluator] | None = None
-    """Returns the evaluator for batches stored by column, which is compiled on first use."""
+    """Returns the evaluator for vectors, which is compiled on first use."""
     has_kernels: bool = False
     is_constant: bool = False
     """It reads no slot, so a batch of vectors computes it once."""
@@ -108,7 +110,10 @@ class Plain(Evaluator):
         return self.has_kernels
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
-        if type(batch) is RowBatch or self.on_columns is None:
+        is_worthwhile = type(batch) is not RowBatch or (
+            self.has_kernels and len(batch) >= KERNEL_ROWS_MIN
+        )
+        if not is_worthwhile or self.on_columns is None:
             return Objects(await self.column(run, batch.rows()))
         return await self.on_columns().vector(run, batch)
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass
+from operator import attrgetter
+from types import NoneType
 from typing import Final
 
 import numpy as np
@@ -14,7 +16,7 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.view import Gathered
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch
-from cluster_core.cypher.runtime.context import BATCH, BatchTooLong, ExecutionContext
+from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.evaluators import BatchEvaluator, Evaluator, Plain
 from cluster_core.cypher.runtime.grouping import repeats_in
 from cluster_core.cypher.runtime.kernels import Kernel
@@ -31,7 +33,7 @@ from cluster_core.cypher.runtime.vectors import (
     truths,
 )
 from cluster_core.cypher.sizes import weight
-from cluster_core.cypher.values import Datum
+from cluster_core.cypher.values import Datum, Node, Relationship
 
 __all__ = [
     "Choice",
@@ -47,6 +49,7 @@ __all__ = [
 _ROWS_PER_WORK: Final = 200
 """A kernel takes about 5 ns per row."""
 _STRINGS_PER_WORK: Final = 10
+_is_deleted: Final = attrgetter("deleted")
 
 
 async def satisfying(run: ExecutionContext, condition: Evaluator, batch: Batch) -> Array:
@@ -119,7 +122,10 @@ class PropertyRead(Operation):
     async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
         (subject,) = operands
         if not isinstance(subject, Entities):
-            return None
+            if (elements := await _loaded(run, subject, {Node, Relationship})) is None:
+                return None
+            name = self.name
+            return _typed_values([it.properties.get(name) for it in elements])
         gathered = await subject.view.gather(subject.table, subject.rows(), self.name)
         typed = _typed(gathered)
         return await self._mixed(run, subject, gathered) if typed is None else typed
@@ -146,6 +152,25 @@ class PropertyRead(Operation):
                 values[index] = value
             await run.spend(len(chosen) // _STRINGS_PER_WORK)
         return Objects(values)
+
+
+async def _loaded(run: ExecutionContext, vector: Vector, kinds: set[type]) -> list[Datum] | None:
+    """Load and return the values if all are elements of these kinds, and none is deleted."""
+    if type(vector) is not Objects or not kinds.issuperset(map(type, elements := vector.items)):
+        return None
+    if unloaded := [it for it in elements if it.properties is None]:
+        await run.load(unloaded)
+        await run.spend(READ_WORK)
+    return None if any(map(_is_deleted, elements)) else elements
+
+
+def _typed_values(values: list[Datum]) -> Vector:
+    """Like :func:`_typed`, for Python values. Long strings are left to closures, which yield."""
+    kinds = set(map(type, values)) - {NoneType}
+    if kinds != {str}:
+        return narrowed(Objects(values))
+    is_short = max(map(len, filter(None, values)), default=0) <= properties.STRING_CHARACTERS_MAX
+    return Strings.of(values) if is_short else Objects(values)
 
 
 def _typed(gathered: Gathered) -> Vector | None:
@@ -175,12 +200,22 @@ class LabelTest(Operation):
     async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
         (subject,) = operands
         if not isinstance(subject, Entities):
-            return None
+            nodes = await _loaded(run, subject, {Node})
+            return (
+                None if nodes is None else await self._of_labels(run, [it.labels for it in nodes])
+            )
         names = subject.table.kinds.names
         wanted = np.array([False, *map(self.holds, names[1:])])
         run.work += len(names)
         found = subject.view.have_kinds(subject.table, subject.codes, wanted)
         return Scalar(True, len(subject)) if found is True else Numbers(found, subject.nulls())  # type: ignore[arg-type]
+
+    async def _of_labels(self, run: ExecutionContext, labels: list[tuple[str, ...]]) -> Numbers:
+        outcomes = dict.fromkeys(labels, False)
+        for own in outcomes:
+            outcomes[own] = self.holds(own)
+            await run.spend(1 + self.by_value.size // 4)
+        return Numbers(np.fromiter(map(outcomes.__getitem__, labels), np.bool_))
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,10 +256,14 @@ class ShortCircuit(BatchEvaluator):
 async def _for_open_rows(
     operand: Evaluator, run: ExecutionContext, batch: Batch, decided: Array, left: int
 ) -> tuple[Array | slice, Vector]:
-    """Evaluate for the undecided rows, or for all if that is cheaper and nothing fails."""
+    """Evaluate for the undecided rows, or for all if that is cheaper and nothing fails.
+
+    Without the cache it is never cheaper, since it could load more records.
+    """
     if left == len(batch):
         return slice(None), await operand.vector(run, batch)
-    if type(operand) is Plain and operand.is_vectorized and 2 * left > len(batch):
+    is_cheap = run.view is not None and type(operand) is Plain and operand.is_vectorized
+    if is_cheap and 2 * left > len(batch):
         try:
             vector = await operand.vector(run, batch)
             truths(vector)

@@ -16,7 +16,7 @@ from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements import store
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.runtime import accumulators, grouping, vectors
+from cluster_core.cypher.runtime import accumulators, evaluators, grouping, vectors
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.cluster_core.cypher.brute_force import (
     LABELS,
@@ -31,7 +31,7 @@ from tests.cluster_core.single_node import single_node
 
 SEEDS = int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "3"))
 NODES = 9
-MODES = ("cache", "short batches and eviction", "store")
+MODES = ("cache", "short batches and eviction", "store", "store with kernels")
 
 
 async def change(node, random, sparse, count):
@@ -123,8 +123,10 @@ async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch)
         monkeypatch.setattr(accumulators, "RUN_ROWS_MIN", 1)
         for module in (vectors, grouping):
             monkeypatch.setattr(module, "REPEATED_ROWS_MIN", 2)
-    random = Random(f"{seed} {mode}")
-    storage = StorageConfig(column_cache_bytes_max=0 if mode == "store" else 1 << 30)
+    if mode == MODES[3]:
+        monkeypatch.setattr(evaluators, "KERNEL_ROWS_MIN", 1)
+    random, is_cached = Random(f"{seed} {mode}"), not mode.startswith("store")
+    storage = StorageConfig(column_cache_bytes_max=1 << 30 if is_cached else 0)
     async with single_node(ClusterConfig(partition_count=3, storage=storage)) as node:
         await create(node, random, sparse := seed % 2)
         history = []
@@ -136,4 +138,4 @@ async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch)
                 await check(node, Statement(random, graph), as_of)
             await change(node, random, sparse, 8)
         hits = (await node.measure()).columns.hits
-        assert hits == 0 if mode == "store" else hits > 70
+        assert hits > 70 if is_cached else hits == 0
