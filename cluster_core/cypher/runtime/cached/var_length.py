@@ -142,7 +142,9 @@ class CachedReach(HopStage):
         while begin < len(rows):
             group, visited = slice(begin, begin + count), DenseIds()
             is_open = np.ones(len(nears[group]), np.bool_)
-            async with aclosing(self._reached(nears[group], traversal, visited)) as found:
+            may_return = is_open.copy() if targets is None else targets[group] == nears[group]
+            search = self._reached(nears[group], may_return, traversal, visited)
+            async with aclosing(search) as found:
                 async for owners, nodes in found:
                     output = rows.take(owners + begin)
                     if targets is None:
@@ -160,9 +162,12 @@ class CachedReach(HopStage):
             count = count * _GROUP_GROWTH if is_small else max(count // 2, 1)
 
     async def _reached(
-        self, starts: Array, traversal: Traversal, visited: DenseIds
+        self, starts: Array, may_return: Array, traversal: Traversal, visited: DenseIds
     ) -> AsyncGenerator[tuple[Array, Array], None]:
-        """Yield new pairs of the index of a start and a node, level by level."""
+        """Yield new pairs of the index of a start and a node, level by level.
+
+        An undirected cycle takes a search of its own, so it is sought only where ``may_return``.
+        """
         view, way, owners = self.run.graph, self.way, np.arange(len(starts))
         if way.least == 0 or self.excludes_start or way.direction == "both":
             visited.assign(pair_keys(owners, starts))  # otherwise a cycle reaches it like any node
@@ -183,5 +188,7 @@ class CachedReach(HopStage):
                         frontier.append((of_hops.take(new), hops.fars.take(new)))
                         yield frontier[-1]
         if way.least and way.direction == "both" and not self.excludes_start:
-            cycles = [await is_on_cycle(self, way, it) for it in view.vertices.ids(starts)]
+            owners, starts = owners[may_return], starts[may_return]
+            ids = view.vertices.ids(starts)
+            cycles = np.array([await is_on_cycle(self, way, it) for it in ids], np.bool_)
             yield owners[cycles], starts[cycles]
