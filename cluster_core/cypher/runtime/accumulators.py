@@ -125,11 +125,12 @@ class _Accumulators(State):
         super().__init__(run, keep)
         self._function = function
         self._start = start
-        self._each: defaultdict[int, Any] = defaultdict(self._new)
 
-    def _new(self) -> Any:
-        self._keep(_ACCUMULATOR_BYTES)
-        return self._function.start()
+        def new() -> Any:  # a method would make a reference cycle
+            keep(_ACCUMULATOR_BYTES)
+            return function.start()
+
+        self._each: defaultdict[int, Any] = defaultdict(new)
 
     async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
         first, *others = arguments

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import weakref
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
@@ -14,7 +16,7 @@ from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.grouping import Grouper
-from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
 from cluster_core.cypher.runtime.vectors import Numbers, Vector, concatenated
 
 __all__ = ["AggregateCall", "Aggregation", "Group", "RowCount", "Union"]
@@ -67,11 +69,13 @@ class Group(BatchStage):
         self.seen = {id(it): Grouper(1 + bool(self.keys)) for it in calls if it.distinct}
 
     def _state(self, aggregation: Aggregation) -> State:
+        # No reference cycle: arrays do not trigger the garbage collector, and would pile up.
+        keep = partial(Stage.keep, weakref.proxy(self))
         if isinstance(aggregation, AggregateCall):
-            return state_of(aggregation.function, aggregation.start, self.run, self.keep)
+            return state_of(aggregation.function, aggregation.start, self.run, keep)
         if isinstance(aggregation, Union):
-            return IdSets(self.run, self.keep)
-        return Counts(self.run, self.keep, weighted=aggregation.times is not None)
+            return IdSets(self.run, keep)
+        return Counts(self.run, keep, weighted=aggregation.times is not None)
 
     @property
     def _count(self) -> int:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import threading
+import weakref
 
 import pytest
 import pytest_asyncio
@@ -10,6 +12,9 @@ import pytest_asyncio
 from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import store
+from cluster_core.cypher.runtime import aggregation
+from cluster_core.cypher.runtime.accumulators import state_of
+from cluster_core.cypher.runtime.cached import var_length
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import RelationshipLists
 from cluster_core.errors import TooLarge
@@ -135,3 +140,26 @@ async def test_a_large_hash_table_is_rebuilt_off_the_event_loop(node, monkeypatc
     assert await value_of(node, statement) == COUNT * COUNT * 5
     assert rebuilt
     assert threading.current_thread() not in rebuilt
+
+
+@pytest.mark.parametrize("call", ["count(DISTINCT n)", "sum(size(n.text))", "collect(n.text)"])
+async def test_an_aggregation_is_freed_without_the_garbage_collector(node, monkeypatch, call):
+    states = []
+
+    def recorded(*arguments):
+        states.append(weakref.ref(state := state_of(*arguments)))
+        return state
+
+    monkeypatch.setattr(aggregation, "state_of", recorded)
+    gc.disable()
+    try:
+        await rows_of(node, f"MATCH (n:N) RETURN n.key, {call}")
+        assert [state() for state in states] == [None]
+    finally:
+        gc.enable()
+
+
+async def test_an_undirected_search_for_another_node_seeks_no_cycle(node, monkeypatch):
+    statement = "MATCH (a:N), (b:Hub) WITH a, b LIMIT 1000 WHERE (a)-[*1..2]-(b) RETURN count(*)"
+    monkeypatch.setattr(var_length, "is_on_cycle", None)
+    assert await value_of(node, statement) == COUNT // 2
