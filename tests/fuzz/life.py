@@ -62,6 +62,7 @@ async def live(world: World) -> None:
     for node in world.nodes:
         await _use_the_graph(node, vertices)
         await _administer(node)
+        await node.ask(_read_versions)
     await _use_unique_keys(world)
     await _back_up(world)
     await _follow_piece_by_piece(world)
@@ -109,6 +110,16 @@ def _not_leading(world: World) -> SimNode:
     """Return a server that must forward requests to the meta group's leader."""
     leader, _ = leading(world, META_GROUP)
     return next(node for node in world.nodes if node is not leader)
+
+
+async def _read_versions(cluster: KotobaCluster) -> None:
+    """Read a snapshot and recent changes, as the column cache does."""
+    node = cluster.node
+    point = (await node.reads.snapshot(within(5))).point
+    for server, partitions in node._versions.by_server(sorted(point.applied), point).items():
+        for since in None, point.timestamp - 1:
+            async for _ in node._versions.pages(server, partitions, point, since, {}):
+                pass
 
 
 async def _back_up(world: World) -> None:

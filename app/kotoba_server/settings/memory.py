@@ -15,7 +15,7 @@ _LIMIT_FILES: Final = {"cgroup2": "memory.max", "cgroup": "memory.limit_in_bytes
 
 def default_column_cache_bytes(servers: int = 1) -> int:
     """Return the budget of each of ``servers`` that share a quarter of the usable memory."""
-    return usable_memory_bytes() // 4 // servers
+    return usable_memory_bytes() // 4 // max(servers, 1)
 
 
 def usable_memory_bytes(proc: Path = Path("/proc/self")) -> int:

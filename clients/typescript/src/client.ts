@@ -497,7 +497,9 @@ export class Client {
   > {
     const webSocket = this.#options.WebSocket ?? globalThis.WebSocket;
     if (webSocket === undefined) {
-      throw new TypeError("this platform has no WebSocket: pass the one of the ws package to Client");
+      throw new TypeError(
+        "this platform has no WebSocket: pass the one of the ws package to Client",
+      );
     }
     const chosen = {
       types: types && [...types, "Resolved"].join(","),

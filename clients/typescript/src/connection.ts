@@ -110,7 +110,8 @@ export class Connection {
       const response = await this.#fetch(url + STATUS.path, { headers, signal });
       return (await response.json()) as Partial<ClusterStatus>;
     });
-    if (status.cluster_id !== this.cluster.id) throw new Error("the server belongs to another cluster");
+    if (status.cluster_id !== this.cluster.id)
+      throw new Error("the server belongs to another cluster");
     this.cluster.answered(url);
   }
 

@@ -74,7 +74,9 @@ export class Cluster {
   constructor(addresses: readonly string[]) {
     const [first] = addresses;
     if (first === undefined)
-      throw new TypeError("a client needs the address of at least one server; give all if possible");
+      throw new TypeError(
+        "a client needs the address of at least one server; give all if possible",
+      );
     this.#scheme = first.startsWith("https://") ? "https" : "http";
     this.#given = addresses.map((address) => this.#urlOf(address));
     this.#turn = Math.floor(Math.random() * this.#given.length);
