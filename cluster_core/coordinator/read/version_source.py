@@ -83,6 +83,16 @@ class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
     turn: int
     timeout_ms: Milliseconds
 
+    def __post_init__(self) -> None:
+        if not self.partitions or not self.point.applied.keys() >= set(self.partitions):
+            raise ValueError("the partitions are not those of the snapshot")
+        if not (self.since or 0) <= self.point.timestamp < keys.TIMESTAMP_MAX:
+            raise ValueError("the timestamps are out of range")
+        table = keys.ENTITY if self.since is None else keys.CHANGE
+        prefix = keys.table_prefix(group_of(self.partitions[0]), table)
+        if self.after and not self.after.startswith(prefix):
+            raise ValueError("the key at which to resume is outside the table")
+
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_request: Final = msgspec.msgpack.Decoder(_PageRequest).decode
