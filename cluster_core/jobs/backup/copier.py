@@ -97,7 +97,9 @@ class BackupCopier:
             async with asyncio.TaskGroup() as tasks:
                 for _ in range(PER_NODE * len(self._reading.nodes())):
                     tasks.create_task(self._copy(partitions))
-        except* KotobaError as errors:
+        except ExceptionGroup as errors:  # before Python 3.11.4, except* regroups what it raises
+            if not all(isinstance(it, KotobaError) for it in errors.exceptions):
+                raise
             raise errors.exceptions[0] from None
 
     async def _copy(self, partitions: Iterator[int]) -> None:

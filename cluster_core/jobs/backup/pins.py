@@ -271,10 +271,13 @@ class Pins:
         try:
             async with asyncio.timeout_at(deadline + 0.1), asyncio.TaskGroup() as tasks:
                 answers = [tasks.create_task(at_leader(group)) for group in self._groups]
-        except* KotobaError as errors:
-            raise errors.exceptions[0] from None
-        except* TimeoutError:
-            raise OutcomeUnknown("not every partition responded in time") from None
+        except (ExceptionGroup, TimeoutError) as error:
+            # Before Python 3.11.4, except* would regroup what it raises.
+            errors = error.exceptions if isinstance(error, ExceptionGroup) else (error,)
+            if not all(isinstance(it, KotobaError | TimeoutError) for it in errors):
+                raise
+            late = OutcomeUnknown("not every partition responded in time")
+            raise next((it for it in errors if isinstance(it, KotobaError)), late) from None
         return max(int.from_bytes(answer.result(), "big") for answer in answers)
 
     async def _serve_hold(self, peer: NodeId, body: bytes) -> bytes:
