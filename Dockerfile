@@ -1,4 +1,4 @@
-# Image of one server. All settings are environment variables; see docs/reference/configuration.md.
+# Image of one server. All settings are environment variables; see docs/configuration.md.
 
 FROM python:3.13-slim AS build
 WORKDIR /build

@@ -147,7 +147,7 @@ docs: $(DOCS_READY)
 
 reference: $(READY)
 	@$(BIN)/python -m kotoba_server.cli.reference > docs/reference/cli.md
-	@$(BIN)/python -m kotoba_server.settings > docs/reference/configuration.md
+	@$(BIN)/python -m kotoba_server.settings > docs/configuration.md
 
 screenshots: $(READY) $(DASHBOARD)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt --group browser

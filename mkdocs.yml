@@ -42,7 +42,7 @@ nav:
   - Reference:
       - reference/http-api.md
       - reference/cli.md
-      - reference/configuration.md
+      - configuration.md
       - reference/limits.md
       - reference/consistency.md
       - reference/benchmarks.md

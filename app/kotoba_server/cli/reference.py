@@ -27,7 +27,7 @@ def cli_markdown() -> str:
         _INTRODUCTION,
         *_sections("kotoba", typer.main.get_command(client_app)),
         "## kotoba-cluster",
-        f"{_summary(server)} Its options are listed in [Configuration](configuration.md).",
+        f"{_summary(server)} Its options are listed in [Configuration](../configuration.md).",
         *_subcommands("kotoba-cluster", server),
     ]
     return "\n\n".join(parts) + "\n"

@@ -8,7 +8,7 @@ command line wins. :mod:`kotoba_server.client_settings` has the settings of the 
 - ``memory.py``: the memory that the process may use, for defaults that depend on it.
 - ``values.py``: parsers and validators of single values.
 - ``loading.py``: loading from the command line and environment, and passing settings to a child.
-- ``reference.py``: the generator of ``docs/reference/configuration.md``.
+- ``reference.py``: the generator of ``docs/configuration.md``.
 """
 
 from __future__ import annotations

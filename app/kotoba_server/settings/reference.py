@@ -1,4 +1,4 @@
-"""Generator of the settings reference, ``docs/reference/configuration.md``."""
+"""Generator of the settings reference, ``docs/configuration.md``."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def described_settings() -> dict[str, list[tuple[str, Any, str]]]:
 
 
 def configuration_markdown() -> str:
-    """Return the text of ``docs/reference/configuration.md``."""
+    """Return the text of ``docs/configuration.md``."""
     lines = [
         "# Configuration",
         "",

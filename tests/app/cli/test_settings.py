@@ -26,7 +26,7 @@ from kotoba_server.settings import (
 from kotoba_server.settings.core import CORE_SETTINGS
 
 ROOT = Path(__file__).parents[3]
-DOCUMENT = ROOT / "docs/reference/configuration.md"
+DOCUMENT = ROOT / "docs/configuration.md"
 
 
 @pytest.fixture(autouse=True)
