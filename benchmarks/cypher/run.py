@@ -57,7 +57,7 @@ class Results:
     series: dict[Statement, dict[str, Series]] = field(default_factory=dict)
     cache: dict[str, float] = field(default_factory=dict)
     writes: list[bool] = field(default_factory=list)
-    """Whether each background write succeeded."""
+    """One entry per background write: True if it succeeded."""
     writing_s: float = 0.0
 
     @property

@@ -47,7 +47,7 @@ class Gathered(NamedTuple):
 
 
 class GraphView:
-    """What one statement sees of a generation. Arrays of numbers are int64.
+    """A generation at the snapshot of one statement. Arrays of numbers are int64.
 
     ``names`` are the properties that the statement reads. A record is decoded once for them all.
     """

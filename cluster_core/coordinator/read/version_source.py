@@ -48,7 +48,7 @@ _CHANGE_PAIRS: Final = 8
 
 
 class PartitionState(NamedTuple):
-    """What a replica knew when it had been read to the end."""
+    """A replica's state at the time when a read of its partition ended."""
 
     turn: int = 0
     """The turn of its mode. A change of mode can rewrite history without a change log."""

@@ -78,7 +78,7 @@ class SuspendedStatement:
         self._running = asyncio.Lock()
         self._buffered: deque[CypherResult] = deque()
         self._ended: KotobaError | None = None
-        """What a further call of :meth:`next` raises."""
+        """The error that later calls of :meth:`next` raise."""
         self._wait_left_s: float = CLIENT_WAIT_S_MAX
         admission.suspend()
         self._suspend(store.snapshot_reader.deadline)

@@ -103,7 +103,7 @@ class OpenTransaction:
         self._streams = stream
         self._suspended: list[SuspendedStatement] = []
         self._grace_s: float = CLIENT_WAIT_S_MAX
-        """What is left of the time for open streamed results."""
+        """The remaining grace period for open streamed results."""
         self._suspended_at = 0.0
 
     async def run(

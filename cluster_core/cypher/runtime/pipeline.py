@@ -50,7 +50,7 @@ T = TypeVar("T")
 _STEP_WORK: Final = 3
 _VECTOR_ROWS_PER_WORK: Final = 50
 _VECTOR_ROW_BYTES: Final = 16
-"""What an operator allocates for a row of a column batch: about an index and one value."""
+"""The memory that an operator needs per row of a column batch: about an index and one value."""
 
 
 class _Expression(Protocol):
