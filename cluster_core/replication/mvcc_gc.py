@@ -233,7 +233,8 @@ class GcPass:
                         self._delete(batch, table, key, value)
                 self._position = key + _AFTER_VERSION
             self.looked_at += len(pairs)
-            if self.looked_at >= STEP_PAIRS and (tombstone != begin or len(batch)):
+            has_progressed = not tombstone or tombstone != begin or len(batch) > 0
+            if self.looked_at >= STEP_PAIRS and has_progressed:
                 self._done = retained.done
                 if tombstone:  # older versions may remain, so resume at the tombstone
                     self._position, self._done = tombstone, b""

@@ -170,3 +170,18 @@ def test_the_gc_filter_keeps_a_tombstone_above_the_threshold() -> None:
     assert sieve.keeps(keys.versioned(b"key", 6), b"")
     assert not sieve.keeps(keys.versioned(b"key", 5), b"")
     assert not sieve.keeps(keys.versioned(b"key", 4), b"alive")
+
+
+def test_a_step_is_bounded_when_there_is_nothing_to_collect() -> None:
+    engine = MemoryEngine()
+    batch = engine.batch()
+    count = 10 * mvcc_gc.STEP_PAIRS
+    for number in range(count):
+        batch.put(DATA, keys.versioned(keys.entity(GROUP, number.to_bytes(8)), 1), b"record")
+    engine.write(batch)
+    collection = GcPass(engine, GROUP, 5)
+    examined = []
+    while collection.step():
+        examined.append(collection.looked_at)
+    assert sum(examined) == count
+    assert max(examined) < 2 * mvcc_gc.STEP_PAIRS
