@@ -585,15 +585,14 @@ class Server:
             "cluster version": self.cluster_version.run,
             "housekeeping": self.housekeeping.run,
         }
+        if self.config.storage.column_cache_bytes_max:
+            work["column cache"] = partial(self.statements.columns.warm_up, self.queries)
         if self.initial_cluster.lost:
             work["edge repair"] = self.edge_repair.run
         self._tasks = [self.supervisor.start(name, run) for name, run in work.items()]
         self._tasks.append(
             self.supervisor.start("arrival", self.join_progress.run, may_return=True)
         )
-        if self.config.storage.column_cache_bytes_max and self._versions.has_large_graph():
-            warm_up = partial(self.statements.columns.warm_up, self.queries)
-            self._tasks.append(self.supervisor.start("column cache", warm_up, may_return=True))
         if is_new or self.member_directory.members.present == [self.node_id]:
             loop.call_later(
                 self._random.uniform(0.3, 1.0) * FIRST_CAMPAIGN_S, self._campaign_for_own

@@ -286,11 +286,22 @@ class ColumnCache:
     # Building.
 
     async def warm_up(self, queries: Queries) -> None:
-        """Build the first generation as soon as the cluster, or the standby, can be read."""
-        while not self._metrics.builds and not self._metrics.is_too_large:
+        """Build the cache of a large graph ahead of its first read, until cancelled.
+
+        This happens at the start and in each new epoch, such as after a bulk load or a restore.
+        """
+        while True:
+            epoch = self._epoch()
+            if self._source.has_large_graph():
+                await self._build_when_readable(queries)
+            while self._epoch() == epoch:  # noqa: ASYNC110 (an epoch has several sources)
+                await asyncio.sleep(RETRY_S)
+
+    async def _build_when_readable(self, queries: Queries) -> None:
+        while self._valid() is None and self.is_enabled:
             with suppress(KotobaError):
                 snapshot, _ = await queries.lasting(Freshness(), None, within(RETRY_S))
-                if not self._metrics.builds and (building := self.build(snapshot.point)):
+                if self._valid() is None and (building := self.build(snapshot.point)):
                     await asyncio.wait([building])
             await asyncio.sleep(RETRY_S / 4)
 

@@ -158,6 +158,21 @@ def test_a_restarted_standby_builds_its_cache_unasked(monkeypatch):
     play_cached(scenario, 0, nodes=1, config=replace(IDLE, partition_count=1))
 
 
+def test_the_cache_of_a_restored_graph_is_built_unasked(monkeypatch):
+    monkeypatch.setattr(version_source, "LARGE_GRAPH_VERSIONS", 0)
+
+    async def scenario(world):
+        await restoring.backed_up(world)
+        (node,) = world.nodes
+        await restoring.begin(node)
+        await restoring.come_to(world, "done")
+        await asyncio.sleep(3)
+        assert metrics_of(node).builds == 1
+        assert node.cluster.node.statements.columns.latest.edges.base_end > 1
+
+    play_cached(scenario, 0, nodes=1)
+
+
 @pytest.mark.parametrize("nodes", [1, 5])
 def test_a_cache_of_the_empty_cluster_gives_way_to_a_restored_graph(nodes):
     async def scenario(world):
