@@ -69,7 +69,7 @@ def test_a_seed_determines_the_run() -> None:
 # -- Mutants: each breaks one rule --------------------------------------------------------------
 
 
-def counts_old_terms(patch: pytest.MonkeyPatch) -> None:
+def commits_entries_of_old_terms(patch: pytest.MonkeyPatch) -> None:
     """Commits entries of older terms by counting (against §5.4.2)."""
 
     def careless(self: Leadership, _acked: int) -> None:
@@ -99,7 +99,7 @@ def ignores_logs(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RaftLog, "is_up_to_date", lambda *_: True)
 
 
-def counts_what_is_not_durable(patch: pytest.MonkeyPatch) -> None:
+def counts_unsynced_entries(patch: pytest.MonkeyPatch) -> None:
     """The leader takes what it has appended for durable (against D §10.2.1)."""
     original = Leadership._try_commit
 
@@ -341,10 +341,10 @@ def gives_up_when_it_is_removed(patch: pytest.MonkeyPatch) -> None:
 
 
 MUTANTS: list[Callable[[pytest.MonkeyPatch], None]] = [
-    counts_old_terms,
+    commits_entries_of_old_terms,
     votes_twice,
     ignores_logs,
-    counts_what_is_not_durable,
+    counts_unsynced_entries,
     answers_before_the_disk,
     believes_the_entry_not_the_write,
     serves_reads_unconfirmed,
@@ -371,7 +371,7 @@ MUTANTS: list[Callable[[pytest.MonkeyPatch], None]] = [
 
 
 FIRST_SEEDS: dict[Callable[[pytest.MonkeyPatch], None], int] = {
-    counts_old_terms: 130,
+    commits_entries_of_old_terms: 130,
     believes_the_entry_not_the_write: 95,
     serves_reads_unconfirmed: 340,
     drops_the_tail_of_an_old_append: 70,

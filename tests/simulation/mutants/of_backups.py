@@ -32,7 +32,7 @@ async def _nothing(*_: object) -> None:
     pass
 
 
-def collects_what_is_pinned(patch: pytest.MonkeyPatch) -> None:
+def ignores_history_pins(patch: pytest.MonkeyPatch) -> None:
     """A leader advances its GC threshold regardless of the pins in its log."""
     patch.setattr(mvcc_gc, "pinned", lambda _: mvcc_gc.Pinned())
 
@@ -47,7 +47,7 @@ def pins_only_while_it_copies(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(BackupJob, "needs", property(hasty))
 
 
-def trusts_its_pin(patch: pytest.MonkeyPatch) -> None:
+def skips_gc_recheck_after_segment(patch: pytest.MonkeyPatch) -> None:
     """The GC threshold is not rechecked after a segment is read."""
     patch.setattr(segment_reader, "_require_kept", lambda *_: None)
 
@@ -57,7 +57,7 @@ def keeps_pins_for_ever(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Pins, "_end_forgotten", lambda *_: None)
 
 
-def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
+def backs_up_unclosed_timestamps(patch: pytest.MonkeyPatch) -> None:
     """A replica is read without waiting for the backup's timestamp to be closed."""
 
     async def at_once(
@@ -68,17 +68,17 @@ def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(segment_reader.SegmentReader, "_closed_replica", at_once)
 
 
-def archives_rot(patch: pytest.MonkeyPatch) -> None:
+def archives_corrupt_blocks(patch: pytest.MonkeyPatch) -> None:
     """Block hashes are not verified when a segment is written."""
     patch.setattr(scanner, "_checked", row_of)
 
 
-def believes_one_replica(patch: pytest.MonkeyPatch) -> None:
+def skips_second_replica_checksum(patch: pytest.MonkeyPatch) -> None:
     """No second replica computes a segment's checksum."""
     patch.setattr(BackupCopier, "_by", lambda self, reader, _, step: self._ask(reader, step))
 
 
-def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
+def resumes_without_written_segments(patch: pytest.MonkeyPatch) -> None:
     """A server that takes over a backup knows its position but not the segments written."""
     copied = JobTable.copied
 
@@ -88,12 +88,12 @@ def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(JobTable, "copied", forgetful)
 
 
-def takes_any_folder_of_that_name(patch: pytest.MonkeyPatch) -> None:
+def skips_job_file_check(patch: pytest.MonkeyPatch) -> None:
     """No server checks for job.json."""
     patch.setattr(repository.BackupRepository, "require_shared", _nothing)
 
 
-def finishes_without_a_look(patch: pytest.MonkeyPatch) -> None:
+def skips_final_segment_check(patch: pytest.MonkeyPatch) -> None:
     """backup.json is written without checking that the segments still exist."""
 
     async def blindly(self: repository.BackupRepository, manifest: Manifest) -> None:
@@ -102,7 +102,7 @@ def finishes_without_a_look(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(repository.BackupRepository, "finish", blindly)
 
 
-def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
+def extends_a_missing_base(patch: pytest.MonkeyPatch) -> None:
     """An incremental backup is made without checking that its base still exists."""
 
     async def always(*_: object) -> bool:
@@ -111,30 +111,30 @@ def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(runner, "_has", always)
 
 
-def builds_over_a_restore(patch: pytest.MonkeyPatch) -> None:
+def extends_chain_across_a_restore(patch: pytest.MonkeyPatch) -> None:
     """A backup chain continues although a restore has written below its end."""
     planned = BackupJob.planned
     patch.setattr(BackupJob, "planned", lambda *given, **_: planned(*given, may_go_on=True))
-    trusts_its_pin(patch)
+    skips_gc_recheck_after_segment(patch)
 
 
-def compares_no_sums(patch: pytest.MonkeyPatch) -> None:
+def skips_chain_comparison(patch: pytest.MonkeyPatch) -> None:
     """A full backup is not compared with the chain before it."""
     extended = BackupJob._extended
     patch.setattr(BackupJob, "_extended", lambda *given: replace(extended(*given), doubt=None))
 
 
-def archives_no_answers(patch: pytest.MonkeyPatch) -> None:
+def archives_no_idempotency_records(patch: pytest.MonkeyPatch) -> None:
     """Backups omit idempotency records."""
     patch.setattr(scanner.BackupScanner, "_requests", lambda *_: iter(()))
 
 
-def trusts_that_requests_are_timed(patch: pytest.MonkeyPatch) -> None:
+def trusts_incomplete_request_index(patch: pytest.MonkeyPatch) -> None:
     """An incremental backup uses the time index of requests even for periods without a pin."""
     patch.setattr(scanner.BackupScanner, "_is_timed", lambda _: True)
 
 
-def detaches_only_with_room(patch: pytest.MonkeyPatch) -> None:
+def blocks_detach_on_a_full_disk(patch: pytest.MonkeyPatch) -> None:
     """Deleting a vertex's edges waits for disk space, as client writes do."""
     patch.setattr(EdgeDeletion, "_require_room", lambda self, replica: replica.require_room())
 
@@ -151,7 +151,7 @@ def _mutant(
 
 MUTANTS: Final = [
     _mutant(
-        collects_what_is_pinned,
+        ignores_history_pins,
         "no GC threshold passes the lowest pin in its log",
         backups.history_would_be_collected,
     ),
@@ -161,65 +161,69 @@ MUTANTS: Final = [
         backups.history_would_be_collected,
     ),
     _mutant(
-        trusts_its_pin,
+        skips_gc_recheck_after_segment,
         "the GC threshold is checked after each segment",
         backups.a_pin_is_taken_away,
     ),
     _mutant(keeps_pins_for_ever, "a pin without progress expires", backups.a_pin_is_forgotten),
     _mutant(
-        copies_what_is_not_closed,
+        backs_up_unclosed_timestamps,
         "a segment is read once the backup's time is closed and applied",
         backups.a_transaction_is_undecided,
     ),
-    _mutant(archives_rot, "every block is hashed before it is archived", backups.a_copy_has_rotted),
     _mutant(
-        believes_one_replica,
+        archives_corrupt_blocks,
+        "every block is hashed before it is archived",
+        backups.a_copy_has_rotted,
+    ),
+    _mutant(
+        skips_second_replica_checksum,
         "a second replica computes each segment's checksum",
         backups.a_copy_has_lost_rows,
     ),
     _mutant(
-        goes_on_without_its_pages,
+        resumes_without_written_segments,
         "a partition's position and segments are recorded in one entry",
         backups.a_leader_dies_half_way,
     ),
     _mutant(
-        takes_any_folder_of_that_name,
+        skips_job_file_check,
         "each server finds job.json before it writes a segment",
         backups.each_has_a_folder_of_its_own,
     ),
     _mutant(
-        finishes_without_a_look,
+        skips_final_segment_check,
         "backup.json is written only after all segments are found",
         backups.a_target_loses_its_pages,
     ),
     _mutant(
-        builds_on_what_is_gone,
+        extends_a_missing_base,
         "an incremental backup needs its base to exist",
         backups.a_base_is_deleted,
     ),
     _mutant(
-        builds_over_a_restore,
+        extends_chain_across_a_restore,
         "the first backup after a restore is a full one",
         backups.a_restore_comes_between,
     ),
     _mutant(
-        compares_no_sums,
+        skips_chain_comparison,
         "a full backup is compared with the chain that ends at its time",
         backups.a_chain_has_a_hole,
     ),
     _mutant(
-        archives_no_answers,
+        archives_no_idempotency_records,
         "a backup includes the idempotency records of its time",
         backups.requests_are_remembered,
     ),
     _mutant(
-        trusts_that_requests_are_timed,
+        trusts_incomplete_request_index,
         "the time index of requests is used only where it is complete",
         backups.a_pin_is_away_for_a_while,
         backups.KEEPS_HISTORY,
     ),
     _mutant(
-        detaches_only_with_room,
+        blocks_detach_on_a_full_disk,
         "a committed deletion continues into the disk reserve",
         backups.the_disks_fill_under_a_detach,
         backups.KEEPS_HISTORY,

@@ -18,18 +18,18 @@ AREA = "Cache"
 CHANGES = Everywhere(change_what_was_read, IN_CHUNKS)
 
 
-def forgets_to_forget(patch: pytest.MonkeyPatch) -> None:
+def never_invalidates(patch: pytest.MonkeyPatch) -> None:
     """The cache is never invalidated."""
     patch.setattr(RecordCache, "forget", lambda *_: None)
 
 
-def keeps_what_a_commit_changes(patch: pytest.MonkeyPatch) -> None:
+def skips_invalidation_on_resolve(patch: pytest.MonkeyPatch) -> None:
     """Only the keys that a command names are invalidated, not those of a resolved intent."""
     carry_out = Replica._carry_out
 
     def quietly(self: Replica, batch: Batch, transaction: bytes, commit: Timestamp) -> None:
         with pytest.MonkeyPatch.context() as meanwhile:
-            forgets_to_forget(meanwhile)
+            never_invalidates(meanwhile)
             carry_out(self, batch, transaction, commit)
 
     patch.setattr(Replica, "_carry_out", quietly)
@@ -40,18 +40,18 @@ def keeps_incoming_edges(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(cache, "_TABLES", keys.ENTITY + keys.OUT)
 
 
-def tells_the_present_for_the_past(patch: pytest.MonkeyPatch) -> None:
+def serves_any_timestamp_from_cache(patch: pytest.MonkeyPatch) -> None:
     """A cached entry serves reads at any timestamp."""
     patch.setattr(cache, "_serves", lambda *_: True)
 
 
-def dates_lists_by_the_living(patch: pytest.MonkeyPatch) -> None:
+def omits_deletions_from_list_timestamp(patch: pytest.MonkeyPatch) -> None:
     """The timestamp of an adjacency list ignores edge deletions."""
     last = cache._last_written
     patch.setattr(cache, "_last_written", lambda pairs: last([one for one in pairs if one[1]]))
 
 
-def keeps_what_a_snapshot_replaced(patch: pytest.MonkeyPatch) -> None:
+def keeps_cache_after_raft_snapshot(patch: pytest.MonkeyPatch) -> None:
     """Cached entries survive the replacement of their replica."""
     begin = RecordCache.begin
 
@@ -64,14 +64,14 @@ def keeps_what_a_snapshot_replaced(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=forgets_to_forget,
+        broken=never_invalidates,
         area=AREA,
         rule="a write invalidates the cached vertex",
         scenario=CHANGES,
         within=3,
     ),
     Mutant(
-        broken=keeps_what_a_commit_changes,
+        broken=skips_invalidation_on_resolve,
         area=AREA,
         rule="a resolved intent invalidates the cache too",
         scenario=CHANGES,
@@ -85,21 +85,21 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=tells_the_present_for_the_past,
+        broken=serves_any_timestamp_from_cache,
         area=AREA,
         rule="a cached entry serves no read below its newest version",
         scenario=CHANGES,
         within=3,
     ),
     Mutant(
-        broken=dates_lists_by_the_living,
+        broken=omits_deletions_from_list_timestamp,
         area=AREA,
         rule="the deletion of an edge counts as a version of its list",
         scenario=CHANGES,
         within=3,
     ),
     Mutant(
-        broken=keeps_what_a_snapshot_replaced,
+        broken=keeps_cache_after_raft_snapshot,
         area=AREA,
         rule="a new replica inherits no cached entries",
         scenario=Everywhere(replace_what_was_read),

@@ -27,12 +27,12 @@ def keeps_the_cluster_id(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(planning, "_cluster_id", lambda old, *_: old.cluster_id)
 
 
-def gives_ids_again(patch: pytest.MonkeyPatch) -> None:
+def reuses_replica_ids(patch: pytest.MonkeyPatch) -> None:
     """The new cluster numbers replicas from 1, reusing ids that appear in the logs."""
     patch.setattr(SurvivingGroup, "next_id", 1)
 
 
-def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
+def keeps_stale_placement_tables(patch: pytest.MonkeyPatch) -> None:
     """Recovery carries over the meta group's old placement tables."""
 
     def with_tables(
@@ -44,7 +44,7 @@ def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(planning, "carried_over", with_tables)
 
 
-def leaves_edges_torn(patch: pytest.MonkeyPatch) -> None:
+def skips_edge_repair(patch: pytest.MonkeyPatch) -> None:
     """Edge repair reports each partition as complete without scanning it."""
 
     async def glance(
@@ -65,7 +65,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=gives_ids_again,
+        broken=reuses_replica_ids,
         area="Recovery",
         rule="new replica ids exceed all that any survivor has seen",
         scenario=Everywhere(lose_a_partition, config=TWO_PARTITIONS, nodes=5),
@@ -73,7 +73,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=believes_an_old_table,
+        broken=keeps_stale_placement_tables,
         area="Recovery",
         rule="placement is rebuilt from the survivors' replicas",
         scenario=Everywhere(lose_a_majority),
@@ -81,7 +81,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=leaves_edges_torn,
+        broken=skips_edge_repair,
         area="Recovery",
         rule="an edge with one lost half is restored or deleted",
         scenario=Everywhere(lose_a_majority, nodes=5),

@@ -36,7 +36,7 @@ def bundles_half_edges(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def bundles_past_locks(patch: pytest.MonkeyPatch) -> None:
+def ignores_locks_in_bundles(patch: pytest.MonkeyPatch) -> None:
     """A bundle ignores locks."""
     patch.setattr(participant, "_locked", lambda evaluation, parts, transaction: [])
 
@@ -54,7 +54,7 @@ def bundles_duplicate_merges(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def names_bundled_edges_otherwise(patch: pytest.MonkeyPatch) -> None:
+def assigns_other_cids_in_bundles(patch: pytest.MonkeyPatch) -> None:
     """An edge gets different CIDs in a bundle and on its own."""
     half = edge_batches._source_half
 
@@ -64,12 +64,12 @@ def names_bundled_edges_otherwise(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(edge_batches, "_source_half", other)
 
 
-def stages_bundles_at_once(patch: pytest.MonkeyPatch) -> None:
+def counts_unapplied_bundle_prepares(patch: pytest.MonkeyPatch) -> None:
     """A bundle's prepare counts as soon as it is proposed."""
     patch.setattr(TwoPhaseCommit, "_until_prepared", lambda self, bundle: asyncio.sleep(0))
 
 
-def waits_for_a_bundle_to_the_end(patch: pytest.MonkeyPatch) -> None:
+def spends_whole_deadline_on_a_bundle(patch: pytest.MonkeyPatch) -> None:
     """An unresponsive partition uses up the deadline of all edges."""
     patch.setattr(two_phase_commit, "BUNDLE_WAIT_FRACTION", 1.0)
 
@@ -94,7 +94,7 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=bundles_past_locks,
+        broken=ignores_locks_in_bundles,
         area=AREA,
         rule="an edge that meets a lock leaves its bundle",
         scenario=WEAVING,
@@ -115,21 +115,21 @@ MUTANTS = [
         within=10,
     ),
     Mutant(
-        broken=names_bundled_edges_otherwise,
+        broken=assigns_other_cids_in_bundles,
         area=AREA,
         rule="an edge has the same nonce in a bundle and alone",
         scenario=WEAVING,
         within=10,
     ),
     Mutant(
-        broken=stages_bundles_at_once,
+        broken=counts_unapplied_bundle_prepares,
         area=AREA,
         rule="a bundle is staged when its prepares are applied",
         scenario=Everywhere(lose_a_participant),
         within=3,
     ),
     Mutant(
-        broken=waits_for_a_bundle_to_the_end,
+        broken=spends_whole_deadline_on_a_bundle,
         area=AREA,
         rule="a bundle leaves time to retry its edges individually",
         scenario=Everywhere(lose_a_participant),

@@ -30,7 +30,7 @@ AREA = "Clocks and reads"
 FEED = Everywhere(partial(follow_through_trouble, seconds=10))
 
 
-def publishes_up_to_its_clock(patch: pytest.MonkeyPatch) -> None:
+def publishes_unclosed_timestamps(patch: pytest.MonkeyPatch) -> None:
     """The feed does not wait for the closed timestamp of every partition."""
 
     def now(self: Feed) -> Timestamp:
@@ -40,7 +40,7 @@ def publishes_up_to_its_clock(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClosedTimestamps, "of", lambda self, group: closed_timestamps.Point(1 << 63, 0))
 
 
-def begins_with_what_it_has_given(patch: pytest.MonkeyPatch) -> None:
+def repeats_the_resolved_timestamp(patch: pytest.MonkeyPatch) -> None:
     """The last resolved timestamp is read again."""
     read = feed.read_portion
 
@@ -52,7 +52,7 @@ def begins_with_what_it_has_given(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(feed, "read_portion", from_there)
 
 
-def cuts_timestamps_in_two(patch: pytest.MonkeyPatch) -> None:
+def stops_within_a_timestamp(patch: pytest.MonkeyPatch) -> None:
     """A read stops at its limit, even in the middle of a timestamp."""
     read = feed.read_portion
 
@@ -67,7 +67,7 @@ def cuts_timestamps_in_two(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(feed, "read_portion", so_many)
 
 
-def resolves_what_it_has_not_read(patch: pytest.MonkeyPatch) -> None:
+def resolves_unread_changes(patch: pytest.MonkeyPatch) -> None:
     """A read counts as complete up to its target although a partition has more changes."""
     gather = Feed.gather
 
@@ -80,7 +80,7 @@ def resolves_what_it_has_not_read(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Feed, "gather", all_the_way)
 
 
-def joins_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
+def goes_live_before_catch_up(patch: pytest.MonkeyPatch) -> None:
     """A lagging subscriber joins the live feed without catching up."""
 
     async def at_once(self: Feed, subscription: Subscription) -> None:
@@ -89,7 +89,7 @@ def joins_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Feed, "_catch_up_some", at_once)
 
 
-def passes_over_what_is_collected(patch: pytest.MonkeyPatch) -> None:
+def skips_collected_changes(patch: pytest.MonkeyPatch) -> None:
     """A subscriber that resumes below the GC threshold gets the remaining changes."""
 
     def whatever(self: Sources, replica: Replica, after: Timestamp) -> None:
@@ -100,7 +100,7 @@ def passes_over_what_is_collected(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=publishes_up_to_its_clock,
+        broken=publishes_unclosed_timestamps,
         area=AREA,
         rule="a feed publishes up to the lowest closed timestamp",
         scenario=FEED,
@@ -108,35 +108,35 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=begins_with_what_it_has_given,
+        broken=repeats_the_resolved_timestamp,
         area=AREA,
         rule="a feed delivers each change once",
         scenario=Everywhere(catch_up_piece_by_piece),
         within=3,
     ),
     Mutant(
-        broken=cuts_timestamps_in_two,
+        broken=stops_within_a_timestamp,
         area=AREA,
         rule="a feed never splits a timestamp",
         scenario=Everywhere(catch_up_piece_by_piece),
         within=3,
     ),
     Mutant(
-        broken=resolves_what_it_has_not_read,
+        broken=resolves_unread_changes,
         area=AREA,
         rule="a resolved timestamp follows all changes up to it",
         scenario=Everywhere(catch_up_piece_by_piece),
         within=3,
     ),
     Mutant(
-        broken=joins_before_it_has_all,
+        broken=goes_live_before_catch_up,
         area=AREA,
         rule="a subscriber catches up before it joins the live feed",
         scenario=Everywhere(catch_up_piece_by_piece),
         within=3,
     ),
     Mutant(
-        broken=passes_over_what_is_collected,
+        broken=skips_collected_changes,
         area=AREA,
         rule="resuming below the GC threshold is refused",
         scenario=Everywhere(resume_below_the_horizon, FORGETFUL),

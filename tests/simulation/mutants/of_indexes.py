@@ -40,7 +40,7 @@ def maintains_only_ready_indexes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(evaluation, "maintained", only_ready)
 
 
-def learns_of_an_index_in_its_next_term(patch: pytest.MonkeyPatch) -> None:
+def maintains_new_index_from_next_term(patch: pytest.MonkeyPatch) -> None:
     """Writes evaluated after BUILDING in the same term do not maintain the index."""
 
     def later(self: Evaluation, definition: IndexDefinition) -> None:
@@ -49,7 +49,7 @@ def learns_of_an_index_in_its_next_term(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Evaluation, "_define", later)
 
 
-def fills_nothing_in(patch: pytest.MonkeyPatch) -> None:
+def skips_backfill(patch: pytest.MonkeyPatch) -> None:
     """An index becomes ready without a backfill."""
 
     def nothing(
@@ -60,7 +60,7 @@ def fills_nothing_in(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IndexBackfill, "_labelled", nothing)
 
 
-def waits_for_no_earlier_transaction(patch: pytest.MonkeyPatch) -> None:
+def backfills_before_intents_resolve(patch: pytest.MonkeyPatch) -> None:
     """The backfill starts while intents that predate the index are undecided."""
 
     async def at_once(self: IndexBackfill, replica: Replica, since: Timestamp) -> None:
@@ -89,7 +89,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=learns_of_an_index_in_its_next_term,
+        broken=maintains_new_index_from_next_term,
         area=AREA,
         rule="writes maintain an index in the term of BUILDING too",
         scenario=MIXED,
@@ -98,7 +98,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=fills_nothing_in,
+        broken=skips_backfill,
         area=AREA,
         rule="READY follows a backfill",
         scenario=MIXED,
@@ -107,7 +107,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=waits_for_no_earlier_transaction,
+        broken=backfills_before_intents_resolve,
         area=AREA,
         rule="the backfill waits for intents from before BUILDING",
         # One seed in six detects it, given few faults and many transactions.

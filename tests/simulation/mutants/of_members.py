@@ -51,7 +51,7 @@ from tests.simulation.schedules.zones import lose_the_largest_region
 __all__ = ["MUTANTS"]
 
 
-def knows_members_by_name(patch: pytest.MonkeyPatch) -> None:
+def keeps_identity_on_rejoin(patch: pytest.MonkeyPatch) -> None:
     """A server that rejoins keeps its old member identity and replica ids."""
     join = MemberList._with_new
 
@@ -66,7 +66,7 @@ def knows_members_by_name(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(MemberList, "_with_new", again)
 
 
-def computes_the_founding(patch: pytest.MonkeyPatch) -> None:
+def recomputes_initial_placement(patch: pytest.MonkeyPatch) -> None:
     """A joining server computes a different initial placement and uses it."""
     decode = bootstrap._decode_admission
 
@@ -100,12 +100,12 @@ def joins_after_proposing(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Bootstrap, "next", eager)
 
 
-def founds_beside_its_cluster(patch: pytest.MonkeyPatch) -> None:
+def bootstraps_a_second_cluster(patch: pytest.MonkeyPatch) -> None:
     """An empty server without peers ignores the members that search for it."""
     patch.setattr(Bootstrap, "on_search", lambda self, address: None)
 
 
-def serves_too_early(patch: pytest.MonkeyPatch) -> None:
+def joins_despite_clock_skew(patch: pytest.MonkeyPatch) -> None:
     """A joining server becomes a member regardless of its clock skew."""
 
     async def hasty(self: JoinProgress) -> str:
@@ -117,7 +117,7 @@ def serves_too_early(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(JoinProgress, "_arrive", hasty)
 
 
-def judges_by_the_founders(patch: pytest.MonkeyPatch) -> None:
+def measures_skew_against_first_server(patch: pytest.MonkeyPatch) -> None:
     """Clock skew is judged against the first server instead of the current members."""
     begin = ClockSkewMonitor.__init__
 
@@ -145,7 +145,7 @@ def promotes_one_by_one(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(_Rereplication, "_widen", widen)
 
 
-def drops_who_is_new(patch: pytest.MonkeyPatch) -> None:
+def drops_messages_of_new_replicas(patch: pytest.MonkeyPatch) -> None:
     """A server accepts meta group messages only from replicas listed in its own log."""
     follow = Server._follow_members
 
@@ -158,12 +158,12 @@ def drops_who_is_new(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Server, "_follow_members", by_the_log)
 
 
-def asks_the_log_for_addresses(patch: pytest.MonkeyPatch) -> None:
+def exchanges_no_addresses(patch: pytest.MonkeyPatch) -> None:
     """Servers do not exchange their addresses."""
     patch.setattr(MemberDirectory, "_learn_places", lambda self, places: None)
 
 
-def tells_what_may_not_be(patch: pytest.MonkeyPatch) -> None:
+def publishes_uncommitted_membership(patch: pytest.MonkeyPatch) -> None:
     """A membership change is published when it is proposed, before it is applied."""
     put = Members._put
 
@@ -174,7 +174,7 @@ def tells_what_may_not_be(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Members, "_put", hasty)
 
 
-def judges_drains_alone(patch: pytest.MonkeyPatch) -> None:
+def ignores_concurrent_drains(patch: pytest.MonkeyPatch) -> None:
     """Each drain is checked as if no other server were leaving."""
     whole = balance.shortfall
 
@@ -197,7 +197,7 @@ def judges_drains_alone(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(rebalancer, "shortfall", alone)
 
 
-def refuses_the_lost(patch: pytest.MonkeyPatch) -> None:
+def refuses_a_returning_voter(patch: pytest.MonkeyPatch) -> None:
     """A server declared lost is refused although it is back and still a voter."""
     greet = MemberDirectory.on_hello
 
@@ -210,7 +210,7 @@ def refuses_the_lost(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(MemberDirectory, "on_hello", strict)
 
 
-def erases_itself(patch: pytest.MonkeyPatch) -> None:
+def restarts_empty_after_removal(patch: pytest.MonkeyPatch) -> None:
     """A removed server starts over as if its data folder were empty."""
     load = Identity.load
 
@@ -226,14 +226,14 @@ def erases_itself(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=knows_members_by_name,
+        broken=keeps_identity_on_rejoin,
         area="Membership",
         rule="a member is one store, and replica ids are never reused",
         scenario=Everywhere(replace_a_disk),
         within=3,
     ),
     Mutant(
-        broken=computes_the_founding,
+        broken=recomputes_initial_placement,
         area="Membership",
         rule="the initial placement is computed once and stored",
         scenario=Everywhere(join_and_rest),
@@ -262,21 +262,21 @@ MUTANTS = [
         within=20,
     ),
     Mutant(
-        broken=founds_beside_its_cluster,
+        broken=bootstraps_a_second_cluster,
         area="Membership",
         rule="an empty server without peers waits to be found first",
         scenario=Everywhere(lose_the_disk_of_the_first, nodes=1),
         within=3,
     ),
     Mutant(
-        broken=serves_too_early,
+        broken=joins_despite_clock_skew,
         area="Membership",
         rule="a server with a skewed clock does not become a member",
         scenario=Everywhere(join_an_hour_ahead, nodes=1),
         within=3,
     ),
     Mutant(
-        broken=judges_by_the_founders,
+        broken=measures_skew_against_first_server,
         area="Membership",
         rule="clock skew is judged by a majority of the current members",
         scenario=Everywhere(restart_the_first_an_hour_ahead, nodes=1),
@@ -297,42 +297,42 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=drops_who_is_new,
+        broken=drops_messages_of_new_replicas,
         area="Membership",
         rule="a lagging server accepts meta replicas that it does not know",
         scenario=Everywhere(sleep_while_all_voters_leave, nodes=1),
         within=3,
     ),
     Mutant(
-        broken=asks_the_log_for_addresses,
+        broken=exchanges_no_addresses,
         area="Membership",
         rule="servers exchange their addresses",
         scenario=Everywhere(move_everybody),
         within=3,
     ),
     Mutant(
-        broken=tells_what_may_not_be,
+        broken=publishes_uncommitted_membership,
         area="Membership",
         rule="only an applied member list is published",
         scenario=Everywhere(change_the_list_in_vain),
         within=3,
     ),
     Mutant(
-        broken=judges_drains_alone,
+        broken=ignores_concurrent_drains,
         area="Membership",
         rule="concurrent drains are checked together",
         scenario=Everywhere(drain_two_of_four, nodes=4),
         within=3,
     ),
     Mutant(
-        broken=refuses_the_lost,
+        broken=refuses_a_returning_voter,
         area="Membership",
         rule="a server declared lost votes until it is removed",
         scenario=Everywhere(force_out_whom_a_partition_needs, nodes=5),
         within=3,
     ),
     Mutant(
-        broken=erases_itself,
+        broken=restarts_empty_after_removal,
         area="Membership",
         rule="a removed server keeps its folder and serves nothing",
         scenario=Everywhere(start_whom_nobody_counts, nodes=4),

@@ -30,7 +30,7 @@ from tests.simulation.schedules.stores import (
 __all__ = ["MUTANTS"]
 
 
-def founds_on_its_own_proposal(patch: pytest.MonkeyPatch) -> None:
+def bootstraps_without_all_proposals(patch: pytest.MonkeyPatch) -> None:
     """A cluster is bootstrapped without the other members' durable proposals."""
 
     def hasty(self: Bootstrap, initial_cluster: InitialCluster) -> bool:
@@ -55,7 +55,7 @@ def forgets_its_proposal(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Bootstrap, "__init__", mutated)
 
 
-def knows_a_disk_by_its_node(patch: pytest.MonkeyPatch) -> None:
+def ignores_store_id_at_bootstrap(patch: pytest.MonkeyPatch) -> None:
     """A server accepts any cluster that lists its name, regardless of the store id."""
 
     def by_name(self: Bootstrap, member: Profile) -> bool:
@@ -64,7 +64,7 @@ def knows_a_disk_by_its_node(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Bootstrap, "_is_ours", by_name)
 
 
-def draws_the_same_store_again(patch: pytest.MonkeyPatch) -> None:
+def reuses_store_id(patch: pytest.MonkeyPatch) -> None:
     """A new disk gets the previous disk's store id."""
     load = Identity.load
 
@@ -87,7 +87,7 @@ class _Unsynced:
         pass
 
 
-def tells_its_store_before_the_disk_has_it(patch: pytest.MonkeyPatch) -> None:
+def reports_unsynced_store_id(patch: pytest.MonkeyPatch) -> None:
     """An empty server reports its store id before the id is durable."""
     load = Identity.load
 
@@ -114,7 +114,7 @@ def form_at_random(seed: int) -> None:
     world.check()
 
 
-def greets_by_name_alone(patch: pytest.MonkeyPatch) -> None:
+def ignores_store_id_in_handshake(patch: pytest.MonkeyPatch) -> None:
     """The handshake identifies a server by name and ignores its store id."""
     judge = handshake.judge
 
@@ -127,7 +127,7 @@ def greets_by_name_alone(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(member_directory.MemberDirectory, "_is_copy", lambda self, node, place: False)
 
 
-def believes_its_own_ears(patch: pytest.MonkeyPatch) -> None:
+def declares_death_without_witnesses(patch: pytest.MonkeyPatch) -> None:
     """The meta leader declares a server dead without asking whether others can reach it."""
 
     def alone(self: Gossip, node: NodeId, present: Collection[NodeId], now: float) -> float:
@@ -138,7 +138,7 @@ def believes_its_own_ears(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=founds_on_its_own_proposal,
+        broken=bootstraps_without_all_proposals,
         area="Bootstrap",
         rule="bootstrap needs the durable proposals of all members",
         scenario=form_at_random,
@@ -152,28 +152,28 @@ MUTANTS = [
         within=400,
     ),
     Mutant(
-        broken=knows_a_disk_by_its_node,
+        broken=ignores_store_id_at_bootstrap,
         area="Bootstrap",
         rule="a server with an empty disk is refused under its old name",
         scenario=form_at_random,
         within=400,
     ),
     Mutant(
-        broken=draws_the_same_store_again,
+        broken=reuses_store_id,
         area="Bootstrap",
         rule="a wiped disk is a new store",
         scenario=Everywhere(come_back_with_a_new_disk),
         within=3,
     ),
     Mutant(
-        broken=tells_its_store_before_the_disk_has_it,
+        broken=reports_unsynced_store_id,
         area="Bootstrap",
         rule="a store id is durable before it is reported",
         scenario=Everywhere(crash_while_others_agree),
         within=3,
     ),
     Mutant(
-        broken=greets_by_name_alone,
+        broken=ignores_store_id_in_handshake,
         area="Bootstrap",
         rule="the handshake checks the store id",
         scenario=Everywhere(pose_as_a_node),
@@ -187,7 +187,7 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=believes_its_own_ears,
+        broken=declares_death_without_witnesses,
         area="Membership",
         rule="a server is dead only if a majority cannot reach it",
         scenario=Everywhere(be_deaf_to_a_node, nodes=5, config=HASTY),

@@ -21,7 +21,7 @@ __all__ = ["MUTANTS"]
 AREA = "Moving replicas"
 
 
-def takes_a_node_for_its_replica(patch: pytest.MonkeyPatch) -> None:
+def confuses_server_and_replica_ids(patch: pytest.MonkeyPatch) -> None:
     """Messages are attributed by server instead of by replica id.
 
     The receiver maps both servers to replicas of the configuration it knows, so the vote of a
@@ -53,7 +53,7 @@ def moves_by_an_old_table(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Placements, "bring_up_to_date", as_it_is)
 
 
-def believes_a_report_of_an_old_table(patch: pytest.MonkeyPatch) -> None:
+def accepts_stale_placement_reports(patch: pytest.MonkeyPatch) -> None:
     """A leader's report is accepted regardless of the table version it was based on."""
 
     async def take_it(self: Placements, peer: NodeId, body: bytes) -> bytes:
@@ -77,14 +77,14 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=believes_a_report_of_an_old_table,
+        broken=accepts_stale_placement_reports,
         area=AREA,
         rule="a leader's report counts only for its table version",
         scenario=Everywhere(report_by_an_old_table, nodes=5),
         within=3,
     ),
     Mutant(
-        broken=takes_a_node_for_its_replica,
+        broken=confuses_server_and_replica_ids,
         area=AREA,
         rule="a message counts only between the replicas that it names",
         scenario=Whole(

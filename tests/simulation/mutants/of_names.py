@@ -33,7 +33,7 @@ CROWDED = Whole(Plan(seconds=4, ids=600))
 """A run with a small id space, so that CID prefixes collide."""
 
 
-def takes_every_id_for_free(patch: pytest.MonkeyPatch) -> None:
+def overwrites_colliding_ids(patch: pytest.MonkeyPatch) -> None:
     """A creation checks only for its own earlier attempt and overwrites any other entity."""
 
     def careless(view: Evaluation, key: bytes, digest: Digest) -> tuple[Timestamp, bytes] | None:
@@ -59,7 +59,7 @@ def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "locks_of", whole)
 
 
-def takes_locks_for_collisions(patch: pytest.MonkeyPatch) -> None:
+def treats_locks_as_collisions(patch: pytest.MonkeyPatch) -> None:
     """A new edge whose id is locked takes the next id instead of waiting."""
     make = participant.make_intent
 
@@ -75,7 +75,7 @@ def takes_locks_for_collisions(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "make_intent", impatient)
 
 
-def draws_nonces_again(patch: pytest.MonkeyPatch) -> None:
+def randomizes_cid_after_collision(patch: pytest.MonkeyPatch) -> None:
     """The CID chosen after a collision is not derived from the colliding one."""
     tries = 0
 
@@ -92,12 +92,12 @@ def draws_nonces_again(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "renamed", another)
 
 
-def believes_ids(patch: pytest.MonkeyPatch) -> None:
+def matches_cids_by_prefix(patch: pytest.MonkeyPatch) -> None:
     """An entity matches every CID with the same prefix."""
     patch.setattr(evaluate, "is_named", lambda name, record: bool(record))
 
 
-def forgets_who_died(patch: pytest.MonkeyPatch) -> None:
+def omits_tombstone_owner(patch: pytest.MonkeyPatch) -> None:
     """A tombstone has no owner."""
     owner = Evaluation.owner
 
@@ -108,7 +108,7 @@ def forgets_who_died(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Evaluation, "owner", forgetful)
 
 
-def asks_the_engine_for_intents(patch: pytest.MonkeyPatch) -> None:
+def misses_intents_in_the_same_batch(patch: pytest.MonkeyPatch) -> None:
     """A commit reads its intent from the store and misses one in the same write batch."""
     carry = Replica._carry_out
 
@@ -119,7 +119,7 @@ def asks_the_engine_for_intents(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "_carry_out", look)
 
 
-def replaces_before_it_carries_out(patch: pytest.MonkeyPatch) -> None:
+def indexes_intents_before_resolving(patch: pytest.MonkeyPatch) -> None:
     """A command's new intents are indexed before it resolves the old ones."""
     apply = Replica._apply_command
 
@@ -133,7 +133,7 @@ def replaces_before_it_carries_out(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=takes_every_id_for_free,
+        broken=overwrites_colliding_ids,
         area=AREA,
         rule="a creation takes no id that another entity has",
         scenario=CROWDED,
@@ -147,42 +147,42 @@ MUTANTS = [
         within=10,
     ),
     Mutant(
-        broken=takes_locks_for_collisions,
+        broken=treats_locks_as_collisions,
         area=AREA,
         rule="a creation whose id is locked waits for the outcome",
         scenario=Everywhere(create_under_taken_names),
         within=3,
     ),
     Mutant(
-        broken=draws_nonces_again,
+        broken=randomizes_cid_after_collision,
         area=AREA,
         rule="the CID after a collision derives from the colliding one",
         scenario=Everywhere(create_under_taken_names),
         within=3,
     ),
     Mutant(
-        broken=believes_ids,
+        broken=matches_cids_by_prefix,
         area=AREA,
         rule="a client's CID is compared in full",
         scenario=Everywhere(name_what_never_was),
         within=3,
     ),
     Mutant(
-        broken=forgets_who_died,
+        broken=omits_tombstone_owner,
         area=AREA,
         rule="a tombstone belongs to the entity that it deleted",
         scenario=Everywhere(create_again_with_its_nonce),
         within=3,
     ),
     Mutant(
-        broken=asks_the_engine_for_intents,
+        broken=misses_intents_in_the_same_batch,
         area=AREA,
         rule="a commit finds its intent in the same batch, too",
         scenario=Whole(Plan(seconds=6)),
         quick=False,
     ),
     Mutant(
-        broken=replaces_before_it_carries_out,
+        broken=indexes_intents_before_resolving,
         area=AREA,
         rule="intents are resolved before a command replaces them",
         scenario=Whole(Plan(seconds=4, clients=0, bank_clients=0, detach_clients=4)),

@@ -34,7 +34,7 @@ from tests.simulation.schedules.steps import IDLE
 __all__ = ["MUTANTS"]
 
 
-def answers_before_the_sync(patch: pytest.MonkeyPatch) -> None:
+def responds_before_sync(patch: pytest.MonkeyPatch) -> None:
     """Votes and acknowledgements are sent before their state is durable."""
     ready = Raft.ready
 
@@ -59,7 +59,7 @@ def forgets_its_vote(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(LogStore, "save_hard_state", forget)
 
 
-def reads_unconfirmed(patch: pytest.MonkeyPatch) -> None:
+def skips_read_index_confirmation(patch: pytest.MonkeyPatch) -> None:
     """A leader serves reads without confirming its leadership."""
 
     def unconfirmed(replica: Replica) -> asyncio.Future[int]:
@@ -70,7 +70,7 @@ def reads_unconfirmed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "read_barrier", unconfirmed)
 
 
-def takes_a_failed_sync_for_done(patch: pytest.MonkeyPatch) -> None:
+def ignores_sync_failure(patch: pytest.MonkeyPatch) -> None:
     """A failed sync is reported as successful, and the server continues."""
     sync, check = MemoryEngine.sync, MemoryEngine._check_fault
 
@@ -86,7 +86,7 @@ def takes_a_failed_sync_for_done(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(MemoryEngine, "_check_fault", deaf)
 
 
-def loses_an_entry_of_the_log(patch: pytest.MonkeyPatch) -> None:
+def drops_a_log_entry(patch: pytest.MonkeyPatch) -> None:
     """The first of several entries of a flush is not written."""
     append = LogStore.append
 
@@ -96,7 +96,7 @@ def loses_an_entry_of_the_log(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(LogStore, "append", holey)
 
 
-def counts_what_is_not_durable(patch: pytest.MonkeyPatch) -> None:
+def counts_unsynced_entries(patch: pytest.MonkeyPatch) -> None:
     """A leader counts its own entries as durable as soon as it appends them."""
     committed = Leadership._try_commit
 
@@ -107,7 +107,7 @@ def counts_what_is_not_durable(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leadership, "_try_commit", eager)
 
 
-def counts_old_terms(patch: pytest.MonkeyPatch) -> None:
+def commits_entries_of_old_terms(patch: pytest.MonkeyPatch) -> None:
     """An entry of any term is committed when a majority has it."""
 
     def careless(self: Leadership, acked: int) -> None:
@@ -119,7 +119,7 @@ def counts_old_terms(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leadership, "_try_commit", careless)
 
 
-def rests_with_entries_in_flight(patch: pytest.MonkeyPatch) -> None:
+def quiesces_before_commit(patch: pytest.MonkeyPatch) -> None:
     """A group quiesces once its followers have the log, before a quorum has synced it."""
     has_said_all = Leadership._may_quiesce
 
@@ -132,7 +132,7 @@ def rests_with_entries_in_flight(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leadership, "_may_quiesce", lax)
 
 
-def takes_beats_for_answers(patch: pytest.MonkeyPatch) -> None:
+def counts_heartbeats_as_quorum(patch: pytest.MonkeyPatch) -> None:
     """A leader stays in office on coalesced heartbeats alone, without Raft responses."""
     tick = Leadership.tick
 
@@ -144,21 +144,21 @@ def takes_beats_for_answers(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leadership, "tick", content)
 
 
-def sleeps_on(patch: pytest.MonkeyPatch) -> None:
+def stays_quiescent_without_a_leader(patch: pytest.MonkeyPatch) -> None:
     """A quiescent follower is not woken when its leader steps down."""
     patch.setattr(ReplicationHost, "wake_all", lambda _: None)
 
 
 MUTANTS = [
     Mutant(
-        broken=counts_old_terms,
+        broken=commits_entries_of_old_terms,
         area="Raft",
         rule="only entries of the leader's own term are committed by counting",
         scenario=Everywhere(figure_eight, EACH_ALONE),
         within=3,
     ),
     Mutant(
-        broken=answers_before_the_sync,
+        broken=responds_before_sync,
         area="Raft",
         rule="votes and acknowledgements are sent only when durable",
         scenario=Whole(Plan(seconds=8, only=("crash_all",), pace=1.0)),
@@ -171,25 +171,25 @@ MUTANTS = [
         scenario=Whole(Plan(seconds=6, only=("crash",), pace=0.5)),
     ),
     Mutant(
-        broken=reads_unconfirmed,
+        broken=skips_read_index_confirmation,
         area="Raft",
         rule="a read waits for a quorum to confirm the leader (ReadIndex)",
         scenario=Whole(Plan(seconds=10, only=("pause",), pace=1.0)),
     ),
     Mutant(
-        broken=takes_a_failed_sync_for_done,
+        broken=ignores_sync_failure,
         area="Raft",
         rule="after the first failed sync nothing is reported as persisted again",
         scenario=Whole(Plan(seconds=10, only=("break_disk",), pace=0.5)),
     ),
     Mutant(
-        broken=loses_an_entry_of_the_log,
+        broken=drops_a_log_entry,
         area="Raft",
         rule="the log has no gaps",
         scenario=Whole(Plan(seconds=4)),
     ),
     Mutant(
-        broken=counts_what_is_not_durable,
+        broken=counts_unsynced_entries,
         area="Raft",
         rule="a leader's own entry counts when it is durable",
         scenario=Everywhere(elect_without_a_witness),
@@ -197,21 +197,21 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=rests_with_entries_in_flight,
+        broken=quiesces_before_commit,
         area="Raft",
         rule="a group quiesces only when its whole log is committed",
         scenario=Everywhere(rest_on_what_one_disk_has, IDLE),
         within=3,
     ),
     Mutant(
-        broken=takes_beats_for_answers,
+        broken=counts_heartbeats_as_quorum,
         area="Raft",
         rule="an active leader needs Raft responses to stay in office",
         scenario=Everywhere(write_what_nobody_hears, IDLE),
         within=3,
     ),
     Mutant(
-        broken=sleeps_on,
+        broken=stays_quiescent_without_a_leader,
         area="Raft",
         rule="a quiescent replica wakes when its group changes",
         scenario=Everywhere(give_up_a_leadership_at_rest, IDLE),

@@ -69,14 +69,14 @@ def forgets_the_nonce_of_a_redirect(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Writes, "_item", mutated)
 
 
-def creates_again_what_was_deleted(patch: pytest.MonkeyPatch) -> None:
+def reuses_deleted_cids(patch: pytest.MonkeyPatch) -> None:
     """A creation does not check whether its CID was ever used."""
 
     patch.setattr(evaluate, "_earlier", lambda view, key, digest: None)
     patch.setattr(decompose, "_was_created", lambda view, digest: False)
 
 
-def lets_each_end_decide(patch: pytest.MonkeyPatch) -> None:
+def decides_edge_halves_separately(patch: pytest.MonkeyPatch) -> None:
     """The target half of a new edge decides on its own whether the edge existed before."""
     put = evaluate._put_edge_in
 
@@ -87,7 +87,7 @@ def lets_each_end_decide(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(evaluate, "_put_edge_in", look)
 
 
-def answers_for_one_half(patch: pytest.MonkeyPatch) -> None:
+def recreates_one_edge_half(patch: pytest.MonkeyPatch) -> None:
     """A recreated edge skips its source half but still writes its target half."""
     put = evaluate._put_edge
 
@@ -131,7 +131,7 @@ def places_creations_by_their_body(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(writes, "place_creation", place)
 
 
-def answers_whatever_is_asked(patch: pytest.MonkeyPatch) -> None:
+def ignores_request_fingerprint(patch: pytest.MonkeyPatch) -> None:
     """A reused idempotency key returns its first response for different requests too."""
 
     def first_answer(
@@ -143,7 +143,7 @@ def answers_whatever_is_asked(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(executor, "recall", first_answer)
 
 
-def forgets_keys_by_itself(patch: pytest.MonkeyPatch) -> None:
+def expires_idempotency_records_locally(patch: pytest.MonkeyPatch) -> None:
     """The leader deletes expired idempotency records locally instead of through the log."""
     remove = Sweep._remove
 
@@ -161,7 +161,7 @@ def forgets_keys_by_itself(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Sweep, "_remove", here)
 
 
-def looks_where_a_name_points(patch: pytest.MonkeyPatch) -> None:
+def searches_only_the_hashed_partition(patch: pytest.MonkeyPatch) -> None:
     """A CID is looked up only in the partition that it hashes to."""
     locate = ScatterGather._locate_chunk
 
@@ -172,7 +172,7 @@ def looks_where_a_name_points(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ScatterGather, "_locate_chunk", nearby)
 
 
-def places_edges_by_their_own_name(patch: pytest.MonkeyPatch) -> None:
+def routes_edges_by_their_cid(patch: pytest.MonkeyPatch) -> None:
     """A write of an edge without its source goes to the partition of the edge's CID."""
 
     def guess(operation: Operation, nonce: bytes | None, partitions: int) -> int | None:
@@ -191,7 +191,7 @@ def finds_no_deleted_edge(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Queries, "_locate_deleted", nowhere)
 
 
-def answers_a_batch_as_a_whole(patch: pytest.MonkeyPatch) -> None:
+def stores_no_batch_responses(patch: pytest.MonkeyPatch) -> None:
     """A batch stores only its shared idempotency record, not a response per change."""
     remembered = writes._answered
 
@@ -201,7 +201,7 @@ def answers_a_batch_as_a_whole(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(writes, "_answered", shared)
 
 
-def forgets_entries_before_answers(patch: pytest.MonkeyPatch) -> None:
+def expires_batch_record_early(patch: pytest.MonkeyPatch) -> None:
     """A batch's idempotency record expires while its responses remain."""
 
     async def none(replica: Replica, batch: bytes) -> list[tuple[bytes, bytes]]:
@@ -210,12 +210,12 @@ def forgets_entries_before_answers(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(sweep, "_answers", none)
 
 
-def collects_what_came_again(patch: pytest.MonkeyPatch) -> None:
+def collects_recreated_version_pointers(patch: pytest.MonkeyPatch) -> None:
     """Collecting a version deletes its CID lookup even if a recreated version uses it."""
     patch.setattr(GcPass, "_was_recreated", lambda self, key, version: False)
 
 
-def remembers_changes_only(patch: pytest.MonkeyPatch) -> None:
+def records_no_rejections(patch: pytest.MonkeyPatch) -> None:
     """A rejection is returned to the client but not recorded under its idempotency key."""
 
     async def tell(self: Writes, asked: object, error: RequestError, deadline: float) -> None:
@@ -224,7 +224,7 @@ def remembers_changes_only(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Writes, "_refused", tell)
 
 
-def resolves_before_it_remembers(patch: pytest.MonkeyPatch) -> None:
+def fingerprints_resolved_keys(patch: pytest.MonkeyPatch) -> None:
     """A request's fingerprint uses the resolved vertices instead of the unique keys given."""
     assemble = Assembler.assemble
 
@@ -246,28 +246,28 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=creates_again_what_was_deleted,
+        broken=reuses_deleted_cids,
         area=AREA,
         rule="a creation whose CID was ever used writes nothing",
         scenario=Everywhere(create_again_with_its_nonce),
         within=3,
     ),
     Mutant(
-        broken=lets_each_end_decide,
+        broken=decides_edge_halves_separately,
         area=AREA,
         rule="the source's partition decides whether an edge is new",
         scenario=Everywhere(create_again_where_one_end_forgot, SHORT_OF_MEMORY),
         within=3,
     ),
     Mutant(
-        broken=answers_for_one_half,
+        broken=recreates_one_edge_half,
         area=AREA,
         rule="recreating an edge writes neither half",
         scenario=Everywhere(create_again_where_one_end_forgot, SHORT_OF_MEMORY),
         within=3,
     ),
     Mutant(
-        broken=collects_what_came_again,
+        broken=collects_recreated_version_pointers,
         area=AREA,
         rule="a CID is found as long as any version with it is kept",
         scenario=Everywhere(live_again, SHORT_OF_MEMORY),
@@ -288,55 +288,55 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=answers_whatever_is_asked,
+        broken=ignores_request_fingerprint,
         area=AREA,
         rule="an idempotency key stands for one request",
         scenario=Everywhere(create_again_with_another_body),
         within=3,
     ),
     Mutant(
-        broken=remembers_changes_only,
+        broken=records_no_rejections,
         area=AREA,
         rule="a rejection under an idempotency key is final",
         scenario=Everywhere(refuse_though_a_try_is_held_up),
         within=3,
     ),
     Mutant(
-        broken=resolves_before_it_remembers,
+        broken=fingerprints_resolved_keys,
         area=AREA,
         rule="a request's fingerprint uses the request as sent",
         scenario=Everywhere(write_again_by_a_key_that_has_passed_on),
         within=3,
     ),
     Mutant(
-        broken=forgets_keys_by_itself,
+        broken=expires_idempotency_records_locally,
         area=AREA,
         rule="idempotency records are deleted through the log",
         scenario=Everywhere(forget_old_keys, SHORT_OF_MEMORY),
         within=3,
     ),
     Mutant(
-        broken=answers_a_batch_as_a_whole,
+        broken=stores_no_batch_responses,
         area=AREA,
         rule="each change of a batch has its own stored response",
         scenario=Everywhere(write_a_batch_again),
         within=3,
     ),
     Mutant(
-        broken=forgets_entries_before_answers,
+        broken=expires_batch_record_early,
         area=AREA,
         rule="a batch's record expires with its last response",
         scenario=Everywhere(forget_old_batches, SHORT_OF_MEMORY),
         within=3,
     ),
     Mutant(
-        broken=looks_where_a_name_points,
+        broken=searches_only_the_hashed_partition,
         area=AREA,
         rule="the CID of an edge is looked for in all partitions",
         scenario=Whole(Plan(seconds=1, bank_clients=0, chaos=False)),
     ),
     Mutant(
-        broken=places_edges_by_their_own_name,
+        broken=routes_edges_by_their_cid,
         area=AREA,
         rule="a write of an edge goes to the partition of its source",
         scenario=Everywhere(write_edges_without_their_source),

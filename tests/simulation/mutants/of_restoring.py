@@ -35,19 +35,19 @@ def reads_half_a_restore(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "require_readable", lambda self: None)
 
 
-def trusts_that_it_is_empty(patch: pytest.MonkeyPatch) -> None:
+def restores_into_a_nonempty_partition(patch: pytest.MonkeyPatch) -> None:
     """A partition enters restore mode even if it is not empty."""
     patch.setattr(partitions, "_require_empty", lambda *_: None)
 
 
-def takes_pages_of_any_turn(patch: pytest.MonkeyPatch) -> None:
+def accepts_pages_of_any_restore(patch: pytest.MonkeyPatch) -> None:
     """A partition accepts keys from any restore."""
     patch.setattr(
         IngestPartitions, "restoring", lambda self, group, turn: self._router.leading(group)
     )
 
 
-def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
+def acknowledges_buffered_keys(patch: pytest.MonkeyPatch) -> None:
     """Keys count as loaded once the leader has buffered them in memory."""
     add = KeyBuffer.add
 
@@ -57,7 +57,7 @@ def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(KeyBuffer, "add", hastily)
 
 
-def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
+def proposes_keys_of_an_old_restore(patch: pytest.MonkeyPatch) -> None:
     """The restore that keys belong to is checked on arrival but not on proposal."""
     load = IngestPartitions._load
 
@@ -67,12 +67,12 @@ def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IngestPartitions, "_load", in_any)
 
 
-def keeps_what_was_gathered(patch: pytest.MonkeyPatch) -> None:
+def keeps_keys_of_an_aborted_load(patch: pytest.MonkeyPatch) -> None:
     """The keys of an aborted load are kept for the next load."""
     patch.setattr(Replica, "_enter", lambda self, batch, mode: setattr(self, "mode", mode))
 
 
-def sends_only_what_is_sorted(patch: pytest.MonkeyPatch) -> None:
+def omits_staged_keys_from_raft_snapshot(patch: pytest.MonkeyPatch) -> None:
     """A Raft snapshot contains only DATA, not the keys gathered for a load."""
     chunks = sender._chunks
     patch.setattr(sender, "_chunks", lambda frozen, bytes_max: chunks(frozen[:1], bytes_max))
@@ -88,23 +88,23 @@ def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Mode, "collects", True)
 
 
-def trusts_the_sums(patch: pytest.MonkeyPatch) -> None:
+def skips_endpoint_verification(patch: pytest.MonkeyPatch) -> None:
     """Verification does not check that the endpoints of edges exist."""
     patch.setattr(IngestVerifier, "_has_vertex", lambda *_: True)
 
 
-def opens_on_any_sum(patch: pytest.MonkeyPatch) -> None:
+def skips_checksum_comparison(patch: pytest.MonkeyPatch) -> None:
     """The stores' checksum is not compared with the backup's."""
     differences = Tally.differences
     patch.setattr(Tally, "differences", lambda self, total: differences(self, self.total))
 
 
-def opens_ahead_of_time(patch: pytest.MonkeyPatch) -> None:
+def opens_with_clocks_behind_the_backup(patch: pytest.MonkeyPatch) -> None:
     """The cluster opens while its clocks are below the restored timestamps."""
     patch.setattr(IngestJob, "opens_at", 0)
 
 
-def knows_no_gap(patch: pytest.MonkeyPatch) -> None:
+def hides_rollback_from_clients(patch: pytest.MonkeyPatch) -> None:
     """A client that has seen a timestamp beyond the restore point gets no error."""
     patch.setattr(Mode, "kept", lambda self, seen, who: max(seen, self.begins))
 
@@ -128,12 +128,12 @@ def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Restores, "restore", with_keys)
 
 
-def leaves_keys_behind(patch: pytest.MonkeyPatch) -> None:
+def restores_no_idempotency_records(patch: pytest.MonkeyPatch) -> None:
     """The old cluster's idempotency records are not loaded."""
     patch.setattr(segment_loader, "_remembered", lambda key, partition_count: [])
 
 
-def opens_to_lost_retries(patch: pytest.MonkeyPatch) -> None:
+def opens_before_idempotency_keys_expire(patch: pytest.MonkeyPatch) -> None:
     """The cluster opens before the idempotency keys that it cannot look up have expired."""
     patch.setattr(IngestJob, "opens_at", property(lambda self: self.as_of))
 
@@ -152,32 +152,32 @@ MUTANTS = [
             Everywhere(restoring.crash_at_each_step),
         ),
         (
-            trusts_that_it_is_empty,
+            restores_into_a_nonempty_partition,
             "the entry that starts a restore checks that the partition is empty",
             Everywhere(restoring.write_before_it_begins),
         ),
         (
-            takes_pages_of_any_turn,
+            accepts_pages_of_any_restore,
             "a partition accepts keys only from its current restore",
             Everywhere(restoring.bring_a_page_late),
         ),
         (
-            answers_what_is_gathered,
+            acknowledges_buffered_keys,
             "a segment is acknowledged when its keys are in the logs",
             Everywhere(restoring.crash_with_gathered_keys),
         ),
         (
-            trusts_what_is_gathered,
+            proposes_keys_of_an_old_restore,
             "buffered keys are checked again when they are proposed",
             Everywhere(restoring.give_up_with_gathered_keys),
         ),
         (
-            keeps_what_was_gathered,
+            keeps_keys_of_an_aborted_load,
             "buffered keys are dropped when the mode changes",
             Everywhere(restoring.give_up_with_pages_answered),
         ),
         (
-            sends_only_what_is_sorted,
+            omits_staged_keys_from_raft_snapshot,
             "a Raft snapshot includes the keys gathered for a load",
             Everywhere(restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS),
         ),
@@ -192,22 +192,22 @@ MUTANTS = [
             Everywhere(restoring.bring_a_deletion_first, config=restoring.FORGETFUL),
         ),
         (
-            trusts_the_sums,
+            skips_endpoint_verification,
             "a restored cluster opens only when each edge has both ends",
             Everywhere(restoring.bring_half_edges),
         ),
         (
-            opens_on_any_sum,
+            skips_checksum_comparison,
             "a restored cluster opens only with the backup's checksum",
             Everywhere(restoring.bring_another_sum),
         ),
         (
-            opens_ahead_of_time,
+            opens_with_clocks_behind_the_backup,
             "a restored cluster opens when its clocks have passed the backup",
             Everywhere(restoring.bring_the_future),
         ),
         (
-            knows_no_gap,
+            hides_rollback_from_clients,
             "a client that has seen time beyond the restore point gets an error",
             Everywhere(restoring.look_into_the_gap),
         ),
@@ -222,12 +222,12 @@ MUTANTS = [
             Everywhere(restoring.bring_api_keys),
         ),
         (
-            leaves_keys_behind,
+            restores_no_idempotency_records,
             "a restore loads the idempotency records",
             Everywhere(successors.retry_at_a_successor, config=successors.REMEMBERS_A_MINUTE),
         ),
         (
-            opens_to_lost_retries,
+            opens_before_idempotency_keys_expire,
             "a restored cluster stays closed while retries could miss their keys",
             Everywhere(successors.retry_at_more_partitions, config=successors.REMEMBERS_A_MINUTE),
         ),

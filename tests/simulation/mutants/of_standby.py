@@ -35,18 +35,18 @@ def closes_while_following(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Mode, "closes", lambda self, timestamp: self.name != "restoring")
 
 
-def follows_without_requests(patch: pytest.MonkeyPatch) -> None:
+def replicates_no_idempotency_records(patch: pytest.MonkeyPatch) -> None:
     """Windows carry rows but no idempotency records."""
     patch.setattr(Loads, "add_request", lambda *_: None)
 
 
-def promotes_without_a_gap(patch: pytest.MonkeyPatch) -> None:
+def hides_lost_writes_after_promotion(patch: pytest.MonkeyPatch) -> None:
     """A client that has seen more of the primary than the promoted standby has gets no error."""
     promoted = Mode.promoted
     patch.setattr(Mode, "promoted", lambda self, gap: promoted(self, (gap[1], gap[1])))
 
 
-def builds_at_its_own_time(patch: pytest.MonkeyPatch) -> None:
+def backfills_standby_at_local_time(patch: pytest.MonkeyPatch) -> None:
     """A standby backfills an index at the current time, as an open cluster does."""
     entries = StandbyPartitions._entries
 
@@ -58,29 +58,29 @@ def builds_at_its_own_time(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(StandbyPartitions, "_entries", now)
 
 
-def lets_the_giver_win(patch: pytest.MonkeyPatch) -> None:
+def applies_key_moves_in_arrival_order(patch: pytest.MonkeyPatch) -> None:
     """When a transaction moves a unique key, the change that arrives last wins."""
     patch.setattr(partitions, "_is_owed", lambda *_: True)
 
 
-def answers_for_any_cluster(patch: pytest.MonkeyPatch) -> None:
+def ignores_the_primarys_cluster_id(patch: pytest.MonkeyPatch) -> None:
     """Any cluster at the primary's address is treated as the primary."""
     patch.setattr(Primary, "_require_meant", lambda *_: None)
 
 
-def switches_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
+def switches_over_before_catch_up(patch: pytest.MonkeyPatch) -> None:
     """The standby takes over as soon as the primary is fenced."""
     entered = driver._entered
     patch.setattr(driver, "_entered", lambda *seen: replace(entered(*seen), fenced_at=1))
 
 
-def opens_below_its_source(patch: pytest.MonkeyPatch) -> None:
+def writes_below_the_old_primarys_clock(patch: pytest.MonkeyPatch) -> None:
     """The new primary writes at timestamps below those that the old primary replicates."""
     taken_over = driver._taken_over
     patch.setattr(driver, "_taken_over", lambda goes_on, *seen: taken_over(0, *seen))
 
 
-def hands_over_what_was_taken_back(patch: pytest.MonkeyPatch) -> None:
+def hands_over_after_unfencing(patch: pytest.MonkeyPatch) -> None:
     """The primary hands over without checking that it is still fenced."""
     handed_over = Primary._handed_over
 
@@ -97,7 +97,7 @@ def hands_over_what_was_taken_back(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Primary, "_handed_over", anyway)
 
 
-def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
+def follows_an_independently_promoted_standby(patch: pytest.MonkeyPatch) -> None:
     """A primary that has handed over follows a standby that was promoted without knowing it."""
     given_way = primary._given_way
     patch.setattr(
@@ -105,12 +105,12 @@ def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def restarts_without_hearing(patch: pytest.MonkeyPatch) -> None:
+def skips_restart_fence(patch: pytest.MonkeyPatch) -> None:
     """A restarted primary accepts writes as soon as it has leaders."""
     patch.setattr(restart_fence, "PATIENCE_S", 0.0)
 
 
-def hears_what_is_old(patch: pytest.MonkeyPatch) -> None:
+def lifts_restart_fence_on_stale_request(patch: pytest.MonkeyPatch) -> None:
     """Any request from a standby lifts the restart fence, however old it is."""
     heard = RestartFence._heard
 
@@ -120,17 +120,17 @@ def hears_what_is_old(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RestartFence, "_heard", just_now)
 
 
-def survives_without_hearing(patch: pytest.MonkeyPatch) -> None:
+def fences_only_restarted_servers(patch: pytest.MonkeyPatch) -> None:
     """Only servers that have restarted apply the restart fence."""
     patch.setattr(restart_fence, "LEADERLESS_S", 1e9)
 
 
-def waits_for_a_dead_follower(patch: pytest.MonkeyPatch) -> None:
+def waits_forever_for_a_standby(patch: pytest.MonkeyPatch) -> None:
     """A restarted primary accepts no writes until its standby makes contact."""
     patch.setattr(restart_fence, "PATIENCE_S", 1e9)
 
 
-def promotes_half_a_copy(patch: pytest.MonkeyPatch) -> None:
+def promotes_before_initial_copy(patch: pytest.MonkeyPatch) -> None:
     """A standby can be promoted before its initial copy is complete."""
     patch.setattr("cluster_core.jobs.standby.standby._require_copy", lambda *_: None)
 
@@ -161,72 +161,72 @@ MUTANTS = [
             standby.promote_in_half_a_window,
         ),
         (
-            follows_without_requests,
+            replicates_no_idempotency_records,
             "idempotency records are replicated with their writes",
             standby.switch_while_behind,
         ),
         (
-            promotes_without_a_gap,
+            hides_lost_writes_after_promotion,
             "a client that has seen time beyond a promotion gets an error",
             standby.promote_in_half_a_window,
         ),
         (
-            builds_at_its_own_time,
+            backfills_standby_at_local_time,
             "a standby builds an index at the end of its last window",
             standby.build_indexes_behind,
         ),
         (
-            lets_the_giver_win,
+            applies_key_moves_in_arrival_order,
             "a unique key that a transaction moves ends with its new owner",
             standby.build_indexes_behind,
         ),
         (
-            answers_for_any_cluster,
+            ignores_the_primarys_cluster_id,
             "a cluster answers, and is fenced, only under its own id",
             standby.lead_elsewhere,
         ),
         (
-            switches_before_it_has_all,
+            switches_over_before_catch_up,
             "a switchover waits until the standby has reached the fence",
             standby.switch_while_behind,
         ),
         (
-            opens_below_its_source,
+            writes_below_the_old_primarys_clock,
             "a new primary opens above all that the old one has closed",
             standby.switch_while_behind,
         ),
         (
-            hands_over_what_was_taken_back,
+            hands_over_after_unfencing,
             "a switchover is cancelled or completed, never both",
             standby.take_a_switch_back,
         ),
         (
-            follows_who_was_promoted,
+            follows_an_independently_promoted_standby,
             "an old primary follows only a standby that saw the handover",
             standby.promote_during_a_switch,
         ),
         (
-            restarts_without_hearing,
+            skips_restart_fence,
             "a restarted primary hears from its standbys before it writes",
             sources.restart_after_a_promotion,
         ),
         (
-            hears_what_is_old,
+            lifts_restart_fence_on_stale_request,
             "only a request made after the restart lifts the restart fence",
             sources.restart_after_a_promotion,
         ),
         (
-            survives_without_hearing,
+            fences_only_restarted_servers,
             "a server that outlived the majority applies the fence too",
             sources.restart_after_a_promotion,
         ),
         (
-            waits_for_a_dead_follower,
+            waits_forever_for_a_standby,
             "a silent standby delays its primary for seconds only",
             sources.restart_with_a_dead_follower,
         ),
         (
-            promotes_half_a_copy,
+            promotes_before_initial_copy,
             "promotion needs the whole initial copy, indexes included",
             sources.lose_a_source_before_its_first_window,
         ),

@@ -43,48 +43,48 @@ def _nothing(*_: object) -> None:
     return None
 
 
-def has_no_premises(patch: pytest.MonkeyPatch) -> None:
+def commits_without_read_set(patch: pytest.MonkeyPatch) -> None:
     """A statement commits without a read set."""
     patch.setattr(ReadTracker, "read_set", lambda *_: [])
 
 
-def trusts_its_entities(patch: pytest.MonkeyPatch) -> None:
+def skips_entity_validation(patch: pytest.MonkeyPatch) -> None:
     """Validation ignores newer versions of the entities that were read."""
     patch.setattr(read_validation, "_has_newer_entry", _nothing)
 
 
-def trusts_its_edges(patch: pytest.MonkeyPatch) -> None:
+def skips_adjacency_validation(patch: pytest.MonkeyPatch) -> None:
     """Validation ignores newer entries in adjacency lists."""
     patch.setattr(read_validation, "_has_newer_list", _nothing)
 
 
-def trusts_its_searches(patch: pytest.MonkeyPatch) -> None:
+def skips_predicate_validation(patch: pytest.MonkeyPatch) -> None:
     """Validation of predicate reads ignores changes since the snapshot."""
     patch.setattr(read_validation, "_has_newer_change", _nothing)
 
 
-def sifts_only_the_present(patch: pytest.MonkeyPatch) -> None:
+def validates_only_current_matches(patch: pytest.MonkeyPatch) -> None:
     """Validation ignores entities that matched a predicate read and no longer match."""
     patch.setattr(Evaluation, "stored_at", lambda *_: b"")
 
 
-def notes_no_keys(patch: pytest.MonkeyPatch) -> None:
+def omits_absent_keys_from_read_set(patch: pytest.MonkeyPatch) -> None:
     """A lookup of an absent unique key is not recorded in the read set."""
     patch.setattr(ReadTracker, "unique_keys", _nothing)
 
 
-def compares_what_is_applied(patch: pytest.MonkeyPatch) -> None:
+def validates_without_in_flight_writes(patch: pytest.MonkeyPatch) -> None:
     """The read set is not validated against in-flight writes."""
     patch.setattr(read_validation, "_has_newer_in_flight", _nothing)
 
 
-def compares_what_is_decided(patch: pytest.MonkeyPatch) -> None:
+def validates_without_intents(patch: pytest.MonkeyPatch) -> None:
     """The read set is not validated against intents."""
     for module in (participant, atomic):
         patch.setattr(module, "conflicting_writer", _nothing)
 
 
-def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
+def validates_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """Validation accepts a snapshot below the GC threshold."""
     require = read_validation.validate_read_set
 
@@ -95,32 +95,32 @@ def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "validate_read_set", careless)
 
 
-def writes_past_premises(patch: pytest.MonkeyPatch) -> None:
+def ignores_read_sets_in_single_writes(patch: pytest.MonkeyPatch) -> None:
     """A single operation ignores the read sets of prepared transactions."""
     patch.setattr(executor, "conflicting_reader", _nothing)
 
 
-def transacts_past_premises(patch: pytest.MonkeyPatch) -> None:
+def ignores_read_sets_in_local_transactions(patch: pytest.MonkeyPatch) -> None:
     """A single-partition transaction ignores the read sets of prepared transactions."""
     patch.setattr(atomic, "conflicting_reader", _nothing)
 
 
-def prepares_past_premises(patch: pytest.MonkeyPatch) -> None:
+def ignores_read_sets_in_prepares(patch: pytest.MonkeyPatch) -> None:
     """A participant ignores the read sets of prepared transactions."""
     patch.setattr(participant, "conflicting_reader", _nothing)
 
 
-def bundles_past_premises(patch: pytest.MonkeyPatch) -> None:
+def ignores_read_sets_in_bundles(patch: pytest.MonkeyPatch) -> None:
     """The edges of a bundle ignore the read sets of prepared transactions."""
     patch.setattr(participant, "_held_against", lambda *_: [])
 
 
-def detaches_past_premises(patch: pytest.MonkeyPatch) -> None:
+def ignores_read_sets_in_detaches(patch: pytest.MonkeyPatch) -> None:
     """A chunked deletion conflicts only with what its intents list, not with its edges."""
     patch.setattr(read_validation, "_has_edge_of", _nothing)
 
 
-def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
+def logs_no_read_set(patch: pytest.MonkeyPatch) -> None:
     """The intent is logged without its read set."""
     patch.setattr(
         evaluation,
@@ -129,12 +129,12 @@ def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def replays_whatever_comes(patch: pytest.MonkeyPatch) -> None:
+def commits_replays_with_other_results(patch: pytest.MonkeyPatch) -> None:
     """A replayed transaction commits even if its statements return different results."""
     patch.setattr(transactions, "encode_observed", lambda _: b"")
 
 
-def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
+def misplaces_idempotency_record(patch: pytest.MonkeyPatch) -> None:
     """A statement's idempotency record is stored in the partition of its first operation."""
     commit = RetryLoop.commit
 
@@ -146,7 +146,7 @@ def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RetryLoop, "commit", elsewhere)
 
 
-def remembers_no_idle_run(patch: pytest.MonkeyPatch) -> None:
+def records_no_empty_statement(patch: pytest.MonkeyPatch) -> None:
     """A statement that changes nothing stores no idempotency record."""
     committed = retry.committed
 
@@ -168,56 +168,66 @@ def _seen_by(
 
 MUTANTS = [
     Mutant(
-        broken=has_no_premises,
+        broken=commits_without_read_set,
         area=AREA,
         rule="a statement is committed only while what it read is so",
         scenario=Whole(Plan(seconds=2, clients=0, bank_clients=0, cypher_clients=4)),
         within=3,
     ),
-    _seen_by(trusts_its_entities, "an entity that was read is a premise", commit_after_a_write),
-    _seen_by(trusts_its_edges, "so are the edges of a vertex", commit_after_a_write),
-    _seen_by(trusts_its_searches, "so is all that a search would find", commit_after_a_write),
-    _seen_by(sifts_only_the_present, "and all that it has found", commit_after_a_write),
-    _seen_by(notes_no_keys, "so is a unique key that nobody had", commit_after_a_write),
+    _seen_by(skips_entity_validation, "an entity that was read is a premise", commit_after_a_write),
+    _seen_by(skips_adjacency_validation, "so are the edges of a vertex", commit_after_a_write),
     _seen_by(
-        compares_what_is_applied,
+        skips_predicate_validation, "so is all that a search would find", commit_after_a_write
+    ),
+    _seen_by(validates_only_current_matches, "and all that it has found", commit_after_a_write),
+    _seen_by(
+        omits_absent_keys_from_read_set, "so is a unique key that nobody had", commit_after_a_write
+    ),
+    _seen_by(
+        validates_without_in_flight_writes,
         "premises are compared with what is in flight",
         commit_beside_a_write_in_flight,
     ),
     _seen_by(
-        compares_what_is_decided,
+        validates_without_intents,
         "premises give way to an intent that would touch them",
         commit_after_an_unresolved_write,
     ),
     _seen_by(
-        compares_with_a_lost_past,
+        validates_below_the_gc_threshold,
         "premises below the horizon are outdated",
         commit_when_the_past_is_gone,
         FORGETFUL,
     ),
-    _seen_by(writes_past_premises, "an operation gives way to premises", write_what_is_held),
-    _seen_by(transacts_past_premises, "so do several in one partition", write_what_is_held),
-    _seen_by(prepares_past_premises, "so does a prepare", write_what_is_held),
-    _seen_by(bundles_past_premises, "so do the edges of a bundle", write_what_is_held),
     _seen_by(
-        detaches_past_premises,
+        ignores_read_sets_in_single_writes, "an operation gives way to premises", write_what_is_held
+    ),
+    _seen_by(
+        ignores_read_sets_in_local_transactions,
+        "so do several in one partition",
+        write_what_is_held,
+    ),
+    _seen_by(ignores_read_sets_in_prepares, "so does a prepare", write_what_is_held),
+    _seen_by(ignores_read_sets_in_bundles, "so do the edges of a bundle", write_what_is_held),
+    _seen_by(
+        ignores_read_sets_in_detaches,
         "so does a deletion in chunks",
         detach_what_is_held,
         replace(SIM_CONFIG, limits=HUB_LIMITS),
     ),
-    _seen_by(holds_premises_in_memory, "premises rest in the log", write_at_a_new_leader),
+    _seen_by(logs_no_read_set, "premises rest in the log", write_at_a_new_leader),
     _seen_by(
-        replays_whatever_comes,
+        commits_replays_with_other_results,
         "a replay is committed only where it answers the same",
         commit_after_a_write,
     ),
     _seen_by(
-        remembers_where_it_writes,
+        misplaces_idempotency_record,
         "the key alone names the home of a statement",
         repeat_a_statement,
     ),
     _seen_by(
-        remembers_no_idle_run,
+        records_no_empty_statement,
         "a statement that changed nothing is remembered too",
         repeat_what_finds_nothing_to_do,
     ),

@@ -49,7 +49,7 @@ __all__ = ["MUTANTS"]
 AREA = "Clocks and reads"
 
 
-def answers_writes_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
+def acknowledges_writes_above_a_pending_snapshot(patch: pytest.MonkeyPatch) -> None:
     """A write above a pending snapshot is acknowledged before the snapshot is returned."""
 
     def at_once(_: AckBarrier, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
@@ -59,7 +59,7 @@ def answers_writes_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AckBarrier, "answer", at_once)
 
 
-def tells_readers_what_is_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
+def exposes_held_writes(patch: pytest.MonkeyPatch) -> None:
     """A held write can be read, and acted on, before it is acknowledged."""
 
     async def at_once(_: AckBarrier, timestamp: Timestamp) -> None:
@@ -68,7 +68,7 @@ def tells_readers_what_is_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AckBarrier, "passed", at_once)
 
 
-def tells_a_snapshot_whose_holds_have_ended(patch: pytest.MonkeyPatch) -> None:
+def ignores_expired_holds(patch: pytest.MonkeyPatch) -> None:
     """An expired hold is treated as if it had lasted."""
     end = AckBarrier.end
 
@@ -79,7 +79,7 @@ def tells_a_snapshot_whose_holds_have_ended(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AckBarrier, "end", pretend)
 
 
-def tells_a_snapshot_whose_leaders_have_changed(patch: pytest.MonkeyPatch) -> None:
+def ignores_leader_changes_in_a_round(patch: pytest.MonkeyPatch) -> None:
     """A snapshot round does not check at its end that the leaders are unchanged."""
 
     def whoever_leads(rounds: SnapshotRounds, reader: Reader, _: int) -> bool:
@@ -100,7 +100,7 @@ def streams_an_unverified_snapshot(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SnapshotReader, "make_lasting", unverified)
 
 
-def trusts_the_quiet(patch: pytest.MonkeyPatch) -> None:
+def skips_verification_when_idle(patch: pytest.MonkeyPatch) -> None:
     """After several rounds without writes, a round without holds is not verified."""
 
     async def unchecked(rounds: SnapshotRounds) -> ReadPoint:
@@ -110,22 +110,22 @@ def trusts_the_quiet(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SnapshotRounds, "_without_holds", unchecked)
 
 
-def forgets_what_was_promised(patch: pytest.MonkeyPatch) -> None:
+def reads_behind_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     """A leader serves reads from its applied state although a snapshot has seen more."""
     patch.setattr(Replica, "has_reached_read_floor", True)
 
 
-def forgets_it_under_load(patch: pytest.MonkeyPatch) -> None:
-    """Like ``forgets_what_was_promised``, but detected by a history check alone."""
-    forgets_what_was_promised(patch)
+def reads_behind_a_snapshot_under_load(patch: pytest.MonkeyPatch) -> None:
+    """Like ``reads_behind_a_snapshot``, but detected by a history check alone."""
+    reads_behind_a_snapshot(patch)
 
 
-def misses_what_is_resolved_meanwhile(patch: pytest.MonkeyPatch) -> None:
+def misses_intents_resolved_during_a_read(patch: pytest.MonkeyPatch) -> None:
     """A read misses an acknowledged transaction whose intent is resolved during the read."""
     reads_at_its_moment(patch)
 
 
-def reads_promptly_what_is_here(patch: pytest.MonkeyPatch) -> None:
+def skips_read_index_on_fast_path(patch: pytest.MonkeyPatch) -> None:
     """A fast-path point read does not wait until its read index is applied."""
     confirmed: Callable[..., None] = PointReads._confirmed
 
@@ -139,7 +139,7 @@ def reads_promptly_what_is_here(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(PointReads, "_confirmed", at_once)
 
 
-def reads_promptly_past_intents(patch: pytest.MonkeyPatch) -> None:
+def ignores_intents_on_fast_path(patch: pytest.MonkeyPatch) -> None:
     """A fast-path point read ignores undecided transactions."""
     for name in ("read", "_stored"):
         patch.setattr(PointReads, name, _blind_to_intents(getattr(PointReads, name)))
@@ -153,7 +153,7 @@ def _blind_to_intents(method: Callable[..., Any]) -> Callable[..., Any]:
     return blind
 
 
-def counts_nodes(patch: pytest.MonkeyPatch) -> None:
+def counts_servers_instead_of_replicas(patch: pytest.MonkeyPatch) -> None:
     """A server's response confirms a leader although its replica has left the group."""
     learn = ConfirmedLeaders.learn
     first: dict[NodeId, dict[GroupId, Here]] = {}
@@ -173,7 +173,7 @@ def counts_nodes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ConfirmedLeaders, "learn", as_ever)
 
 
-def overlooks_what_a_flush_changes(patch: pytest.MonkeyPatch) -> None:
+def exposes_stale_raft_state(patch: pytest.MonkeyPatch) -> None:
     """Readers see the previous state of a replica that has just voted or become leader."""
     finish = ReplicationHost._finish
 
@@ -187,56 +187,56 @@ def overlooks_what_a_flush_changes(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=reads_promptly_what_is_here,
+        broken=skips_read_index_on_fast_path,
         area=AREA,
         rule="a fast-path read waits for its read index",
         scenario=PointReader(Whole(Plan(seconds=3))),
         within=5,
     ),
     Mutant(
-        broken=reads_promptly_past_intents,
+        broken=ignores_intents_on_fast_path,
         area=AREA,
         rule="a fast-path read falls back if there are intents",
         scenario=PointReader(Everywhere(read_what_is_being_resolved)),
         within=3,
     ),
     Mutant(
-        broken=overlooks_what_a_flush_changes,
+        broken=exposes_stale_raft_state,
         area=AREA,
         rule="a round's response reflects every flushed replica",
         scenario=Whole(Plan(seconds=1, bank_clients=0, chaos=False)),
         within=1,
     ),
     Mutant(
-        broken=counts_nodes,
+        broken=counts_servers_instead_of_replicas,
         area=AREA,
         rule="quorums count replicas, never servers",
         scenario=Everywhere(read_where_a_voter_has_left, LONG_TERMS, nodes=5),
         within=3,
     ),
     Mutant(
-        broken=answers_writes_above_a_snapshot,
+        broken=acknowledges_writes_above_a_pending_snapshot,
         area=AREA,
         rule="a write above a snapshot is acknowledged after it",
         scenario=Everywhere(write_above_a_snapshot),
         within=1,
     ),
     Mutant(
-        broken=tells_readers_what_is_above_a_snapshot,
+        broken=exposes_held_writes,
         area=AREA,
         rule="a read of a held write is held too",
         scenario=Everywhere(read_above_a_snapshot),
         within=1,
     ),
     Mutant(
-        broken=tells_a_snapshot_whose_holds_have_ended,
+        broken=ignores_expired_holds,
         area=AREA,
         rule="a snapshot is valid only if every hold lasted",
         scenario=Everywhere(dawdle_with_a_snapshot),
         within=1,
     ),
     Mutant(
-        broken=tells_a_snapshot_whose_leaders_have_changed,
+        broken=ignores_leader_changes_in_a_round,
         area=AREA,
         rule="a snapshot is valid only if no leader has changed",
         scenario=Everywhere(change_leaders_under_a_snapshot, TWO_PARTITIONS, nodes=5),
@@ -250,28 +250,28 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=trusts_the_quiet,
+        broken=skips_verification_when_idle,
         area=AREA,
         rule="a round without holds needs unchanged logs and clocks",
         scenario=Everywhere(end_the_quiet_under_a_snapshot, TWO_PARTITIONS),
         within=3,
     ),
     Mutant(
-        broken=forgets_what_was_promised,
+        broken=reads_behind_a_snapshot,
         area=AREA,
         rule="a read covers what its leader promised to a snapshot",
         scenario=Everywhere(read_what_was_promised, IDLE),
         within=1,
     ),
     Mutant(
-        broken=forgets_it_under_load,
+        broken=reads_behind_a_snapshot_under_load,
         area=AREA,
         rule="reads stay linearizable beside snapshots under load",
         scenario=partial(run_strict, walkers=4, glances=1.0, seconds=2.0),
         quick=False,
     ),
     Mutant(
-        broken=misses_what_is_resolved_meanwhile,
+        broken=misses_intents_resolved_during_a_read,
         area=AREA,
         rule="a strong read sees intents that are resolved while it runs",
         scenario=run_strict,

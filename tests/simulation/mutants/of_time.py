@@ -46,7 +46,7 @@ __all__ = ["MUTANTS"]
 AREA = "Clocks and reads"
 
 
-def begins_again_in_a_restart(patch: pytest.MonkeyPatch) -> None:
+def loses_clock_ceiling_on_restart(patch: pytest.MonkeyPatch) -> None:
     """The clock's ceiling is not read from the disk."""
 
     def without_a_ceiling(identity: Identity, wall: Clock, ahead_ms: int) -> HybridClock:
@@ -55,7 +55,7 @@ def begins_again_in_a_restart(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Identity, "clock", without_a_ceiling)
 
 
-def promises_above_its_ceiling(patch: pytest.MonkeyPatch) -> None:
+def responds_above_clock_ceiling(patch: pytest.MonkeyPatch) -> None:
     """A server responds while its clock is above the durable ceiling, which a crash would undo."""
 
     def always(self: HybridClock, timestamp: Timestamp) -> bool:
@@ -64,7 +64,7 @@ def promises_above_its_ceiling(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(HybridClock, "is_covered", always)
 
 
-def believes_its_wall_clock(patch: pytest.MonkeyPatch) -> None:
+def ignores_own_clock_skew(patch: pytest.MonkeyPatch) -> None:
     """A server trusts its wall clock however far it is ahead of its peers."""
 
     def trusting(self: ClockSkewMonitor, reading: Reading, offsets: list[int]) -> None:
@@ -73,7 +73,7 @@ def believes_its_wall_clock(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClockSkewMonitor, "_judge", trusting)
 
 
-def takes_no_note_of_clocks(patch: pytest.MonkeyPatch) -> None:
+def acknowledges_without_merging_clock(patch: pytest.MonkeyPatch) -> None:
     """A follower acknowledges a round without merging the sender's clock."""
     on_frames, merge = PeerRpc.on_frames, HybridClock.merge
     deaf = False
@@ -113,7 +113,7 @@ def reads_snapshots_too_early(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SnapshotRounds, "_point", at_once)
 
 
-def names_what_is_applied(patch: pytest.MonkeyPatch) -> None:
+def reports_applied_index_as_read_index(patch: pytest.MonkeyPatch) -> None:
     """A leader gives a snapshot its applied index, which omits in-flight entries."""
     answer = SnapshotRounds._answer_here
 
@@ -127,7 +127,7 @@ def names_what_is_applied(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SnapshotRounds, "_answer_here", short)
 
 
-def reads_what_is_not_applied_yet(patch: pytest.MonkeyPatch) -> None:
+def skips_wait_for_read_index(patch: pytest.MonkeyPatch) -> None:
     """A replica does not wait for the index that the leader named."""
     patch.setattr(Replica, "reached", lambda replica, index: _applied_here(replica))
 
@@ -148,7 +148,7 @@ def closes_before_it_is_committed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClosedTimestamps, "_wait_for_index", ClosedTimestamps._complete)
 
 
-def takes_closed_for_applied(patch: pytest.MonkeyPatch) -> None:
+def serves_closed_timestamp_before_apply(patch: pytest.MonkeyPatch) -> None:
     """A replica serves a closed timestamp before applying its entries."""
 
     def of(self: ClosedTimestamps, group: GroupId) -> closed_timestamps.Point:
@@ -157,7 +157,7 @@ def takes_closed_for_applied(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClosedTimestamps, "of", of)
 
 
-def judges_ages_by_its_own_clock(patch: pytest.MonkeyPatch) -> None:
+def measures_staleness_by_local_clock(patch: pytest.MonkeyPatch) -> None:
     """A snapshot's staleness is measured only against the local clock."""
 
     def of(self: StalenessBound, timestamp: Timestamp) -> int:
@@ -170,12 +170,12 @@ def judges_ages_by_its_own_clock(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(StalenessBound, "oldest_within", oldest_within)
 
 
-def reads_below_the_horizon(patch: pytest.MonkeyPatch) -> None:
+def reads_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """A read below the GC threshold returns the versions that remain."""
     patch.setattr(Reads, "require_history", lambda *_: None)
 
 
-def looks_at_the_horizon_once(patch: pytest.MonkeyPatch) -> None:
+def skips_gc_threshold_recheck(patch: pytest.MonkeyPatch) -> None:
     """The GC threshold is checked before a read but not after it."""
 
     async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget) -> Result:
@@ -190,7 +190,7 @@ def looks_at_the_horizon_once(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(scatter_gather, "run_task", run_task)
 
 
-def reads_what_is_to_come(patch: pytest.MonkeyPatch) -> None:
+def advances_clock_for_future_reads(patch: pytest.MonkeyPatch) -> None:
     """A read at a future timestamp advances the clocks instead of waiting."""
 
     async def at_once(self: Reads, timestamp: Timestamp, deadline: float) -> None:
@@ -199,7 +199,7 @@ def reads_what_is_to_come(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Reads, "_wait_for_clock", at_once)
 
 
-def follows_its_clients_clocks(patch: pytest.MonkeyPatch) -> None:
+def merges_client_clocks(patch: pytest.MonkeyPatch) -> None:
     """A client's timestamp is merged into the clock like a peer's."""
     wait = Reads._wait_for_clock
 
@@ -210,12 +210,12 @@ def follows_its_clients_clocks(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Reads, "_wait_for_clock", merge)
 
 
-def merges_whatever_it_hears(patch: pytest.MonkeyPatch) -> None:
+def merges_skewed_peer_clocks(patch: pytest.MonkeyPatch) -> None:
     """A peer's clock is merged however far ahead it is."""
     patch.setattr(HybridClock, "_judge", lambda *_: None)
 
 
-def collects_above_the_horizon(patch: pytest.MonkeyPatch) -> None:
+def collects_above_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """Each replica collects versions above the GC threshold in its log."""
     collection = mvcc_gc.GcPass
 
@@ -225,7 +225,7 @@ def collects_above_the_horizon(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(mvcc_gc, "GcPass", greedy)
 
 
-def keeps_a_horizon_of_its_own(patch: pytest.MonkeyPatch) -> None:
+def sets_gc_threshold_locally(patch: pytest.MonkeyPatch) -> None:
     """Each replica sets its GC threshold from its own clock instead of through the log."""
 
     def by_itself(self: mvcc_gc.MvccGarbageCollector, replica: Replica) -> None:
@@ -237,7 +237,7 @@ def keeps_a_horizon_of_its_own(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(mvcc_gc.MvccGarbageCollector, "_advance", by_itself)
 
 
-def keeps_every_version_but_the_newest(patch: pytest.MonkeyPatch) -> None:
+def collects_the_visible_version(patch: pytest.MonkeyPatch) -> None:
     """The newest version below the GC threshold is collected with the older ones."""
     keeps = mvcc_gc.VersionFilter.keeps
 
@@ -250,41 +250,41 @@ def keeps_every_version_but_the_newest(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=begins_again_in_a_restart,
+        broken=loses_clock_ceiling_on_restart,
         area=AREA,
         rule="a restart begins above the durable ceiling",
         scenario=Whole(Plan(seconds=4, only=("crash",), pace=0.5)),
     ),
     Mutant(
-        broken=promises_above_its_ceiling,
+        broken=responds_above_clock_ceiling,
         area=AREA,
         rule="nothing is promised above the durable ceiling",
         scenario=Everywhere(promise_what_a_crash_forgets, IDLE),
         within=3,
     ),
     Mutant(
-        broken=believes_its_wall_clock,
+        broken=ignores_own_clock_skew,
         area=AREA,
         rule="a wall clock far ahead of the peers is not trusted",
         scenario=Whole(Plan(seconds=4, only=("wrong_clock",), pace=0.5)),
         quick=False,
     ),
     Mutant(
-        broken=reads_what_is_to_come,
+        broken=advances_clock_for_future_reads,
         area=AREA,
         rule="a read in the future waits or is refused",
         scenario=Everywhere(ask_for_what_is_to_come),
         within=3,
     ),
     Mutant(
-        broken=follows_its_clients_clocks,
+        broken=merges_client_clocks,
         area=AREA,
         rule="a client's timestamp does not move the clock",
         scenario=Everywhere(ask_for_what_is_to_come),
         within=3,
     ),
     Mutant(
-        broken=merges_whatever_it_hears,
+        broken=merges_skewed_peer_clocks,
         area=AREA,
         rule="a peer's clock is merged only within the skew bound",
         scenario=Everywhere(hear_of_the_end_of_time),
@@ -306,7 +306,7 @@ MUTANTS = [
         ),
     ),
     Mutant(
-        broken=names_what_is_applied,
+        broken=reports_applied_index_as_read_index,
         area=AREA,
         rule="a snapshot sees what was in flight at its leaders",
         scenario=Whole(
@@ -316,7 +316,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=reads_what_is_not_applied_yet,
+        broken=skips_wait_for_read_index,
         area=AREA,
         rule="a replica serves a read after applying the read index",
         scenario=Whole(
@@ -325,7 +325,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=takes_no_note_of_clocks,
+        broken=acknowledges_without_merging_clock,
         area=AREA,
         rule="a receiver merges the sender's clock before it acknowledges",
         scenario=Whole(Plan(seconds=6, only=("crash", "depose_leaders"), pace=0.5)),
@@ -353,21 +353,21 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=takes_closed_for_applied,
+        broken=serves_closed_timestamp_before_apply,
         area=AREA,
         rule="a closed timestamp is served only once its index is applied",
         scenario=Everywhere(read_own_writes_elsewhere),
         within=3,
     ),
     Mutant(
-        broken=judges_ages_by_its_own_clock,
+        broken=measures_staleness_by_local_clock,
         area=AREA,
         rule="staleness counts from when the peers' clocks were requested",
         scenario=Everywhere(restart_while_cut_off),
         within=3,
     ),
     Mutant(
-        broken=reads_below_the_horizon,
+        broken=reads_below_the_gc_threshold,
         area=AREA,
         rule="a read below the GC threshold is refused",
         scenario=Whole(Plan(seconds=12)),
@@ -375,14 +375,14 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=looks_at_the_horizon_once,
+        broken=skips_gc_threshold_recheck,
         area=AREA,
         rule="the GC threshold is checked again after a read",
         scenario=Everywhere(read_while_it_is_given_up, FORGETFUL),
         within=3,
     ),
     Mutant(
-        broken=collects_above_the_horizon,
+        broken=collects_above_the_gc_threshold,
         area=AREA,
         rule="collection stays below the applied GC threshold",
         scenario=Whole(Plan(seconds=12)),
@@ -390,7 +390,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=keeps_a_horizon_of_its_own,
+        broken=sets_gc_threshold_locally,
         area=AREA,
         rule="the GC threshold advances through the log",
         scenario=Whole(Plan(seconds=8)),
@@ -398,7 +398,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=keeps_every_version_but_the_newest,
+        broken=collects_the_visible_version,
         area=AREA,
         rule="the newest version at or below the GC threshold is kept",
         scenario=Whole(Plan(seconds=8)),

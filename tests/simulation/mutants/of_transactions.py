@@ -88,7 +88,7 @@ def drops_shared_locks(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(executor, "locks_of", lambda part: own(locks_of(part)))
 
 
-def writes_past_locks(patch: pytest.MonkeyPatch) -> None:
+def ignores_locks_in_single_writes(patch: pytest.MonkeyPatch) -> None:
     """A single-partition write ignores the locks of transactions."""
     patch.setattr(executor, "_require_unlocked", lambda evaluation, parts: None)
 
@@ -103,7 +103,7 @@ def ignores_preconditions(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def passes_over_intents(patch: pytest.MonkeyPatch) -> None:
+def reads_without_waiting_for_intents(patch: pytest.MonkeyPatch) -> None:
     """A read at T does not wait for intents prepared below T."""
 
     def nothing(
@@ -119,7 +119,7 @@ def forgets_intents_in_a_restart(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "_load_intents", lambda self: None)
 
 
-def commits_before_all_are_prepared(patch: pytest.MonkeyPatch) -> None:
+def counts_unapplied_prepares(patch: pytest.MonkeyPatch) -> None:
     """A prepare counts when it is proposed, not when it is applied."""
     patch.setattr(two_phase_commit, "_prepared", lambda transaction: True)
     staged = TwoPhaseCommit._staged
@@ -132,7 +132,7 @@ def commits_before_all_are_prepared(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(TwoPhaseCommit, "_staged", hasty)
 
 
-def aborts_what_is_prepared(patch: pytest.MonkeyPatch) -> None:
+def aborts_staged_transactions(patch: pytest.MonkeyPatch) -> None:
     """Recovery aborts a staged transaction without asking its participants."""
 
     async def gloomy(
@@ -143,7 +143,7 @@ def aborts_what_is_prepared(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Recovery, "_check_participants", gloomy)
 
 
-def leaves_no_trace_of_an_abort(patch: pytest.MonkeyPatch) -> None:
+def writes_no_abort_record(patch: pytest.MonkeyPatch) -> None:
     """A missing transaction record is not created as ABORTED, so a late staging succeeds."""
 
     async def forgetful(
@@ -154,7 +154,7 @@ def leaves_no_trace_of_an_abort(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Recovery, "_abort_missing", forgetful)
 
 
-def goes_on_after_its_abort_is_forgotten(patch: pytest.MonkeyPatch) -> None:
+def prepares_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """A transaction that began before the horizon can still be prepared and staged.
 
     Its refusals and its ABORTED record may already have been deleted.
@@ -183,7 +183,7 @@ def deletes_records_too_early(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IntentResolver, "finish", hasty)
 
 
-def waits_in_a_circle(patch: pytest.MonkeyPatch) -> None:
+def allows_deadlocks(patch: pytest.MonkeyPatch) -> None:
     """A transaction waits indefinitely for any lock, regardless of its age."""
     make = participant.make_intent
 
@@ -198,7 +198,7 @@ def waits_in_a_circle(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(participant, "LOCK_WAIT_S", 60.0)
 
 
-def grows_young_again(patch: pytest.MonkeyPatch) -> None:
+def resets_priority_on_retry(patch: pytest.MonkeyPatch) -> None:
     """Each attempt gets a new begin timestamp, so the loser is always the younger transaction."""
     begin = TwoPhaseCommit.begin
 
@@ -228,7 +228,7 @@ def reads_at_its_moment(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RecordCache, "record", by_then)
 
 
-def reads_on_at_an_old_moment(patch: pytest.MonkeyPatch) -> None:
+def skips_read_restart(patch: pytest.MonkeyPatch) -> None:
     """In addition, a read that waited for a transaction does not restart above its commit."""
     reads_at_its_moment(patch)
     decided = IntentIndex.decided
@@ -250,7 +250,7 @@ def reads_on_at_an_old_moment(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IntentIndex, "decided", below)
 
 
-def keeps_the_answer_of_an_abort(patch: pytest.MonkeyPatch) -> None:
+def keeps_response_of_aborted_transaction(patch: pytest.MonkeyPatch) -> None:
     """The idempotency record of an aborted transaction is kept and returned to retries."""
     delete = Draft.delete
 
@@ -261,7 +261,7 @@ def keeps_the_answer_of_an_abort(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Draft, "delete", spare)
 
 
-def believes_an_undecided_attempt(patch: pytest.MonkeyPatch) -> None:
+def returns_response_of_undecided_attempt(patch: pytest.MonkeyPatch) -> None:
     """A retry returns the idempotency record of an attempt that may still abort."""
     patch.setattr(TwoPhaseCommit, "undecided", lambda self, evaluation, transaction: False)
 
@@ -290,7 +290,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=writes_past_locks,
+        broken=ignores_locks_in_single_writes,
         area=AREA,
         rule="a write of one partition obeys locks as well",
         scenario=Whole(Plan(seconds=6, clients=12, bank_clients=0, chaos=False)),
@@ -300,7 +300,7 @@ MUTANTS = [
         broken=ignores_preconditions, area=AREA, rule="preconditions are checked", scenario=BANK
     ),
     Mutant(
-        broken=passes_over_intents,
+        broken=reads_without_waiting_for_intents,
         area=AREA,
         rule="a read waits for intents at or below its timestamp",
         scenario=BANK,
@@ -313,7 +313,7 @@ MUTANTS = [
         first=2,
     ),
     Mutant(
-        broken=commits_before_all_are_prepared,
+        broken=counts_unapplied_prepares,
         area=AREA,
         rule="a commit needs every participant's durable prepare",
         scenario=MUTED,
@@ -321,7 +321,7 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=aborts_what_is_prepared,
+        broken=aborts_staged_transactions,
         area=AREA,
         rule="recovery aborts only if a participant has not prepared",
         scenario=DYING,
@@ -329,14 +329,14 @@ MUTANTS = [
         quick=False,
     ),
     Mutant(
-        broken=leaves_no_trace_of_an_abort,
+        broken=writes_no_abort_record,
         area=AREA,
         rule="a missing record is created as ABORTED",
         scenario=Everywhere(abort_what_nobody_staged, IMPATIENT),
         within=3,
     ),
     Mutant(
-        broken=goes_on_after_its_abort_is_forgotten,
+        broken=prepares_below_the_gc_threshold,
         area=AREA,
         rule="a group refuses transactions that began before its horizon",
         scenario=Everywhere(stage_what_was_forgotten, OBLIVIOUS),
@@ -350,35 +350,35 @@ MUTANTS = [
         scenario=DYING,
     ),
     Mutant(
-        broken=reads_on_at_an_old_moment,
+        broken=skips_read_restart,
         area=AREA,
         rule="a strong read restarts above a commit that it waited for",
         scenario=Everywhere(read_what_is_being_resolved, FIVE_PARTITIONS),
         within=3,
     ),
     Mutant(
-        broken=keeps_the_answer_of_an_abort,
+        broken=keeps_response_of_aborted_transaction,
         area=AREA,
         rule="an abort deletes its idempotency record",
         scenario=Whole(Plan(seconds=6, clients=10, bank_clients=0, only=("mute",), pace=0.5)),
         quick=False,
     ),
     Mutant(
-        broken=believes_an_undecided_attempt,
+        broken=returns_response_of_undecided_attempt,
         area=AREA,
         rule="a retry decides the earlier attempt first",
         scenario=Whole(Plan(seconds=6, clients=10, bank_clients=0, only=("mute",), pace=0.5)),
         quick=False,
     ),
     Mutant(
-        broken=waits_in_a_circle,
+        broken=allows_deadlocks,
         area=AREA,
         rule="wait-die: the older waits, the younger is refused",
         scenario=Everywhere(write_in_every_order),
         within=3,
     ),
     Mutant(
-        broken=grows_young_again,
+        broken=resets_priority_on_retry,
         area=AREA,
         rule="a transaction keeps its age over retries",
         scenario=Everywhere(lose_again_and_again, FIVE_PARTITIONS),

@@ -64,18 +64,18 @@ AREA = "Unique keys"
 Schedule = Callable[[World], Coroutine[Any, Any, None]]
 
 
-def creates_past_keys(patch: pytest.MonkeyPatch) -> None:
+def creates_without_unique_keys(patch: pytest.MonkeyPatch) -> None:
     """A creation with a prebuilt block takes no unique key, and nothing checks for one."""
     patch.setattr(executor, "_is_keyless_creation", lambda *_: True)
     patch.setattr(evaluate, "check_moves", lambda *_: None)
 
 
-def cuts_long_keys(patch: pytest.MonkeyPatch) -> None:
+def truncates_unique_keys(patch: pytest.MonkeyPatch) -> None:
     """Unique keys use only the value prefix that a property index stores."""
     patch.setattr(unique, "order_key", value_key)
 
 
-def frees_what_others_own(patch: pytest.MonkeyPatch) -> None:
+def releases_keys_of_other_owners(patch: pytest.MonkeyPatch) -> None:
     """Any vertex that had the value releases the key, even if another vertex owns it."""
     change = key_ownership._change_key
 
@@ -87,7 +87,7 @@ def frees_what_others_own(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(key_ownership, "_change_key", generous)
 
 
-def enters_what_is_gone(patch: pytest.MonkeyPatch) -> None:
+def backfills_stale_keys(patch: pytest.MonkeyPatch) -> None:
     """The backfill gives a vertex its key even if the vertex has changed since it was read."""
     _only_lock(patch, KeepVertex)
 
@@ -106,7 +106,7 @@ def ignores_duplicates(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IndexBackfill, "_pass", once)
 
 
-def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
+def uses_only_local_index_definitions(patch: pytest.MonkeyPatch) -> None:
     """After a conflict, the home partition does not ask the others for their indexes."""
     wanted = decompose_transaction.wanted
 
@@ -122,22 +122,22 @@ def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(atomic, "wanted", incurious)
 
 
-def asks_by_any_index(patch: pytest.MonkeyPatch) -> None:
+def looks_up_dropped_indexes(patch: pytest.MonkeyPatch) -> None:
     """A dropped index still reports that a key has no owner."""
     patch.setattr(key_owners, "_owner", key_ownership.owner_of)
 
 
-def believes_the_entry(patch: pytest.MonkeyPatch) -> None:
+def skips_key_owner_check(patch: pytest.MonkeyPatch) -> None:
     """A write changes the vertex that a key resolved to, even if the key has since moved."""
     _only_lock(patch, KeepKey)
 
 
-def looks_past_intents(patch: pytest.MonkeyPatch) -> None:
+def ignores_intents_in_key_lookups(patch: pytest.MonkeyPatch) -> None:
     """A key lookup ignores undecided transactions that move the key."""
     patch.setattr(key_owners, "_holder", lambda *_: None)
 
 
-def keys_what_was_made_before(patch: pytest.MonkeyPatch) -> None:
+def takes_keys_for_an_existing_vertex(patch: pytest.MonkeyPatch) -> None:
     """A creation takes its keys even if an earlier attempt already created the vertex."""
     check_moves = key_ownership.check_moves
 
@@ -148,7 +148,7 @@ def keys_what_was_made_before(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(evaluate, "check_moves", generous)
 
 
-def merges_again(patch: pytest.MonkeyPatch) -> None:
+def retries_ambiguous_merges(patch: pytest.MonkeyPatch) -> None:
     """A merge with an unknown outcome is retried."""
     is_lookup_stale = merges._is_lookup_stale
 
@@ -158,27 +158,27 @@ def merges_again(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(merges, "_is_lookup_stale", stubborn)
 
 
-def refuses_what_still_waits(patch: pytest.MonkeyPatch) -> None:
+def reports_ambiguous_conflict_as_definite(patch: pytest.MonkeyPatch) -> None:
     """A taken key is reported as a definite failure although an earlier attempt may arrive."""
     patch.setattr(delivery, "AlreadyExists", RetryError)
 
 
-def checks_keys_in_between(patch: pytest.MonkeyPatch) -> None:
+def checks_uniqueness_per_operation(patch: pytest.MonkeyPatch) -> None:
     """Uniqueness is checked after each operation of a transaction instead of at its end."""
     patch.setattr(decompose_transaction, "_net_key_changes", lambda parts: parts)
 
 
-def links_again(patch: pytest.MonkeyPatch) -> None:
+def reports_ambiguous_key_move_as_definite(patch: pytest.MonkeyPatch) -> None:
     """A moved key counts as a definite failure although an earlier attempt may have written."""
     patch.setattr(delivery, "KeyMoved", RetryError)
 
 
-def merges_edges_unseen(patch: pytest.MonkeyPatch) -> None:
+def merges_edges_without_range_lock(patch: pytest.MonkeyPatch) -> None:
     """An edge merge locks only its own edge."""
     patch.setattr(parts, "_between", lambda part: id_of(part.digest))
 
 
-def compares_edges_unheld(patch: pytest.MonkeyPatch) -> None:
+def compares_unlocked_parallel_edges(patch: pytest.MonkeyPatch) -> None:
     """An edge merge by values does not lock the parallel edges that it compares."""
     patch.setattr(parts, "PARALLEL_EDGES_MAX", 0)
 
@@ -192,7 +192,7 @@ def frees_keys_last(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IntentResolver, "_free_keys", nothing)
 
 
-def clears_what_the_leader_has(patch: pytest.MonkeyPatch) -> None:
+def drops_index_by_leader_versions(patch: pytest.MonkeyPatch) -> None:
     """Dropping an index deletes only the versions that the leader has not collected."""
     clear = Draft.clear
     patch.setattr(Draft, "clear", lambda self, begin, _: clear(self, begin, begin))
@@ -224,12 +224,16 @@ def _seen_by(
 
 MUTANTS = [
     _seen_by(
-        creates_past_keys, "every write of a vertex maintains its unique keys", create_two_of_a_kind
+        creates_without_unique_keys,
+        "every write of a vertex maintains its unique keys",
+        create_two_of_a_kind,
     ),
-    _seen_by(cuts_long_keys, "a unique key consists of whole values", merge_long_values),
-    _seen_by(frees_what_others_own, "only its owner releases a unique key", resolve_duplicates),
+    _seen_by(truncates_unique_keys, "a unique key consists of whole values", merge_long_values),
     _seen_by(
-        enters_what_is_gone,
+        releases_keys_of_other_owners, "only its owner releases a unique key", resolve_duplicates
+    ),
+    _seen_by(
+        backfills_stale_keys,
         "the backfill keys a vertex only if it is unchanged",
         delete_while_an_index_is_built,
     ),
@@ -239,54 +243,58 @@ MUTANTS = [
         resolve_duplicates,
     ),
     _seen_by(
-        knows_only_its_own_indexes,
+        uses_only_local_index_definitions,
         "after a conflict, each partition is asked for its indexes",
         hear_late_of_an_index,
     ),
     _seen_by(
-        asks_by_any_index,
+        looks_up_dropped_indexes,
         "a dropped index serves no lookup",
         ask_by_a_dropped_index,
         nodes=5,
     ),
     _seen_by(
-        believes_the_entry,
+        skips_key_owner_check,
         "a write by key locks the key until the decision",
         change_who_had_the_key,
     ),
     _seen_by(
-        looks_past_intents,
+        ignores_intents_in_key_lookups,
         "a key lookup waits for undecided transactions",
         find_what_was_just_created,
     ),
     _seen_by(
-        keys_what_was_made_before,
+        takes_keys_for_an_existing_vertex,
         "a repeated creation takes no key",
         create_again_when_it_is_gone,
     ),
-    _seen_by(merges_again, "a merge of unknown outcome is not repeated", merge_and_hear_nothing),
     _seen_by(
-        refuses_what_still_waits,
+        retries_ambiguous_merges,
+        "a merge of unknown outcome is not repeated",
+        merge_and_hear_nothing,
+    ),
+    _seen_by(
+        reports_ambiguous_conflict_as_definite,
         "a taken key is no definite failure while an attempt is pending",
         refuse_while_a_try_is_late,
     ),
     _seen_by(
-        links_again,
+        reports_ambiguous_key_move_as_definite,
         "a key is not looked up again after an attempt may have written",
         link_and_hear_nothing,
     ),
     _seen_by(
-        checks_keys_in_between,
+        checks_uniqueness_per_operation,
         "uniqueness is checked at the end of a transaction",
         swap_keys,
     ),
     _seen_by(
-        merges_edges_unseen,
+        merges_edges_without_range_lock,
         "an edge merge locks all parallel edges",
         merge_an_edge_at_two_nodes,
     ),
     _seen_by(
-        compares_edges_unheld,
+        compares_unlocked_parallel_edges,
         "an edge merge locks the edges that it compares",
         merge_what_was_just_changed,
     ),
@@ -297,7 +305,7 @@ MUTANTS = [
         replace(SIM_CONFIG, limits=HUB_LIMITS),
     ),
     _seen_by(
-        clears_what_the_leader_has,
+        drops_index_by_leader_versions,
         "dropping an index deletes its versions on every replica",
         drop_what_some_have_collected,
         FORGETFUL,

@@ -13,7 +13,7 @@ from tests.simulation.schedules.upgrades import roll_back_while_down
 __all__ = ["MUTANTS"]
 
 
-def upgrades_without_the_absent(patch: pytest.MonkeyPatch) -> None:
+def upgrades_without_down_members(patch: pytest.MonkeyPatch) -> None:
     """Members that are down do not count for the cluster version."""
 
     def connected(self: ClusterVersion, members: MemberList) -> list[NodeId]:
@@ -22,7 +22,7 @@ def upgrades_without_the_absent(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClusterVersion, "_servers", connected)
 
 
-def upgrades_before_the_folders(patch: pytest.MonkeyPatch) -> None:
+def upgrades_before_format_migration(patch: pytest.MonkeyPatch) -> None:
     """The version is committed although the data folders still have the old format."""
 
     async def skip(self: ClusterVersion, server: NodeId, version: int) -> None:
@@ -33,14 +33,14 @@ def upgrades_before_the_folders(patch: pytest.MonkeyPatch) -> None:
 
 MUTANTS = [
     Mutant(
-        broken=upgrades_without_the_absent,
+        broken=upgrades_without_down_members,
         area="Membership",
         rule="the cluster version waits for members that are down",
         scenario=Everywhere(roll_back_while_down),
         within=1,
     ),
     Mutant(
-        broken=upgrades_before_the_folders,
+        broken=upgrades_before_format_migration,
         area="Membership",
         rule="every data folder is raised before the cluster version",
         scenario=Everywhere(roll_back_while_down),

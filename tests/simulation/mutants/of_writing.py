@@ -33,7 +33,7 @@ __all__ = ["MUTANTS"]
 AREA = "Writes"
 
 
-def keeps_its_overlay(patch: pytest.MonkeyPatch) -> None:
+def keeps_overlay_across_terms(patch: pytest.MonkeyPatch) -> None:
     """A leader's overlay of in-flight writes survives into its next term."""
     update = Replica._update_evaluation
 
@@ -51,7 +51,7 @@ def keeps_its_overlay(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "_update_evaluation", reluctant)
 
 
-def succeeds_whatever_the_term(patch: pytest.MonkeyPatch) -> None:
+def ignores_the_term_of_a_proposal(patch: pytest.MonkeyPatch) -> None:
     """A proposal counts as executed when any entry is applied at its index."""
 
     def careless(self: Replica, entry: Entry) -> None:
@@ -62,7 +62,7 @@ def succeeds_whatever_the_term(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "_settle_proposal", careless)
 
 
-def answers_what_writes_nothing_at_once(patch: pytest.MonkeyPatch) -> None:
+def rejects_without_confirming_leadership(patch: pytest.MonkeyPatch) -> None:
     """A possibly deposed leader returns rejections and stored responses without confirmation."""
 
     def trusting(self: confirm) -> Generator[Any, None, None]:
@@ -72,13 +72,13 @@ def answers_what_writes_nothing_at_once(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(confirm, "__await__", trusting)
 
 
-def takes_unknown_for_not_executed(patch: pytest.MonkeyPatch) -> None:
+def retries_unknown_outcomes(patch: pytest.MonkeyPatch) -> None:
     """A request is retried after a broken connection or a timeout as if it had not executed."""
     patch.setattr(rpc, "OutcomeUnknown", NoLeader)
     patch.setattr(replica, "OutcomeUnknown", NoLeader)
 
 
-def remembers_requests_later(patch: pytest.MonkeyPatch) -> None:
+def logs_idempotency_record_separately(patch: pytest.MonkeyPatch) -> None:
     """The idempotency record is written in a separate log entry after its write."""
     write = Executor._write
 
@@ -111,7 +111,7 @@ def remembers_requests_later(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Executor, "_write", late)
 
 
-def executes_retries_again(patch: pytest.MonkeyPatch) -> None:
+def ignores_idempotency_records(patch: pytest.MonkeyPatch) -> None:
     """Idempotency records are never consulted."""
 
     def never(executor: Executor, job: object, evaluation: object) -> None:
@@ -120,7 +120,7 @@ def executes_retries_again(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Executor, "_repeated", never)
 
 
-def forgets_what_is_in_flight(patch: pytest.MonkeyPatch) -> None:
+def ignores_in_flight_writes(patch: pytest.MonkeyPatch) -> None:
     """Operations are evaluated against the applied state, without earlier in-flight writes."""
     patch.setattr(Evaluation, "newest", _newest_applied)
 
@@ -133,48 +133,48 @@ def _newest_applied(self: Evaluation, user_key: bytes) -> Any:
 
 MUTANTS = [
     Mutant(
-        broken=keeps_its_overlay,
+        broken=keeps_overlay_across_terms,
         area=AREA,
         rule="the write overlay is dropped with the term",
         scenario=Whole(Plan(seconds=6, only=("mute", "strand"), pace=0.4)),
         quick=False,
     ),
     Mutant(
-        broken=succeeds_whatever_the_term,
+        broken=ignores_the_term_of_a_proposal,
         area=AREA,
         rule="a proposal succeeds only if it is applied in its own term",
         scenario=Everywhere(write_at_a_stranded_leader),
     ),
     Mutant(
-        broken=answers_what_writes_nothing_at_once,
+        broken=rejects_without_confirming_leadership,
         area=AREA,
         rule="a response without a write is confirmed like a strong read",
         scenario=Everywhere(refuse_at_a_stranded_leader),
         within=3,
     ),
     Mutant(
-        broken=takes_unknown_for_not_executed,
+        broken=retries_unknown_outcomes,
         area=AREA,
         rule="an undecided proposal has an unknown outcome",
         scenario=Whole(Plan(seconds=6, only=("break_streams", "cut_one_way"), pace=0.3)),
         quick=False,
     ),
     Mutant(
-        broken=remembers_requests_later,
+        broken=logs_idempotency_record_separately,
         area=AREA,
         rule="an idempotency record is in the log entry of its write",
         quick=False,
         scenario=Whole(Plan(seconds=8, only=("crash", "break_streams"), pace=0.5)),
     ),
     Mutant(
-        broken=executes_retries_again,
+        broken=ignores_idempotency_records,
         area=AREA,
         rule="a request takes effect at most once under its key",
         scenario=Everywhere(write_again_after_others),
         within=3,
     ),
     Mutant(
-        broken=forgets_what_is_in_flight,
+        broken=ignores_in_flight_writes,
         area=AREA,
         rule="evaluation sees all earlier proposals",
         scenario=Whole(Plan(seconds=4)),
