@@ -6,6 +6,7 @@ from typing import Final
 
 from cluster_core.common.types import GroupId
 from cluster_core.graph.indexes import IndexState
+from cluster_core.replication.log_store import LogStore
 from cluster_core.server.server import Server
 from cluster_core.topology.placement.table import GroupTable
 from tests.simulation.checks.invariants.cache_coherence import CacheCoherence
@@ -77,6 +78,9 @@ class Watch:
         self._next = 0.0
         self._sizes: dict[Life, int] = {}
         """The size of each log at the last check."""
+        self._bounded: list[ReplicaView] = []
+        self._bounds: list[tuple[LogStore, int, int]] = []
+        """For the replicas in ``_bounded``, the log sizes within which no check is due."""
         self._leaders_noted = 0
         self._before = world.loop.after_turn if beside else None
         world.loop.after_turn = self._after_turn
@@ -90,15 +94,19 @@ class Watch:
         if self._world.loop.time() >= self._next or self._have_grown(replicas):
             self._next = self._world.loop.time() + _INTERVAL_S
             self._sizes = {view.life: view.replica.log.size for view in replicas}
+            self._bounded, self._bounds = [], []
             for invariant in self._logs:
                 invariant.check(replicas)
 
     def _have_grown(self, replicas: list[ReplicaView]) -> bool:
-        sizes = self._sizes
-        return any(
-            abs(view.replica.log.size - sizes.get(view.life, 0)) > _GROWTH_BYTES
-            for view in replicas
-        )
+        if replicas is not self._bounded:
+            sizes = ((view.replica.log, self._sizes.get(view.life, 0)) for view in replicas)
+            self._bounds = [(log, n - _GROWTH_BYTES, n + _GROWTH_BYTES) for log, n in sizes]
+            self._bounded = replicas
+        for log, low, high in self._bounds:  # noqa: SIM110 (a generator is slower)
+            if not low <= log.size <= high:
+                return True
+        return False
 
     def _note_leaders(self) -> None:
         leaders = self._elections.leaders

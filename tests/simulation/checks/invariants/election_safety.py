@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cluster_core.common.types import GroupId
+from cluster_core.raft import Role
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["ElectionSafety"]
@@ -13,9 +14,10 @@ class ElectionSafety:
         self.leaders: dict[tuple[GroupId, int], str] = {}
 
     def check(self, replicas: list[ReplicaView]) -> None:
+        leader = Role.LEADER  # this runs after every turn
         for view in replicas:
-            if view.replica.is_leader:
-                first = self.leaders.setdefault((view.group, view.term), view.node)
+            if (raft := view.replica.raft).role is leader:
+                first = self.leaders.setdefault((view.group, raft.term), view.node)
                 assert first == view.node, (
                     f"group {view.group}, term {view.term}: led by {first} and by {view.node}"
                 )

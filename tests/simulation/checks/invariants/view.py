@@ -119,27 +119,32 @@ def configuration_of(entry: bytes) -> Configuration | None:
 
 
 class Views:
-    """Returns views of all replicas on running servers. Cached, since it is called every turn."""
+    """Returns views of all replicas on running servers.
+
+    It is called every turn, so it returns the same list for as long as the replicas are the same.
+    """
 
     def __init__(self, world: World):
         self._world = world
-        self._seen: dict[str, tuple[list[Replica], list[ReplicaView]]] = {}
+        self._replicas: list[Replica] = []
+        self._views: list[ReplicaView] = []
 
     def __call__(self) -> list[ReplicaView]:
-        found: list[ReplicaView] = []
+        replicas: list[Replica] = []
         for node in self._world.nodes:
-            founded = node.founded
-            if founded is None:
-                continue
-            replicas = [*founded.host.replicas.values(), *founded.host.joining.values()]
-            seen = self._seen.get(node.name)
-            if seen is None or seen[0] != replicas:
-                seen = self._seen[node.name] = (replicas, _views_of(node, founded, replicas))
-            found += seen[1]
-        return found
+            if (founded := node.founded) is not None:
+                replicas += founded.host.replicas.values()
+                replicas += founded.host.joining.values()
+        if replicas != self._replicas:
+            self._replicas = replicas
+            self._views = [view for node in self._world.nodes for view in _views_of(node)]
+        return self._views
 
 
-def _views_of(node: SimNode, founded: Server, replicas: list[Replica]) -> list[ReplicaView]:
+def _views_of(node: SimNode) -> list[ReplicaView]:
+    if (founded := node.founded) is None:
+        return []
+    replicas = [*founded.host.replicas.values(), *founded.host.joining.values()]
     store = founded.member_directory.hello().store_id
     return [
         ReplicaView(founded.node_id, store, node.incarnation, one.group, one, node.engine, founded)
