@@ -30,6 +30,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     """A shell in a copy of the repository, in an environment where nothing of it is installed."""
     with machine(copy_of_the_project(tmp_path / "kotoba-db-cluster"), partition_count=4) as opened:
         use_the_python_of_the_system(opened)
+        opened.do("export PIP_COMPILE=0")  # compiling unused modules is most of an installation
         yield opened
 
 

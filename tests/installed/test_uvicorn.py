@@ -6,6 +6,7 @@ release may change. Each version is installed into a temporary folder that shado
 
 from __future__ import annotations
 
+import importlib.metadata
 import os
 import subprocess
 import sys
@@ -65,5 +66,7 @@ def test_the_protocol_tests_pass_at_each_end_of_the_allowed_range(end: str, tmp_
     print(f"uvicorn {version}")
     assert version in allowed
     assert Path(file).is_relative_to(tmp_path)
+    if version == importlib.metadata.version("uvicorn"):
+        pytest.skip(f"make test and make test-slow run these tests with uvicorn {version}")
 
     python("-m", "pytest", "-q", "--tb=short", *PROTOCOL_TESTS, first_on_path=tmp_path)
