@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 from benchmarks.failover import Failover, measure_failover
 from benchmarks.systems import Kotoba
 from kotoba_client import Client
 
 __all__ = ["Kill", "measure_kills"]
-
-_HOME_S: Final = 30.0
-"""The longest wait for leaders to return to their preferred servers."""
 
 
 @dataclass(slots=True)
@@ -35,7 +31,6 @@ def measure_kills(count: int, say: Callable[[str], None]) -> list[Kill]:
         system.start()
         for number in range(1, count + 1):
             say(f"kill {number} of {count}")
-            _wait_for_home(system.all_urls())
             kills.append(_measure(system))
     finally:
         system.close()
@@ -64,12 +59,3 @@ def _partitions(url: str) -> list[dict[str, Any]]:
 
 def _terms(url: str) -> dict[int, int]:
     return {one["partition"]: one["term"] for one in _partitions(url)}
-
-
-def _wait_for_home(urls: Sequence[str]) -> None:
-    """Wait until every partition is led by its most preferred server."""
-    deadline = time.monotonic() + _HOME_S
-    while time.monotonic() < deadline:
-        if all(one["leader"] == one["preferred"][0] for one in _partitions(urls[0])):
-            return
-        time.sleep(0.1)

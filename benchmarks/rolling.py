@@ -23,7 +23,6 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["Rolling", "measure_rolling", "under_half_load"]
 
-_READY_S: Final = 30.0
 _CLIENTS: Final = 16
 _PEAK_S: Final = 3.0
 _ATTEMPT_S: Final = 5.0
@@ -161,10 +160,10 @@ class _Clients:
 def measure_rolling(say: Callable[[str], None], *, settle_s: float = 3.0) -> Rolling:
     """Restart each server of a new cluster under half of its peak load.
 
-    After each restart, wait ``settle_s`` so that leadership can return to that server.
+    After each restart, wait until the cluster has settled, and then for ``settle_s``.
     """
     with LocalCluster(3) as cluster:
-        cluster.wait_ready(_READY_S)
+        cluster.wait_settled()
         return asyncio.run(_measure(cluster, say, settle_s))
 
 
@@ -177,8 +176,9 @@ async def _measure(cluster: LocalCluster, say: Callable[[str], None], settle_s: 
             await asyncio.to_thread(cluster.stop, node)
             mark(f"{node} starts")
             cluster.start(node)
-            await asyncio.to_thread(cluster.wait_ready, _READY_S, node)
+            await asyncio.to_thread(cluster.wait_ready, node_id=node)
             mark(f"{node} is back")
+            await asyncio.to_thread(cluster.wait_settled)
             await asyncio.sleep(settle_s)
     return result
 

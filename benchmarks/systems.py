@@ -27,7 +27,6 @@ __all__ = [
     "Loaded",
     "System",
     "etcd_version",
-    "wait_balanced",
 ]
 
 READ_NAMES: Final = 5_000
@@ -114,8 +113,7 @@ class Kotoba:
 
     def start(self) -> None:
         self._cluster.start()
-        self._cluster.wait_ready(_READY_S)
-        self._wait_settled()
+        self._cluster.wait_settled()
 
     def close(self) -> None:
         self._cluster.close()
@@ -134,8 +132,7 @@ class Kotoba:
             return [one.cid for one in made if not isinstance(one, ProblemError)]
 
     def leader(self) -> str:
-        with self._client() as db:
-            return str(db.status().leader)
+        return self._cluster.wait_leader()
 
     def url_of(self, node: str) -> str:
         return self._cluster.nodes[node].url
@@ -145,8 +142,7 @@ class Kotoba:
 
     def revive(self, node: str) -> None:
         self._cluster.start(node)
-        self._cluster.wait_ready(_READY_S, node)
-        self._wait_settled()
+        self._cluster.wait_settled()
 
     def write_request(self, number: str) -> tuple[str, Any]:
         properties = {"name": number, "data": "kotobadb" * 16}
@@ -160,20 +156,6 @@ class Kotoba:
 
     def _client(self, url: str | None = None) -> Client:
         return Client(url or self._cluster.urls[0], tls=self._cluster.tls or None)
-
-    def _wait_settled(self) -> None:
-        with self._client() as db:
-            wait_balanced(db)
-
-
-def wait_balanced(db: Client) -> None:
-    """Wait up to ten seconds for leaders to be balanced across the servers."""
-    deadline = time.monotonic() + 10.0
-    while time.monotonic() < deadline:
-        leads = sorted(member.leads for member in db.status().membership.nodes)
-        if leads[0] and leads[-1] <= 2 * leads[0]:
-            return
-        time.sleep(0.1)
 
 
 def etcd_version() -> str | None:

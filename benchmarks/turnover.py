@@ -44,8 +44,9 @@ async def _measure(cluster: LocalCluster, say: Callable[[str], None]) -> Rolling
 def let_go(cluster: LocalCluster, name: str) -> None:
     """Decommission ``name`` through another server, and stop it once it has been removed."""
     other = next(node for node in cluster.nodes.values() if node.node_id != name)
-    with Client(other.url, timeout_s=0) as db:
+    with Client(other.url) as db:
         db.request("DELETE", f"/v1/members/{name}")
+    with Client(other.url, timeout_s=0) as db:
         _until(lambda: name not in _members(db))
     cluster.stop(name)
     del cluster.nodes[name]

@@ -17,8 +17,6 @@ from typing import Final
 from benchmarks.cypher.database import TIMEOUT_MS, Http, Refused, Rows
 from benchmarks.cypher.shop import Table, write_csv
 from benchmarks.cypher.statements import WRITE
-from benchmarks.systems import wait_balanced
-from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 __all__ = ["Kotoba"]
@@ -60,8 +58,7 @@ class Kotoba:
         self._cluster.wait_ready(_WAIT_S)
         is_built = self._has_cache and all(map(_wait_for_cache, self._servers))
         seconds = time.monotonic() - began
-        with Client(self._cluster.urls[0]) as client:
-            wait_balanced(client)
+        self._cluster.wait_settled(_WAIT_S)
         return seconds if is_built else None
 
     def execute(self, text: str, parameters: Mapping[str, int]) -> Rows:

@@ -76,7 +76,7 @@ def grow(sizes: Sequence[Size], seconds: int, rounds: int) -> list[Growth]:
 def _alone(cluster: LocalCluster) -> Iterator[None]:
     """Run the cluster only inside this block, so that it takes no CPU from the others."""
     _resume(cluster)
-    cluster.wait_ready(READY_S)
+    cluster.wait_settled(READY_S)
     yield
     for node in cluster.nodes:
         cluster.pause(node)

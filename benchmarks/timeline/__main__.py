@@ -28,7 +28,7 @@ def measure(connections: Sequence[int], seconds: int) -> dict[int, list[list[flo
             node.command[module : module + 1] = ["benchmarks.timeline.node", str(file)]
         say("three servers start, and warm up")
         cluster.start()
-        cluster.wait_ready(60)
+        cluster.wait_settled(60)
         run_load("kotoba-write", cluster.urls, connections=64, seconds=seconds)
         for count in connections:
             say(f"writes on {count} connections")

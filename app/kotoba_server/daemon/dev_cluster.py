@@ -8,6 +8,7 @@ the server stops.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import random
 import secrets
@@ -29,7 +30,8 @@ from typing import Final, Literal
 import cluster_core
 from cluster_core.common.data_format import check_folder
 from cluster_core.errors import StorageDamaged, StorageFailed
-from kotoba_client import Client, Request, Unreachable
+from kotoba_client import Client, KotobaError, Request, Unreachable
+from kotoba_server.daemon.settling import why_unsettled
 from kotoba_server.private_files import close_to_others
 from kotoba_server.settings import child_environment, option_of
 from kotoba_server.settings.memory import default_column_cache_bytes
@@ -53,38 +55,37 @@ _STOP_S: Final = 10.0
 _SECRET_FILE: Final = "cluster-secret"
 _CACHE_BYTES: Final = "KOTOBA_COLUMN_CACHE_BYTES_MAX"
 _POLL_S: Final = 0.02
+_SETTLED_POLL_S: Final = 0.1
 _READY: Final = Request(
     method="GET", path="/readyz", accept=frozenset(range(400, 600)), once_s=1.0, timed=False
 )
 _RESERVE_BYTES: Final = 16 << 20
 """A small disk reserve for each server, because temporary folders may be in memory."""
 
+_port_turns: Final = itertools.count(random.randrange(1 << 16))
+"""Starts at random, so that two processes rarely try the same ports."""
+
 
 class ClusterFailed(Exception):
-    """A server did not start, did not become ready, or died."""
+    """A server did not start, did not become ready or settled, or died."""
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ``count`` random loopback ports that are currently free."""
-    found: list[int] = []
-    with contextlib.ExitStack() as held:
-        for _ in range(1_000):
-            if len(found) == count:
-                return found
-            port = random.randrange(*PORTS)
-            probe = held.enter_context(socket.socket())
-            with contextlib.suppress(OSError):
-                probe.bind((HOST, port))
-                found.append(port)
-    raise ClusterFailed(f"found no {count} free ports on {HOST}")
+    """Return ``count`` loopback ports that are currently free."""
+    return [free_run(1) for _ in range(count)]
 
 
 def free_run(count: int) -> int:
-    """Return the first of ``count`` consecutive free loopback ports."""
+    """Return the first of ``count`` consecutive free loopback ports.
+
+    Ports are handed out in rotation, because an earlier one still looks free while its server is
+    starting or stopped.
+    """
+    lowest, end = PORTS
     for _ in range(1_000):
-        first = random.randrange(PORTS[0], PORTS[1] - count)
-        if are_free(first, count):
-            return first
+        ports = [lowest + next(_port_turns) % (end - lowest) for _ in range(count)]
+        if ports[-1] == ports[0] + count - 1 and are_free(ports[0], count):
+            return ports[0]
     raise ClusterFailed(f"found no {count} consecutive free ports on {HOST}")
 
 
@@ -131,7 +132,7 @@ class LocalNode:
 
 
 class LocalCluster:
-    """Servers ``node1`` … on given consecutive ports or random free ones; a context manager.
+    """Servers ``node1`` … on given consecutive ports or free ones; a context manager.
 
     ``folder`` holds data and logs; the default is a temporary folder that :meth:`close` removes.
     ``options`` are settings for every server (``{"tick_ms": 20}``). ``certs`` is a folder from
@@ -303,6 +304,37 @@ class LocalCluster:
                         self._wait_node(client, node, began + timeout_s)
         return time.monotonic() - began
 
+    def wait_settled(self, timeout_s: float = 60.0) -> None:
+        """Wait until the cluster is healthy and no replica or leadership is about to move.
+
+        Every server must report that, so all members must be running.
+        """
+        deadline = time.monotonic() + timeout_s
+        self.wait_ready(timeout_s)
+        with contextlib.ExitStack() as stack:
+            servers = [stack.enter_context(self._client(url)) for url in self._expected_urls()]
+            while True:
+                try:
+                    why = next(filter(None, map(why_unsettled, servers)), None)
+                except KotobaError as error:
+                    why = str(error)
+                if why is None:
+                    return
+                if time.monotonic() > deadline:
+                    raise ClusterFailed(f"the cluster has not settled: {why}")
+                time.sleep(_SETTLED_POLL_S)
+
+    def wait_leader(self, timeout_s: float = 60.0) -> str:
+        """Return the leader of the meta group. Even a ready server knows none in an election."""
+        deadline = time.monotonic() + timeout_s
+        with self._client(self._expected_urls()[0]) as server:
+            while time.monotonic() < deadline:
+                with contextlib.suppress(KotobaError):
+                    if leader := server.status().leader:
+                        return leader
+                time.sleep(_POLL_S)
+        raise ClusterFailed("the meta group has no leader")
+
     def dead(self) -> list[LocalNode]:
         """Return the servers that should be running but are not."""
         return [node for node in self.nodes.values() if node.expected and not node.is_running]
@@ -337,6 +369,15 @@ class LocalCluster:
 
     def _chosen(self, node_id: str | None) -> list[LocalNode]:
         return list(self.nodes.values()) if node_id is None else [self.nodes[node_id]]
+
+    def _expected_urls(self) -> list[str]:
+        return [url for node in self.nodes.values() if node.expected for url in self._urls_of(node)]
+
+    def _client(self, url: str) -> Client:
+        """Return a client that asks only this server, with the admin key if there is one."""
+        key_file = self._options.get("admin_key_file")
+        key = None if key_file is None else Path(str(key_file)).read_text().strip()
+        return Client(url, api_key=key, tls=self.tls or None, timeout_s=0)
 
     def _spawn(self, node: LocalNode) -> None:
         with node.log.open("ab") as log:

@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from kotoba_server.daemon.dev_cluster import ClusterFailed, LocalCluster, free_ports, node_command
+from kotoba_server.daemon.dev_cluster import (
+    ClusterFailed,
+    LocalCluster,
+    free_ports,
+    free_run,
+    node_command,
+)
+from tests.waiting import eventually
 
 SLEEPER = "import sys; sys.stdin.read()"
 """A stand-in for a node: it ends when its parent does."""
@@ -24,8 +31,27 @@ def sleepers(tmp_path: Path) -> Iterator[LocalCluster]:
     cluster.close()
 
 
-def test_free_ports_are_distinct() -> None:
-    assert len(set(free_ports(20))) == 20
+def test_a_port_is_not_handed_out_again_while_it_is_still_unbound() -> None:
+    ports = [port for _ in range(50) for port in free_ports(2)]
+    ports += [first + place for first in map(free_run, [3] * 20) for place in range(3)]
+    assert len(set(ports)) == 160
+
+
+@pytest.mark.slow
+@pytest.mark.process
+def test_a_cluster_is_settled_only_with_all_its_servers(tmp_path: Path) -> None:
+    key = tmp_path / "admin.key"
+    key.write_text("0123456789abcdef" * 4)
+    with LocalCluster(3, options={"partition_count": 4, "admin_key_file": key}) as cluster:
+        cluster.wait_settled()
+        leader = cluster.wait_leader()
+        cluster.kill(leader)
+        eventually(lambda: cluster.wait_leader() != leader, 60, "another leader")
+        cluster.wait_ready()
+        with pytest.raises(ClusterFailed, match=f"has not settled: .*{leader}"):
+            cluster.wait_settled(5)
+        cluster.start(leader)
+        cluster.wait_settled()
 
 
 def test_the_command_line_includes_every_setting() -> None:
@@ -107,14 +133,4 @@ time.sleep(60)
         assert process.stdout.readline() == b"started\n"
         process.kill()
     log = tmp_path / "node1.log"
-    _wait_for_text(log, "ended")
-
-
-def _wait_for_text(path: Path, text: str) -> None:
-    import time
-
-    for _ in range(500):
-        if path.exists() and text in path.read_text():
-            return
-        time.sleep(0.01)
-    pytest.fail(f"{path.name} never said {text!r}")
+    eventually(lambda: "ended" in log.read_text(), 60, "the server ends")
