@@ -9,13 +9,16 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
-from kotoba_client import AsyncClient, KotobaError
+from kotoba_client import AsyncClient, KotobaError, RetryError
 
 __all__ = ["Acknowledged", "Outage", "Writers", "measure_outage", "missing_cids", "partitions_led"]
 
 _WRITERS: Final = 48
 """More than the partitions that one server leads, because each of them may block a writer."""
 _READ_CIDS: Final = 1_000
+_READ_S: Final = 60.0
+"""A read is retried this long, because a server is ready before its replicas have caught up."""
+_POLL_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,14 @@ class Writers:
 
     def start(self) -> None:
         self._tasks += [asyncio.create_task(self._write(number)) for number in range(_WRITERS)]
+
+    async def wait_for_a_write(self, *, sent_after: float, timeout_s: float) -> None:
+        """Wait until a write sent after that time is acknowledged, or the timeout expires."""
+        deadline = time.monotonic() + timeout_s
+        while time.monotonic() < deadline:
+            if any(item.sent >= sent_after for item in self.acknowledged):
+                return
+            await asyncio.sleep(_POLL_S)
 
     async def stop(self) -> None:
         """Stop after the writes in flight have finished."""
@@ -112,7 +123,17 @@ async def missing_cids(
     async with AsyncClient(url, timeout_s=0) as node:  # 0: no retry at another server
         for start in range(0, len(cids), _READ_CIDS):
             asked = cids[start : start + _READ_CIDS]
-            entities = await node.using(consistency=consistency).get_many(asked)
-            found = {entity.cid for entity in entities}
+            found = await _found_cids(node.using(consistency=consistency), asked)
             missing += [cid for cid in asked if cid not in found]
     return missing
+
+
+async def _found_cids(node: AsyncClient, cids: Sequence[str]) -> set[str]:
+    deadline = time.monotonic() + _READ_S
+    while True:
+        try:
+            return {entity.cid for entity in await node.get_many(cids)}
+        except RetryError:
+            if time.monotonic() > deadline:
+                raise
+        await asyncio.sleep(_POLL_S)

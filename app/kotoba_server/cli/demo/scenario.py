@@ -18,7 +18,7 @@ from rich.markup import escape
 from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
-from kotoba_client import AsyncClient, ClusterStatus, KotobaError
+from kotoba_client import AsyncClient, KotobaError
 from kotoba_server.cli.demo.code_graph import CodeGraph, read_code_graph, standard_library
 from kotoba_server.cli.demo.failover import (
     Outage,
@@ -85,9 +85,9 @@ class _Story:
 
     async def tell(self) -> None:
         async with AsyncClient(*self.cluster.urls) as db:
-            status = await self._form(db)
+            leader = await self._form(db)
             # Listen at a server that will not be killed.
-            listener = next(name for name in self.cluster.nodes if name != status.leader)
+            listener = next(name for name in self.cluster.nodes if name != leader)
             async with EventWatch(self.cluster.nodes[listener].url) as watch:
                 graph = await self._read()
                 cids = await self._load(db, graph)
@@ -97,20 +97,22 @@ class _Story:
 
     # Chapters
 
-    async def _form(self, db: AsyncClient) -> ClusterStatus:
+    async def _form(self, db: AsyncClient) -> str:
+        """Return the leader of the meta group."""
         self._chapter("Three servers form a cluster")
         began = time.monotonic()
         await asyncio.to_thread(self.cluster.wait_ready)
         self._say(f"ready in {_seconds(began)}, from three empty folders")
+        leader = await asyncio.to_thread(self.cluster.wait_leader)
         status = await db.status()
         for node in status.membership.nodes:
-            role = ", leads the cluster" if node.node_id == status.leader else ""
+            role = ", leads the cluster" if node.node_id == leader else ""
             self._say(f"{node.node_id}  http://{node.address}/docs{role}")
         self._say(
             f"{status.partitions.partition_count} partitions, each replicated by a Raft group of "
             f"{status.partitions.replication_factor}"
         )
-        return status
+        return leader
 
     async def _read(self) -> CodeGraph:
         self._chapter(f"The standard library of Python {platform.python_version()} as a graph")
@@ -164,6 +166,7 @@ class _Story:
             f"{before:,} writes were acknowledged until now"
         )
         await asyncio.sleep(_WRITE_AFTER_S)
+        await writers.wait_for_a_write(sent_after=killed_at, timeout_s=_CATCH_UP_S)
         await writers.stop()
         acknowledged = writers.acknowledged
         self._report_outage(measure_outage(acknowledged, killed_at, orphaned), victim, orphaned)
