@@ -7,7 +7,7 @@ import os
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -15,12 +15,18 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from kotoba_server.daemon import dev_cluster
 
-# Hypothesis deadlines would measure the machine, not the property under test.
-settings.register_profile("untimed", settings(), deadline=None)
-settings.load_profile("untimed")
+# Hypothesis's time limits would measure the machine, not the property under test. Its examples are
+# the same in every run, unless pytest is given --hypothesis-profile=random.
+_UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile("random", _UNTIMED, derandomize=False)
+settings.register_profile("repeatable", _UNTIMED, derandomize=True)
+settings.load_profile("repeatable")
 
 # These tests download from registries and take minutes, so they run only when named.
 collect_ignore = ["installed"]
+
+SLOW_TIMEOUT_S = 600
+"""The default timeout of a slow test. Some take two minutes on a busy machine."""
 
 
 def pytest_configure() -> None:
@@ -30,6 +36,14 @@ def pytest_configure() -> None:
     share = (end - first) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     begin = first + int(worker) * share
     dev_cluster.PORTS = (begin, begin + share)
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Give slow tests their longer timeout, unless they or the command line set one."""
+    if config.getoption("timeout") is None:
+        for item in items:
+            if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
+                item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT_S))
 
 
 def pytest_collection_finish() -> None:

@@ -81,6 +81,10 @@ _NUMBER: Final = re.compile(r"[0-9]+([.,][0-9]+)*")
 _STYLE: Final = re.compile(r"\x1b\[[0-9;]*m|\x1b\].*?\x1b\\")
 """Bold headers and links, which curl writes to a terminal."""
 _KILLED: Final = re.compile(r"^\S*bash: line [0-9]+: +[0-9]+ Killed .*\n?", re.MULTILINE)
+_PROGRESS: Final = re.compile(
+    r"^(waiting for the cluster|backup|loading|checking): .*\n?", re.MULTILINE
+)
+"""Lines that a command prints only when it has to wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +132,7 @@ def copy_of_the_project(folder: Path) -> Path:
 
 def comparable(output: str) -> str:
     """Normalize whitespace and the values that vary between runs."""
-    output = _KILLED.sub("", output)
+    output = _PROGRESS.sub("", _KILLED.sub("", output))
     for pattern, replacement in _EQUAL_EVERYWHERE:
         output = pattern.sub(replacement, output)
     lines = [" ".join(line.split()) for line in output.strip().splitlines()]

@@ -18,7 +18,8 @@ __all__ = ["START", "check", "play", "ports_for", "session_of", "wait_until_read
 START: Final = "kotoba-cluster --node-id"
 _CLUSTER_STATE: Final = re.compile(
     r"^kotoba (--url \S+ )?(status|members|rebalance|issues)$"
-    r"|/v1/(status|health|members|rebalance|partitions|distribution)"
+    r"|/v1/(status|health|issues|members|rebalance|partitions|distribution)|/readyz"
+    r"|^\w+ standby status"
 )
 """Commands that are repeated until the cluster converges on the documented output."""
 

@@ -18,7 +18,7 @@ from tests.waiting import eventually
 
 __all__ = ["collector"]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DOCUMENT: Final = ROOT / "docs/operate/monitoring.md"
 OPTIONS: Final = "--address=127.0.0.1:8080 --admin-key-file=admin.key --backup-targets=$PWD/backups"

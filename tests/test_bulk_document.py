@@ -22,7 +22,7 @@ from tests.documents import (
 )
 from tests.sessions import play, session_of
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DOCUMENT: Final = ROOT / "docs/use/import-export.md"
 PEOPLE: Final = "MATCH (p:Person) RETURN p.name, p.age ORDER BY p.name"

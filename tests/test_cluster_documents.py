@@ -9,7 +9,7 @@ import pytest
 from tests.documents import ROOT, Shell
 from tests.sessions import play, ports_for, session_of
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 def test_the_quickstart_survives_a_server_failure(tmp_path: Path) -> None:

@@ -105,7 +105,6 @@ def test_mounted_local_paths_exist(composed: Composed) -> None:
 
 
 @pytest.mark.process
-@pytest.mark.timeout(480)
 @pytest.mark.slow
 def test_the_services_work_as_they_are_written(composed: Composed, tmp_path: Path) -> None:
     is_secure = "certs" in composed.services

@@ -17,13 +17,14 @@ from tests.sessions import play, session_of
 
 DOCUMENT: Final = ROOT / "docs/reference/http-api.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
-START_S: Final = 30.0
+STEADY: Final = {"election_ticks": 50}
+"""The session shows who leads, so a stall of the machine must not start an election."""
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with LocalCluster(len(SHOWN_PORTS), folder=tmp_path / "cluster") as three:
-        three.wait_ready(START_S)
+    with LocalCluster(len(SHOWN_PORTS), folder=tmp_path / "cluster", options=STEADY) as three:
+        three.wait_settled()
         yield three
 
 

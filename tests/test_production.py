@@ -84,7 +84,6 @@ def test_a_server_notifies_systemd_when_it_is_ready_and_when_it_stops(tmp_path: 
 
 @pytest.mark.process
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_three_machines_of_many_cores_are_one_cluster(tmp_path: Path) -> None:
     certs, start = typed_in(ROOT / "docs/operate/deployment.md", under="Use more cores")
     (tmp_path / "admin.key").write_text("0123456789abcdef" * 4)

@@ -12,7 +12,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import COMMAND_S, ROOT, Command, Shell, typed_in
 from tests.sessions import play, ports_for, session_of, wait_until_ready
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 BACKUP: Final = ROOT / "docs/operate/backup.md"
 RESTORE: Final = ROOT / "docs/operate/restore.md"

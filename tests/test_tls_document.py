@@ -12,7 +12,7 @@ import pytest
 from tests.documents import ROOT, typed_in
 from tests.machine import HOSTS, machine, wait_until_ready
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DOCUMENT: Final = ROOT / "docs/operate/tls.md"
 PRINTED_COMMAND: Final = re.compile(r"^kotoba(?:.*\\\n)*.*", re.MULTILINE)
@@ -32,7 +32,7 @@ def test_servers_start_as_documented_serve_requests_and_reload_a_certificate(
         for command in starts:
             shell.run(f"{command} &")
         wait_until_ready(shell, *(f"{host}:8080" for host in HOSTS))
-        assert shell.do_until(status).startswith("healthy")
+        shell.do_until(f"{status} | grep ^healthy")
         assert shell.do(create_key).count("kotoba_") == 1
         assert "key" in shell.do(f"! {status.replace('--key-file=admin.key ', '')}")
         assert json.loads(shell.do(curl))["node_id"] == "node1"

@@ -15,7 +15,7 @@ from kotoba_server.daemon.dev_cluster import HOST, LocalCluster
 from tests.documents import COMMAND_S, ROOT, Shell, blocks_of, programs_of, run_program, typed_in
 from tests.sessions import check, play, ports_for, session_of
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 README: Final = ROOT / "README.md"
 

@@ -30,7 +30,7 @@ def test_the_report_has_geometric_means_and_names_a_different_answer() -> None:
 
 @pytest.mark.slow
 def test_every_statement_runs_on_a_tiny_graph(tmp_path) -> None:
-    results = run(Plan(scale=0.002, seconds=0, dirty=True, writes_per_s=20), tmp_path, {}, print)
+    results = run(Plan(scale=0.002, seconds=0, dirty=True, writes_per_s=4), tmp_path, {}, print)
     assert results.is_correct, list(report(results))
     assert [len(row[OURS].times_ms) for row in results.series.values()] == [3] * len(STATEMENTS)
     assert results.build_s

@@ -25,7 +25,7 @@ GO_LIBRARIES: Final = Path("/usr/share/gocode")
 JAVA_ANNOTATIONS: Final = Path("/usr/share/java/jakarta-annotation-api.jar")
 """The paths of Debian's packages."""
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 @pytest.fixture(autouse=True)

@@ -69,7 +69,7 @@ def install(archive: Path, modules: Path) -> None:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     with LocalCluster(3, folder=tmp_path_factory.mktemp("cluster")) as nodes:
-        nodes.wait_ready(START_S)
+        nodes.wait_settled(START_S)
         yield nodes
 
 
@@ -109,7 +109,6 @@ def test_the_readme_example_prints_the_documented_output(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_nothing_is_missed_or_duplicated_while_servers_are_killed(
     project: Path, cluster: LocalCluster
 ) -> None:
@@ -136,7 +135,6 @@ def test_nothing_is_missed_or_duplicated_while_servers_are_killed(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_backup_is_made_and_restored(project: Path, tmp_path: Path) -> None:
     options = {"partition_count": 4, "backup_targets": tmp_path}
     with LocalCluster(1, options=options) as old, LocalCluster(1, options=options) as new:

@@ -33,7 +33,7 @@ def browser() -> Iterator[Any]:
 @pytest.fixture(scope="module")
 def cluster(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     with LocalCluster(3, folder=tmp_path_factory.mktemp("cluster")) as nodes:
-        nodes.wait_ready(START_S)
+        nodes.wait_settled(START_S)
         yield nodes
 
 

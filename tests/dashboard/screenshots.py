@@ -56,7 +56,7 @@ def photograph(
         box.press("Control+Enter")
         eventually(lambda: MODULE in drawn(page)["nodes"])
         page.wait_for_timeout(written_s * 1_000)
-        eventually(lambda: is_chosen(page), within_s=60)
+        eventually(lambda: is_chosen(page))
         take(page, folder, "dashboard")
         cluster.kill("node3")
         page.get_by_role("button", name="What to do").click()

@@ -15,12 +15,13 @@ expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not in
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-SOON_MS = 5_000
+SOON_MS = 10_000
 """Detection takes under a second; this allows for load. A timeout alone would take 15 s."""
 
 
 @pytest.fixture
 def page(visitor: Visitor, cluster: LocalCluster) -> Any:
+    cluster.wait_settled()  # an earlier test may have restarted a server
     opened = visitor.open(f"{cluster.urls[0]}/#cluster")
     expect(member(opened, "node3")).to_contain_text(cluster.nodes["node3"].address)
     return opened
@@ -49,7 +50,7 @@ def test_a_dead_server_is_shown_with_a_remedy_and_so_is_its_return(
             expect(panel).to_contain_text(issue["command"])
 
     cluster.start("node3")
-    cluster.wait_ready(node_id="node3")
+    cluster.wait_settled()
     expect(health).not_to_contain_text("node3", timeout=SOON_MS)
     expect(panel).not_to_contain_text("What to do")
     expect(page.get_by_text("node3 is back").first).to_be_visible()

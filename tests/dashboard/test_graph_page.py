@@ -179,7 +179,7 @@ def test_changes_show_as_they_happen(page: Any, db: Client) -> None:
 
 
 @pytest.mark.slow
-def test_everything_is_operable_by_keyboard(page: Any) -> None:
+def test_everything_is_operable_by_keyboard(page: Any, db: Client) -> None:
     picture = page.get_by_role("application")
     picture.focus()
     page.keyboard.press("ArrowRight")
@@ -189,7 +189,8 @@ def test_everything_is_operable_by_keyboard(page: Any) -> None:
         page.keyboard.press(key)
         names.append(panel.get_by_role("heading", level=2).inner_text())
     assert len(set(names)) > 1
-    expect(page.get_by_text(f"{names[-1]}, Person")).to_have_count(1)  # for screen readers
+    (kind,) = find(db, names[-1]).labels  # where the arrows lead depends on the layout
+    expect(page.get_by_text(f"{names[-1]}, {kind}")).to_have_count(1)  # for screen readers
     page.keyboard.press("Escape")
     expect(panel).to_have_count(0)
 

@@ -59,7 +59,7 @@ def test_the_page_stays_responsive_while_laying_out_two_thousand_nodes(
     assert len(drawn(page)["nodes"]) < NODES
 
     page.evaluate("release()")
-    eventually(lambda: len(drawn(page)["nodes"]) == NODES, within_s=60)
+    eventually(lambda: len(drawn(page)["nodes"]) == NODES)
     page.get_by_role("button", name="Larger").click()
     page.mouse.click(*place_of(page, "n0"))
 

@@ -14,14 +14,14 @@ from tests.dashboard.visit import Visitor
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 @pytest.fixture
 def cluster(browser: Any, tmp_path: Path) -> Iterator[LocalCluster]:
     """A cluster per test, since each destroys most of it. Four servers allow one removal."""
     with LocalCluster(4, folder=tmp_path) as nodes:
-        nodes.wait_ready(90)
+        nodes.wait_settled(90)
         yield nodes
 
 
@@ -65,6 +65,6 @@ def test_a_member_is_removed_reinstated_and_replaced(
     expect(panel.get_by_role("button", name="Remove node4")).to_be_visible()
 
     cluster.kill("node4")
-    expect(panel).to_contain_text("failed", timeout=60_000)
+    expect(panel).to_contain_text("failed")
     panel.get_by_role("button", name="Replace now").click()
     expect(panel).to_contain_text("given up: others replace it")

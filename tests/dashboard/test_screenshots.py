@@ -12,7 +12,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.screenshots import IMAGES, photograph
 from tests.dashboard.visit import Visitor
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
 def test_all_screenshots_are_taken(visitor: Visitor, cluster: LocalCluster, tmp_path: Path) -> None:

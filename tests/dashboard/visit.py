@@ -19,8 +19,8 @@ OPTIONS: Final = (
     "--disable-sync",
     "--no-first-run",
 )
-PATIENCE_MS: Final = 20_000
-"""Generous, because test machines are busy."""
+PATIENCE_MS: Final = 60_000
+"""Far above the failure timeout of 15 s, which some pages must wait for."""
 
 STILL_MS: Final = 150
 """Longer than Cytoscape's delay after a resize."""

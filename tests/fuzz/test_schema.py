@@ -21,7 +21,7 @@ from kotoba_server.gateway.openapi_export import PATH
 from kotoba_server.settings import child_environment
 from tests.fuzz.runs import FIRST, KEY, SECONDS
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.process
 
 IS_LONG: Final = "KOTOBA_FUZZ_SECONDS" in os.environ
 QUICK: Final = """

@@ -5,6 +5,7 @@ Grafana itself is not needed: its queries are read from the dashboard file.
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,13 +24,22 @@ __all__ = ["disk"]
 pytestmark = [
     pytest.mark.process,
     pytest.mark.slow,
-    pytest.mark.timeout(240),
     needs_prometheus,
 ]
 
-START_S: Final = 40.0
-NOTICE_S: Final = 40.0
+START_S: Final = 60.0
+NOTICE_S: Final = 60.0
 """Covers the failure timeout of fifteen seconds and a few scrapes."""
+
+OF_THE_MACHINE: Final = {
+    "KotobaDiskFillsUp",
+    "KotobaDiskSlow",
+    "KotobaNodeBusy",
+    "KotobaLeadersChange",
+    "KotobaRequestsRefused",
+}
+"""Alerts that look back five minutes or more, and so keep firing after a slow start, a stall of
+the machine, or another program's writes to the same disk."""
 
 PANELS: Final[list[dict[str, Any]]] = [
     panel
@@ -42,7 +52,9 @@ PANELS: Final[list[dict[str, Any]]] = [
 
 def work(url: str) -> None:
     """Send a few writes and reads."""
-    with httpx.Client(base_url=url, follow_redirects=True, trust_env=False) as client:
+    with httpx.Client(
+        base_url=url, follow_redirects=True, timeout=START_S, trust_env=False
+    ) as client:
         for number in range(20):
             body = {"op": "create_node", "labels": ["Thing"], "properties": {"number": number}}
             cid = client.post("/v1/operations", json=body).raise_for_status().json()["cid"]
@@ -51,19 +63,23 @@ def work(url: str) -> None:
 
 def test_a_killed_server_raises_an_alert_and_every_panel_has_data(tmp_path: Path) -> None:
     with LocalCluster(3) as cluster, Prometheus(tmp_path, cluster.urls) as prometheus:
-        cluster.wait_ready(START_S)
+        cluster.wait_settled(START_S)
         eventually(lambda: len(prometheus.ask("kotoba_ready == 1")) == 3, START_S, "3 ready")
-        eventually(lambda: not prometheus.firing(), NOTICE_S, "all is well")
+        eventually(lambda: prometheus.firing() <= OF_THE_MACHINE, NOTICE_S, "all is well")
         cluster.kill("node3")
         for url in cluster.urls[:2]:
             work(url)
         expected = {"KotobaNodeFailed", "KotobaNotScraped", "KotobaUnderReplicated"}
-        eventually(lambda: expected <= prometheus.firing(), NOTICE_S, "node3 is missed")
-        assert "KotobaNoLeader" not in prometheus.firing()
+        eventually(
+            lambda: expected == prometheus.firing() & {*expected, "KotobaNoLeader"},
+            NOTICE_S,
+            "node3 is missed, and every partition has a leader",
+        )
         for panel in PANELS:
             for target in panel["targets"]:
                 query = target["expr"].replace("$__rate_interval", "1m")
-                assert prometheus.ask(query), f"{panel['title']}: {query}"
+                # A scrape that times out hides its series until the next one.
+                eventually(partial(prometheus.ask, query), NOTICE_S, f"{panel['title']}: {query}")
         cluster.start("node3")
         eventually(lambda: not expected & prometheus.firing(), NOTICE_S, "it is back")
 

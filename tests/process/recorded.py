@@ -10,7 +10,8 @@ import asyncio
 import contextlib
 import itertools
 import random
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -19,8 +20,10 @@ import httpx
 from tests.simulation.checks import models
 from tests.simulation.checks.linearizability import UNKNOWN, Operation, check
 
-__all__ = ["Recorder"]
+__all__ = ["OVERTIME_S", "Recorder"]
 
+OVERTIME_S: Final = 120.0
+"""The longest extension of a run whose history is too small, and of a final read."""
 _ATTEMPT_S: Final = 1.5
 _ATTEMPTS: Final = 6
 _CROWD: Final = 8
@@ -61,12 +64,23 @@ class Recorder:
         """Run the clients until ``stopping`` is set."""
         await asyncio.gather(*(_Client(self, f"client{n}").run() for n in range(clients)))
 
+    def goal(self, seconds: float, writes: int) -> Callable[[], bool]:
+        """Return a check that holds after ``seconds`` and more than ``writes`` acknowledgements.
+
+        A random fault schedule can keep the majority down for all of ``seconds``. The check also
+        holds after ``OVERTIME_S`` more, so the caller must assert the number of writes.
+        """
+        end = time.monotonic() + seconds
+        return lambda: time.monotonic() > end + (0 if self.acknowledged > writes else OVERTIME_S)
+
     async def read_all(self, url: str) -> None:
         """Read every vertex once more from one server, which must respond."""
         auditor = _Client(self, "auditor", urls=[url])
         async with auditor.http:
             for vertex in self.vertices:
-                assert await auditor.read(vertex), f"{url} does not answer a strong read"
+                deadline = time.monotonic() + OVERTIME_S  # a ready server may still be catching up
+                while not await auditor.read(vertex):
+                    assert time.monotonic() < deadline, f"{url} does not answer a strong read"
 
     def verdict(self) -> None:
         """Raises an AssertionError with the operations that cannot be explained."""

@@ -40,16 +40,15 @@ def test_a_bucket_gets_complete_backups_though_the_leader_is_killed(
 ) -> None:
     options = {"backup_targets": f"{bucket},s3://missing", "partition_count": 8}
     with LocalCluster(3, folder=tmp_path, options=options) as cluster:
-        cluster.wait_ready(START_S)
+        cluster.wait_settled(START_S)
         with Client(*cluster.urls) as client:
             people = [client.create_node("Person", {"n": n}).cid for n in range(30)]
             for source, target in pairwise(people):
                 client.create_edge("KNOWS", source, target)
-            leader = client.status().leader
-            assert leader is not None
+            leader = cluster.wait_leader()
             client.back_up(bucket)
             cluster.kill(leader)
-            eventually(lambda: client.backup_jobs()[0].upto, START_S, "a backup")
+            eventually(lambda: any(job.upto for job in client.backup_jobs()), START_S, "a backup")
             client.delete_node(people[1], detach=True)
         url = next(f"--url={node.url}" for node in cluster.nodes.values() if node.is_running)
         assert kotoba(url, "backup", bucket) == 0

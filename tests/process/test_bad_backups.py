@@ -20,7 +20,7 @@ from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 WITHIN_S: Final = 120.0
 

@@ -11,7 +11,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, typed_in
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 COUNT = 60
 OPTIONS = {"partition_count": 4, "consistency_check_interval_ms": 1_000}
@@ -57,7 +57,7 @@ def issues(node):
 
 def test_a_log_that_lost_writes_waits_for_the_only_intact_copy(tmp_path):
     with LocalCluster(3, folder=tmp_path, options=OPTIONS) as cluster:
-        cluster.wait_ready(WAIT_S)
+        cluster.wait_settled(WAIT_S)
         damaged, intact, _ = nodes = list(cluster.nodes.values())
         cluster.kill("node3")
         write(damaged)
@@ -78,7 +78,7 @@ def test_a_log_that_lost_writes_waits_for_the_only_intact_copy(tmp_path):
 
 def test_the_scrub_finds_a_damaged_sst_file_and_every_read_is_answered(tmp_path):
     with LocalCluster(3, folder=tmp_path, options=OPTIONS) as cluster:
-        cluster.wait_ready(WAIT_S)
+        cluster.wait_settled(WAIT_S)
         node = cluster.nodes["node1"]
         write(node)
         cluster.restart("node1")

@@ -138,7 +138,6 @@ def fill_to_the_last_byte(disk: Path) -> None:
             filler.write(bytes(1 << 16))
 
 
-@pytest.mark.timeout(600)
 def test_a_full_disk_refuses_writes_serves_reads_and_recovers(
     disk: Path, cluster: LocalCluster, server: Server
 ) -> None:

@@ -7,19 +7,18 @@ import random
 from pathlib import Path
 from typing import Final
 
-import httpx
 import pytest
 
 from benchmarks.turnover import let_go, until_at_rest
+from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.process.recorded import Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-START_S: Final = 40.0
+START_S: Final = 60.0
 
 
-@pytest.mark.timeout(600)
 async def test_histories_are_linearizable_during_membership_changes(tmp_path: Path) -> None:
     seed = random.SystemRandom().randrange(1 << 32)
     with LocalCluster(1, folder=tmp_path, options={"partition_count": 8}) as cluster:
@@ -48,9 +47,13 @@ async def test_histories_are_linearizable_during_membership_changes(tmp_path: Pa
 def _replace_a_disk(cluster: LocalCluster, name: str) -> None:
     """Replace a disk in two steps: force the old member out, then start the server as usual."""
     other = next(node for node in cluster.nodes.values() if node.node_id != name)
+    cluster.wait_settled(START_S)
     cluster.kill(name)
     cluster.wipe(name)
-    httpx.delete(f"{other.url}/v1/members/{name}?force=true").raise_for_status()
+    with Client(
+        other.url, timeout_s=START_S
+    ) as db:  # it retries while the meta group has no leader
+        db.request("DELETE", f"/v1/members/{name}", parameters={"force": "true"})
     cluster.start(name)
     cluster.wait_ready(START_S)
     until_at_rest(cluster)

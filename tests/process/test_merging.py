@@ -25,7 +25,6 @@ CHUNK: Final = 10
 KOTOBA: Final = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 
 
-@pytest.mark.timeout(600)
 def test_two_updates_of_the_same_keys_create_each_node_once_under_leader_kills(
     tmp_path: Path,
 ) -> None:

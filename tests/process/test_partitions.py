@@ -8,19 +8,20 @@ import random
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.process.recorded import Recorder
+from tests.process.recorded import OVERTIME_S, Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SECONDS: Final = float(os.environ.get("KOTOBA_SOAK_SECONDS", "10"))
-START_S: Final = 40.0
+WRITES: Final = int(SECONDS)
+START_S: Final = 60.0
 PORT: Final = 8080
 
 
@@ -125,7 +126,7 @@ def cluster(network: Network, tmp_path: Path) -> Iterator[LocalCluster]:
         yield three
 
 
-@pytest.mark.timeout(SECONDS + 180)
+@pytest.mark.timeout(SECONDS + OVERTIME_S + 480)
 async def test_histories_are_linearizable_under_network_partitions(
     network: Network, cluster: LocalCluster
 ) -> None:
@@ -133,22 +134,23 @@ async def test_histories_are_linearizable_under_network_partitions(
     source = random.Random(seed)
     recorder = Recorder(cluster.urls, seed)
     clients = asyncio.create_task(recorder.run(8))
-    done = await _cut_and_heal(network, source, SECONDS)
+    done = await _cut_and_heal(network, source, recorder.goal(SECONDS, WRITES))
     recorder.stopping = True
     await clients
     await asyncio.to_thread(cluster.wait_ready, START_S)
     for url in cluster.urls:
         await recorder.read_all(url)
     recorder.verdict()
-    assert recorder.acknowledged > SECONDS, f"seed {seed}: hardly a write went through"
+    assert recorder.acknowledged > WRITES, f"seed {seed}: hardly a write went through"
     print(f"seed {seed}: {len(recorder.events)} operations through {', '.join(done)}")
 
 
-async def _cut_and_heal(network: Network, source: random.Random, seconds: float) -> list[str]:
+async def _cut_and_heal(
+    network: Network, source: random.Random, is_enough: Callable[[], bool]
+) -> list[str]:
     """Repeatedly cut and heal a link, in one direction or both, or isolate one server."""
-    loop = asyncio.get_running_loop()
-    until, done = loop.time() + seconds, []
-    while loop.time() < until:
+    done = []
+    while not is_enough():
         await asyncio.sleep(source.uniform(0.2, 1.5))
         one, other, third = source.sample([1, 2, 3], 3)
         ways = source.choice(

@@ -17,7 +17,7 @@ from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, ClusterFailed, LocalCluster, free_run
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.process
 
 WITHIN_S: Final = 120.0
 SMALL: Final = {"partition_count": 4}
@@ -120,7 +120,7 @@ def test_three_machines_with_tls_survive_the_loss_of_one(tmp_path: Path) -> None
     machines, certs = ["node1", "node2", "node3"], tmp_path / "certs"
     make_certificates(certs, [NodeSpec(f"{one}-{n}", (HOST,)) for one in machines for n in (1, 2)])
     with LocalCluster(3, folder=tmp_path, options=SMALL, certs=certs, processes=2) as cluster:
-        cluster.wait_ready(WITHIN_S)
+        cluster.wait_settled(WITHIN_S)
         url = cluster.urls[-1]
         for partition in get(cluster, f"{url}/v1/partitions").json()["partitions"]:
             assert sorted(one["node_id"][:-2] for one in partition["replicas"]) == machines

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
@@ -12,10 +11,12 @@ from typing import Any, Final
 import httpx
 import pytest
 
+from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
 from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable, typed_in
+from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DOCUMENT: Final = ROOT / "docs/operate/disaster-recovery.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
@@ -25,7 +26,7 @@ WAIT_S: Final = 120.0
 
 def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
     with LocalCluster(3, folder=tmp_path / "data", options={"partition_count": 8}) as cluster:
-        cluster.wait_ready(WAIT_S)
+        cluster.wait_settled(WAIT_S)
         nodes = list(cluster.nodes.values())
         before = status(nodes[0])["cluster_id"]
         for number in range(THINGS):
@@ -48,13 +49,13 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
             for node in nodes:
                 create(node)
             until(lambda: status(nodes[0])["partitions"]["under_replicated"] == 0)
-            assert [count(node) for node in nodes] == [THINGS + 3] * 3
+            assert [first_count(node) for node in nodes] == [THINGS + 3] * 3
             assert f"{THINGS + 3} rows" in shell.do("kotoba backup $PWD")
 
 
 def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:
     with LocalCluster(4, folder=tmp_path / "data", options={"partition_count": 4}) as cluster:
-        cluster.wait_ready(WAIT_S)
+        cluster.wait_settled(WAIT_S)
         left = [cluster.nodes["node1"], cluster.nodes["node4"]]
         before = status(left[0])["cluster_id"]
         for number in range(THINGS):
@@ -75,7 +76,7 @@ def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:
         assert status(left[0])["cluster_id"] == status(left[1])["cluster_id"] != before
         for node in left:
             create(node)
-        assert [count(node) for node in left] == [THINGS + 2] * 2
+        assert [first_count(node) for node in left] == [THINGS + 2] * 2
 
 
 def session() -> list[Command]:
@@ -102,16 +103,13 @@ def refusal(node: LocalNode) -> str:
 
 
 def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    eventually(condition, WAIT_S)
 
 
 def create(node: LocalNode) -> None:
-    body = {"op": "create_node", "labels": ["Thing"], "properties": {}}
-    url = f"{node.url}/v1/operations?forward=true"
-    assert httpx.post(url, json=body, timeout=30.0).status_code == httpx.codes.CREATED
+    """Create one node. The client retries while leaders change."""
+    with Client(node.url, timeout_s=WAIT_S) as db:
+        db.create_node("Thing")
 
 
 def count(node: LocalNode, consistency: str = "strong") -> int:
@@ -122,6 +120,12 @@ def count(node: LocalNode, consistency: str = "strong") -> int:
     except httpx.TransportError:
         return -1
     return int(answer.json()["rows"][0]["count"]) if answer.is_success else -1
+
+
+def first_count(node: LocalNode) -> int:
+    """Return the first strong count that the server answers."""
+    (found,) = eventually(lambda: [one for one in [count(node)] if one >= 0], WAIT_S, "a count")
+    return found
 
 
 def status(node: LocalNode) -> dict[str, Any]:

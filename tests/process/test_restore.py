@@ -12,7 +12,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.app.cli.test_bulk_processes import ROWS, kotoba, write_files
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 READY_S = 120.0
 
@@ -23,7 +23,7 @@ def test_a_backup_of_three_servers_is_restored_into_five(tmp_path: Path) -> None
     backups.mkdir()
     options = {"partition_count": 4, "backup_targets": str(backups)}
     with LocalCluster(3, folder=tmp_path / "old", options=options) as old:
-        old.wait_ready(READY_S)
+        old.wait_settled(READY_S)
         run(old, "indexes", "add", "--unique", "Person", "n")
         run(old, "import", "--bulk", f"--nodes=Person={people}", f"--edges=KNOWS={knows}")
         run(old, "backup", str(backups))
@@ -33,10 +33,10 @@ def test_a_backup_of_three_servers_is_restored_into_five(tmp_path: Path) -> None
         write(old, op="delete_node", cid=person(3), detach=True)
         run(old, "backup", str(backups))
     with LocalCluster(5, folder=tmp_path / "new", options={**options, "partition_count": 8}) as new:
-        new.wait_ready(READY_S)
+        new.wait_settled(READY_S)
         body = {"target": str(backups), "as_of": moment}
         httpx.post(f"{new.urls[0]}/v1/restore", json=body, timeout=60).raise_for_status()
-        driver = httpx.get(f"{new.urls[0]}/v1/status").json()["leader"]
+        driver = new.wait_leader()
         new.kill(driver)
         new.start(driver)
         new.wait_ready(READY_S)

@@ -14,7 +14,6 @@ GAP_S: Final = 2.0
 """Far above the gap that ``python -m benchmarks.liveness`` measures, for busy machines."""
 
 
-@pytest.mark.timeout(180)
 def test_a_rolling_restart_loses_no_request_that_is_retried_once() -> None:
     measured = measure_rolling(print, settle_s=1.0)
     assert measured.lost == 0, measured

@@ -1,6 +1,6 @@
 """Soak test: checks linearizability while real servers are killed and paused at random.
 
-``KOTOBA_SOAK_SECONDS`` sets the duration; ``make soak`` runs for a minute.
+``KOTOBA_SOAK_SECONDS`` sets the minimum duration; ``make soak`` runs for a minute.
 """
 
 from __future__ import annotations
@@ -15,12 +15,13 @@ from typing import Final
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.process.recorded import Recorder
+from tests.process.recorded import OVERTIME_S, Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SECONDS: Final = float(os.environ.get("KOTOBA_SOAK_SECONDS", "12"))
-START_S: Final = 40.0
+WRITES: Final = int(2 * SECONDS)
+START_S: Final = 60.0
 
 
 @pytest.fixture
@@ -38,12 +39,10 @@ class Trouble:
         self.random = random.Random(seed)
         self.done: list[str] = []
 
-    async def run(self, seconds: float) -> None:
-        loop = asyncio.get_running_loop()
-        until = loop.time() + seconds
+    async def run(self, is_enough: Callable[[], bool]) -> None:
         busy: set[str] = set()
         under_way: set[asyncio.Task[None]] = set()
-        while loop.time() < until:
+        while not is_enough():
             await asyncio.sleep(self.random.expovariate(1 / 1.5))
             free = [name for name in self.cluster.nodes if name not in busy]
             if not free:
@@ -78,19 +77,19 @@ class Trouble:
         self.cluster.resume(name)
 
 
-@pytest.mark.timeout(SECONDS + 180)
+@pytest.mark.timeout(SECONDS + OVERTIME_S + 480)
 async def test_histories_are_linearizable_while_servers_are_killed_and_stopped(
     cluster: LocalCluster,
 ) -> None:
     seed = random.SystemRandom().randrange(1 << 32)
     recorder, trouble = Recorder(cluster.urls, seed), Trouble(cluster, seed)
     clients = asyncio.create_task(recorder.run(8))
-    await trouble.run(SECONDS)
+    await trouble.run(recorder.goal(SECONDS, WRITES))
     recorder.stopping = True
     await clients
     await asyncio.to_thread(cluster.wait_ready, START_S)
     for url in cluster.urls:
         await recorder.read_all(url)
     recorder.verdict()
-    assert recorder.acknowledged > 2 * SECONDS, f"seed {seed}: hardly a write went through"
+    assert recorder.acknowledged > WRITES, f"seed {seed}: hardly a write went through"
     print(f"seed {seed}: {len(recorder.events)} operations through {', '.join(trouble.done)}")

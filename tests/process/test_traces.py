@@ -13,7 +13,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.waiting import eventually
 
-START_S = 30.0
+START_S = 60.0
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 
 pytestmark = pytest.mark.process
@@ -56,7 +56,7 @@ def collector(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Collector]]:
 @pytest.mark.slow
 def test_a_write_and_its_forwarding_to_the_leader_are_one_trace(collector: type[Collector]) -> None:
     with LocalCluster(3) as cluster:
-        cluster.wait_ready(START_S)
+        cluster.wait_settled(START_S)
         headers = {"traceparent": f"00-{TRACE}-b7ad6b7169203331-01"}
         made = {"op": "create_node", "labels": ["Person"]}
         with httpx.Client(headers=headers, trust_env=False) as client:

@@ -20,7 +20,7 @@ from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 KEY: Final = "k" * 64
 ACCOUNTS: Final = 20
@@ -40,7 +40,7 @@ def cluster(folder: Path) -> Iterator[LocalCluster]:
     with LocalCluster(
         folder=folder, certs=folder / "certs", options=options, bolt_port=free_run(3)
     ) as nodes:
-        nodes.wait_ready(PATIENCE_S)
+        nodes.wait_settled(PATIENCE_S)
         yield nodes
 
 

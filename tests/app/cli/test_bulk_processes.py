@@ -17,24 +17,25 @@ import httpx
 import libipld
 import pytest
 
+from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = pytest.mark.process
 
 READY_S = 60.0
 COMMAND_S = 100.0
+SLICE_S = 0.05
 ROWS = 600
 KOTOBA = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_imported_data_survives_export_and_reimport(tmp_path: Path) -> None:
     people, knows = write_files(tmp_path)
     importing = ["import", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
     options = {"partition_count": 8}
     with LocalCluster(3, folder=tmp_path / "first", options=options) as first:
-        first.wait_ready(READY_S)
+        first.wait_settled(READY_S)
         for enough in (ROWS // 3, ROWS + ROWS // 3):
             kill_in_the_middle(first, importing, enough)
         assert kotoba(first, *importing).returncode == 0
@@ -90,26 +91,26 @@ def kotoba(cluster: LocalCluster, *arguments: str) -> subprocess.CompletedProces
 
 
 def kill_in_the_middle(cluster: LocalCluster, importing: list[str], enough: int) -> None:
-    """Start the import, and kill it once the cluster has ``enough`` nodes and edges."""
+    """Start the import, and kill it once the cluster has ``enough`` nodes and edges.
+
+    The import is suspended during each count, so that it cannot finish while a count is slow.
+    """
     command = [*KOTOBA, "--url", cluster.urls[0], *importing, "--chunk=5", "--connections=3"]
-    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
-        deadline = time.monotonic() + COMMAND_S
-        while written(cluster) < enough:
-            assert process.poll() is None, "it ended before it was killed"
-            assert time.monotonic() < deadline
-            time.sleep(0.005)
-        process.kill()
+    with (
+        Client(cluster.urls[1]) as db,
+        subprocess.Popen(command, stderr=subprocess.DEVNULL) as process,
+    ):
+        try:
+            deadline = time.monotonic() + COMMAND_S
+            while db.find_nodes().count() + db.find_edges().count() < enough:
+                assert process.poll() is None, "it ended before it was killed"
+                assert time.monotonic() < deadline
+                process.send_signal(signal.SIGCONT)
+                time.sleep(SLICE_S)
+                process.send_signal(signal.SIGSTOP)
+        finally:
+            process.kill()
         assert process.wait() == -signal.SIGKILL
-
-
-def written(cluster: LocalCluster) -> int:
-    total = 0
-    for of in ("nodes", "edges"):
-        answer = httpx.post(
-            f"{cluster.urls[1]}/v1/query", json={"query": {"kind": "count", "of": of}}
-        )
-        total += answer.raise_for_status().json()["rows"][0]["count"]
-    return total
 
 
 def export(cluster: LocalCluster, folder: Path, name: str) -> Counter[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import subprocess
 import sys
@@ -102,9 +103,9 @@ def test_no_file_or_log_contains_a_key(cluster: LocalCluster) -> None:
     keys = [ADMIN.encode(), made.stdout.strip().encode()]
     searched = 0
     for path in cluster.folder.rglob("*"):
-        if path.is_file():
-            searched += 1
+        with contextlib.suppress(IsADirectoryError, FileNotFoundError):  # RocksDB deletes files
             content = path.read_bytes()
+            searched += 1
             assert not any(key in content for key in keys), path
     assert searched > 6
     for node in cluster.nodes.values():

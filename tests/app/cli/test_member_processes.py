@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.settings import child_environment
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -25,7 +25,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     with LocalCluster(1, folder=tmp_path, options={"partition_count": 4}) as cluster:
         cluster.wait_ready(START_S)
         cluster.start(cluster.add().node_id)
-        cluster.wait_ready(START_S)
+        cluster.wait_settled(START_S)
         yield cluster
 
 
@@ -49,14 +49,16 @@ def kotoba(url: str, *arguments: str) -> str:
     return done.stdout
 
 
+def wait_for(text: str, url: str, command: str) -> None:
+    eventually(lambda: text in kotoba(url, command), START_S, text)
+
+
 def test_a_leaving_server_reports_its_progress(cluster: LocalCluster) -> None:
     first, second = cluster.urls
-    assert "2 servers, all well" in kotoba(first, "members")
-    until = time.monotonic() + START_S
-    while "every replica is where it belongs" not in kotoba(second, "rebalance"):
-        assert time.monotonic() < until
+    wait_for("2 servers, all well", first, "members")
+    wait_for("every replica is where it belongs", second, "rebalance")
     said = kotoba(second, "members", "remove", "node2", "--wait-s", str(START_S))
     assert said == "node2 is removed: it can be switched off\n"
-    assert "1 server, all well" in kotoba(first, "members")
+    wait_for("1 server, all well", first, "members")
     assert httpx.get(f"{second}/v1/members").status_code == 503
     cluster.stop("node2")

@@ -18,13 +18,13 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SERVER = [sys.executable, "-m", "kotoba_server"]
-START_S = 30.0
+START_S = 60.0
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     with LocalCluster(1, folder=tmp_path, options={"partition_count": 4}) as one:
-        one.wait_ready(START_S)
+        one.wait_settled(START_S)
         yield one
 
 
@@ -37,7 +37,7 @@ def test_a_server_prints_its_address_and_exits_with_0_on_sigterm(cluster: LocalC
         assert time.monotonic() < until
         time.sleep(0.05)
     node.process.send_signal(signal.SIGTERM)
-    assert node.process.wait(10.0) == 0
+    assert node.process.wait(START_S) == 0
     text = node.log.read_text()
     assert f"listening on  {node.url}" in text
     assert text.rstrip().endswith("stopped")
@@ -48,7 +48,7 @@ def test_a_server_exits_when_its_stdin_closes(cluster: LocalCluster) -> None:
     assert process is not None
     assert process.stdin is not None
     process.stdin.close()
-    assert process.wait(10.0) == 0
+    assert process.wait(START_S) == 0
 
 
 def test_a_port_or_folder_in_use_is_a_one_line_error(cluster: LocalCluster, tmp_path: Path) -> None:
@@ -92,7 +92,7 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
         assert f"--cluster-secret-file={tmp_path / 'cluster-secret'}" in seen
         process.send_signal(signal.SIGINT)
         try:
-            assert process.wait(15.0) == 0
+            assert process.wait(START_S) == 0
         finally:
             process.kill()
     with contextlib.closing(httpx.Client()) as http, pytest.raises(httpx.ConnectError):

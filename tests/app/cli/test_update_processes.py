@@ -83,7 +83,6 @@ def changes(db: Client, since: str) -> list[Change]:
     return found
 
 
-@pytest.mark.timeout(300)
 def test_a_reimport_with_a_tenth_of_changed_rows_changes_just_those(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:
@@ -126,7 +125,6 @@ def test_a_reimport_with_a_tenth_of_changed_rows_changes_just_those(
         assert "age" not in db.get_node(ByKey("Person", {"id": "p1"})).properties
 
 
-@pytest.mark.timeout(300)
 def test_edges_name_nodes_of_the_database_by_their_keys(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:

@@ -9,32 +9,29 @@ from pathlib import Path
 
 import pytest
 
-from kotoba_client import Client
 from kotoba_server.cli.demo.failover import Writers, measure_outage, missing_cids, partitions_led
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-START_S = 30.0
-BACK_S = 10.0
+START_S = 60.0
+BACK_S = 30.0
 """Far above what it takes (about a second), for machines that do much else beside this test."""
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     with LocalCluster(3, folder=tmp_path) as three:
-        three.wait_ready(START_S)
+        three.wait_settled(START_S)
         yield three
 
 
 async def test_no_acknowledged_write_is_lost_with_the_leader(cluster: LocalCluster) -> None:
-    with Client(cluster.urls[0]) as db:
-        victim = db.status().leader
-    assert victim is not None
+    victim = cluster.wait_leader()
     survivors = [node for node in cluster.nodes.values() if node.node_id != victim]
     writers = Writers(cluster.urls)
     writers.start()
-    await asyncio.sleep(1.0)
+    await writers.wait_for_a_write(sent_after=time.monotonic() + 1.0, timeout_s=BACK_S)
     orphaned = await partitions_led(survivors[0].url, victim)
     killed_at = time.monotonic()
     cluster.kill(victim)

@@ -381,8 +381,10 @@ async def test_reads_in_flight_are_bounded_for_each_key(
     database, client = limited()
     goes_on = asyncio.Event()
     answer_query = database.execute_query
+    begun = asyncio.Semaphore(0)
 
     async def slow(query: Any, **how: Any) -> Any:
+        begun.release()
         await goes_on.wait()
         return await answer_query(query, **how)
 
@@ -394,11 +396,12 @@ async def test_reads_in_flight_are_bounded_for_each_key(
             return (await client.post("/v1/query", json=count, headers=bearer(key))).status_code
 
         asking = [asyncio.ensure_future(ask("reader")) for _ in range(2)]
-        await asyncio.sleep(0.01)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(10):
+            for _ in asking:
+                await begun.acquire()
             assert await ask("reader") == 429
-        other = asyncio.ensure_future(ask("writer"))
-        await asyncio.sleep(0.01)
+            other = asyncio.ensure_future(ask("writer"))
+            await begun.acquire()
         goes_on.set()
         assert await asyncio.gather(*asking, other) == [200] * 3
         assert await ask("reader") == 200
@@ -578,14 +581,16 @@ async def test_audit_log_lines_cannot_be_injected(
     assert len(line["path"]) < 500
 
 
-@pytest.mark.slow
 async def test_a_flood_of_refusals_is_summarized_in_the_audit_log(
     client: httpx.AsyncClient, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(audit, "WINDOW_S", 0.5)
-    with caplog.at_level(logging.INFO):
+    timers: list[tuple[float, Any]] = []
+    with caplog.at_level(logging.INFO), monkeypatch.context() as patch:
+        patch.setattr(asyncio.get_running_loop(), "call_later", lambda *timer: timers.append(timer))
         for _ in range(100):
             await client.get("/v1/status")
-        await asyncio.sleep(0.6)
+        ((delay_s, end_window),) = timers
+        assert delay_s == audit.WINDOW_S
+        end_window()
     assert len(lines(caplog)) == audit.LINES_MAX + 1
     assert lines(caplog)[-1]["count"] == 100 - audit.LINES_MAX

@@ -16,6 +16,8 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = pytest.mark.process
 
+PATIENCE_S = 60.0
+
 
 class Reader:
     """Reads from one node after the other, always behind its last Resolved."""
@@ -48,20 +50,30 @@ class Reader:
             await asyncio.sleep(0.05)
 
 
-async def _until(condition: Callable[[], bool], seconds: float = 20.0) -> None:
-    deadline = time.monotonic() + seconds
+async def _until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + PATIENCE_S
     while not condition():
         assert time.monotonic() < deadline
         await asyncio.sleep(0.05)
 
 
+async def _close_code(url: str) -> int | None:
+    """Return the code with which a subscription is closed, or None if it delivers a message."""
+    async with websockets.connect(url, max_queue=None) as socket:
+        try:
+            await socket.recv()
+        except websockets.ConnectionClosed as closed:
+            return closed.rcvd and closed.rcvd.code
+    return None
+
+
 @pytest.mark.slow
 async def test_a_reader_resumes_at_another_server_without_missing_changes() -> None:
     with LocalCluster(3, options={"history_retention_ms": 5_000}) as cluster:
-        cluster.wait_ready()
+        cluster.wait_settled()
         reader = Reader(cluster.urls)
         reading = asyncio.create_task(reader.run())
-        async with httpx.AsyncClient(timeout=10) as http:
+        async with httpx.AsyncClient(timeout=PATIENCE_S) as http:
             await _until(lambda: reader.resolved is not None)
             begin = reader.resolved
             written: list[str] = []
@@ -86,15 +98,13 @@ async def test_a_reader_resumes_at_another_server_without_missing_changes() -> N
             assert stamps == sorted(stamps)
             reading.cancel()
 
-            await asyncio.sleep(7)
             url = cluster.urls[1].replace("http", "ws", 1)
-            async with websockets.connect(f"{url}/v1/events?types=Change&since={begin}") as late:
-                with pytest.raises(websockets.ConnectionClosed) as closed:
-                    await late.recv()
-            assert closed.value.rcvd is not None
-            assert closed.value.rcvd.code == 4410
-            gone = await http.get(f"{cluster.urls[1]}/v1/nodes/{written[0]}?as_of={begin}")
-            assert gone.status_code == httpx.codes.GONE
+            old = f"{cluster.urls[1]}/v1/nodes/{written[0]}?as_of={begin}"
+            async with asyncio.timeout(PATIENCE_S):  # until the history has been collected
+                while (gone := await http.get(old)).status_code != httpx.codes.GONE:  # noqa: ASYNC110
+                    await asyncio.sleep(0.2)
+                while await _close_code(f"{url}/v1/events?types=Change&since={begin}") != 4410:  # noqa: ASYNC110
+                    await asyncio.sleep(0.2)
             assert gone.json()["code"] == "history_collected"
             kept = await http.get(f"{cluster.urls[2]}/v1/nodes/{written[0]}")
             assert kept.status_code == httpx.codes.OK

@@ -31,7 +31,7 @@ def free_address() -> str:
     return free_addresses(1)[0]
 
 
-async def until(condition: Callable[[], bool], *, within: float = 5.0) -> float:
+async def until(condition: Callable[[], bool], *, within: float = 30.0) -> float:
     """Wait for ``condition``; how long it took."""
     began = time.monotonic()
     while not condition():

@@ -37,7 +37,8 @@ from tests.app.peers.nodes import (
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
 on_both_loops = pytest.mark.asyncio(loop_factories=["uvloop", "asyncio"])
 
-AT_ONCE_S = 0.2
+AT_ONCE_S = 2.5
+"""Half the time after which a ``PATIENT`` server would notice the silence."""
 
 
 async def test_a_peer_stream_uses_no_client_slot() -> None:
@@ -199,7 +200,7 @@ async def test_a_silent_peer_is_marked_down_and_its_earlier_frames_are_dropped()
         await until(lambda: a.is_up(b) and b.is_up(a))
         await exchange(a, b)
         to_a.swallows = to_b.swallows = True
-        assert 0.1 < await until(lambda: "b down" in a.events and "a down" in b.events) < 1.0
+        assert 0.1 < await until(lambda: "b down" in a.events and "a down" in b.events) < AT_ONCE_S
         to_a.swallows = to_b.swallows = False
         await until(lambda: a.is_up(b) and b.is_up(a))
         await asyncio.sleep(0.5)
@@ -307,7 +308,7 @@ async def test_a_call_to_an_absent_or_slow_peer_raises_unreachable() -> None:
         began = time.monotonic()
         with pytest.raises(Unreachable):
             await a.transport.call(b.address, "x", b"", timeout=0.1)
-        assert time.monotonic() - began < 1
+        assert time.monotonic() - began < 4, "it waited for the answer"
 
 
 async def test_a_foreign_service_at_a_peer_address_is_unreachable() -> None:

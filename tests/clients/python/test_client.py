@@ -36,7 +36,7 @@ pytestmark = pytest.mark.process
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     with LocalCluster(3, folder=tmp_path_factory.mktemp("cluster")) as three:
-        three.wait_ready(START_S)
+        three.wait_settled(START_S)
         yield three
 
 

@@ -28,13 +28,13 @@ NODES = 6_000
 MERGED_EVERY = 10
 START_S = 60.0
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.process
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     with LocalCluster(3, folder=tmp_path) as three:
-        three.wait_ready(START_S)
+        three.wait_settled(START_S)
         with Client(*three.urls, timeout_s=START_S) as db:
             db.create_index("Load", "name", unique=True)
             db.get_many([ByKey("Load", {"name": ""})])  # returns once the index is ready
@@ -66,7 +66,7 @@ def test_the_threaded_client_survives_a_killed_server(cluster: LocalCluster) -> 
         _check(followed, created)
 
     cluster.start(first.node_id)
-    cluster.wait_ready(START_S)
+    cluster.wait_settled(START_S)
     with Client(second.address, timeout_s=60) as db:
         numbers = []
         for node in db.find_nodes("Load", order_by="number"):
