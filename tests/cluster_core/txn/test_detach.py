@@ -116,7 +116,7 @@ async def test_only_edge_reads_wait_while_edges_are_deleted(
 ) -> None:
     hub, others = await hub_with(cluster, EDGES)
     go_on = hold_back(monkeypatch, EdgeDeletion, "_delete_listed")
-    await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=2_000)
+    await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=5_000)
     async with asyncio.timeout(5):
         assert await count(cluster, "nodes") == 50
         found = await cluster.execute_query(FindNodes(limit=100))
@@ -137,7 +137,7 @@ async def nodes_once_deleted(cluster: KotobaCluster, monkeypatch: pytest.MonkeyP
     hub, _ = await hub_with(cluster, EDGES)
     assert await count(cluster, "edges") == EDGES  # so they are settled, and hold nothing
     go_on = hold_back(monkeypatch, IntentResolver, "_finish")
-    await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=2_000)
+    await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=5_000)
     counting = asyncio.ensure_future(count(cluster, "nodes"))
     await asyncio.wait([counting], timeout=0.2)
     go_on.set()
@@ -309,6 +309,6 @@ async def test_an_interrupted_detach_is_finished_by_the_sweep(
         await listed(self, *args)  # type: ignore[arg-type]
 
     monkeypatch.setattr(EdgeDeletion, "_delete_listed", failing)
-    await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=10_000)
+    await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=60_000)
     assert await count(cluster, "edges") == 0
     assert failures

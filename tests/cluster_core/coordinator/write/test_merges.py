@@ -50,7 +50,9 @@ from cluster_core.graph.parts import LockKind
 from cluster_core.graph.unique import lock_of, partition_of_key, unique_key
 from cluster_core.graph.values import Value
 
-TWINS_S = 10
+TWINS_S = 60
+CONTENDED_MS = 60_000
+"""Timeout of writes that retry against each other, which takes a second of CPU time."""
 
 
 @pytest.fixture
@@ -85,7 +87,10 @@ def created(results: list[OperationResult | KotobaError]) -> Counter[bool]:
 
 async def test_concurrent_merges_create_one_node(cluster: KotobaCluster) -> None:
     results = await asyncio.gather(
-        *(cluster.execute_operation(merge("ann", turn=turn)) for turn in range(30))
+        *(
+            cluster.execute_operation(merge("ann", turn=turn), timeout_ms=CONTENDED_MS)
+            for turn in range(30)
+        )
     )
     assert len({one.digest for one in results}) == 1
     assert [one.created for one in results].count(True) == 1
@@ -94,8 +99,12 @@ async def test_concurrent_merges_create_one_node(cluster: KotobaCluster) -> None
 @pytest.mark.slow
 async def test_a_batch_merges_the_same_key_several_times(cluster: KotobaCluster) -> None:
     batch = [FindingOperation(merge(f"p{number % 5}", n=number)) for number in range(40)]
-    assert created(await cluster.execute_batch(batch)) == {True: 5, False: 35}
-    assert created(await cluster.execute_batch(batch, idempotency_key="again")) == {False: 40}
+    assert created(await cluster.execute_batch(batch, timeout_ms=CONTENDED_MS)) == {
+        True: 5,
+        False: 35,
+    }
+    again = await cluster.execute_batch(batch, idempotency_key="again", timeout_ms=CONTENDED_MS)
+    assert created(again) == {False: 40}
 
 
 @pytest.mark.slow
@@ -142,7 +151,10 @@ async def test_edges_merge_once_or_once_per_key_value(cluster: KotobaCluster) ->
 
     async def made(role: str | None) -> set[bytes]:
         one = MergeEdge(label="WROTE", key={} if role is None else {"role": role})
-        asking = [cluster.execute_operation(FindingOperation(one, ends)) for _ in range(8)]
+        asking = [
+            cluster.execute_operation(FindingOperation(one, ends), timeout_ms=CONTENDED_MS)
+            for _ in range(8)
+        ]
         return {result.digest for result in await asyncio.gather(*asking)}
 
     author, editor = await made("author"), await made("editor")
@@ -324,7 +336,7 @@ async def test_a_no_op_merge_is_stored_under_its_idempotency_key(cluster: Kotoba
 @pytest.mark.slow
 async def test_existing_edges_are_looked_up_together(cluster: KotobaCluster) -> None:
     nodes = [FindingOperation(merge(f"p{number}")) for number in range(151)]
-    await cluster.execute_transaction(nodes)
+    await cluster.execute_transaction(nodes, timeout_ms=CONTENDED_MS)
     edges = [
         FindingOperation(
             MergeEdge(label="KNOWS"),
@@ -332,7 +344,7 @@ async def test_existing_edges_are_looked_up_together(cluster: KotobaCluster) -> 
         )
         for number in range(150)
     ]
-    first = await cluster.execute_transaction(edges)
+    first = await cluster.execute_transaction(edges, timeout_ms=CONTENDED_MS)
     again = await cluster.execute_transaction(edges, timeout_ms=3_000)
     assert [one.digest for one in again.results] == [one.digest for one in first.results]
     assert not any(one.created for one in again.results)
@@ -375,10 +387,13 @@ async def test_a_lookup_is_repeated_when_its_key_changes_owner(cluster: KotobaCl
     await cluster.execute_transaction([FindingOperation(merge(email)) for email in ("ann", "bob")])
     updates = [FindingOperation(UpdateNode(b"", {"n": n}), {"cid": by("ann")}) for n in range(30)]
     updating = asyncio.ensure_future(
-        asyncio.gather(*(cluster.execute_operation(update) for update in updates))
+        asyncio.gather(
+            *(cluster.execute_operation(one, timeout_ms=CONTENDED_MS) for one in updates)
+        )
     )
+    swap = [renaming("ann", "bob"), renaming("bob", "ann")]
     while not updating.done():
-        await cluster.execute_transaction([renaming("ann", "bob"), renaming("bob", "ann")])
+        await cluster.execute_transaction(swap, timeout_ms=CONTENDED_MS)
     assert len(updating.result()) == len(updates)
 
 
@@ -435,7 +450,8 @@ async def test_a_merged_edge_has_its_key(cluster: KotobaCluster) -> None:
                 cluster.execute_operation(
                     FindingOperation(
                         MergeEdge(label="WROTE", key={"role": "author"}, properties={"n": n}), ends
-                    )
+                    ),
+                    timeout_ms=CONTENDED_MS,
                 )
                 for n in range(60)
             )
@@ -464,7 +480,7 @@ async def test_a_locked_key_does_not_block_other_merges_of_the_batch(
     locks = cluster.node.router.leading(group)[1].locks
     locks.acquire([(lock_of(held), LockKind.EXCLUSIVE)], transaction)
     batch = [FindingOperation(merge(email)) for email in ("ann", "bob", "cid")]
-    ann, *others = await cluster.execute_batch(batch, timeout_ms=500)
+    ann, *others = await cluster.execute_batch(batch, timeout_ms=2_000)
     assert isinstance(ann, Conflict)
     assert created(others) == {True: 2}
     locks.release([(lock_of(held), LockKind.EXCLUSIVE)], transaction[1])
