@@ -78,6 +78,16 @@ class CypherError(InvalidRequest):
             self.offset = offset
         return self
 
+    def detached(self) -> Self:
+        """Return a copy without traceback and context.
+
+        A row that holds an error must not be reachable from that error's frames. The cycle would
+        keep all of the statement's data alive until the next garbage collection.
+        """
+        copy = type(self).__new__(type(self), *self.args)
+        copy.__dict__.update(self.__dict__)
+        return copy
+
     def locate(self, statement: str) -> Self:
         """Add the line and column of the offset, both counted from 1, and return this error."""
         if self.offset is not None:

@@ -69,7 +69,7 @@ class Evaluator(ABC):
         except CypherError as error:
             await run.spend(_ERROR_WORK)
             if len(rows) == 1:
-                return [error]
+                return [error.detached()]
         return [(await self.outcomes(run, [row]))[0] for row in rows]
 
     async def truths(self, run: ExecutionContext, rows: Rows) -> list[bool | None]:

@@ -8,10 +8,12 @@ stay bidirectional, and many pairs with one end become one search.
 
 from __future__ import annotations
 
+import weakref
 from collections import Counter
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain, islice
 from typing import Final, TypeAlias
 
@@ -44,11 +46,15 @@ _Found: TypeAlias = tuple[int, Iterator[list[Relationship]]]
 
 
 class _Tree:
-    """One side of a search, with the shortest paths from its start to the nodes it has reached."""
+    """One side of a search, with the shortest paths from its start to the nodes it has reached.
+
+    References back to a tree and to its stage are weak. A cycle would keep the statement's
+    generation of the column cache alive until the next garbage collection.
+    """
 
     def __init__(self, stage: Shortest, end: _End, row: Row, walked: set[bytes]) -> None:
         start, self.is_far = end
-        self.side = Side(start, self._expand, stage.run.spend)
+        self.side = Side(start, partial(_Tree._expand, weakref.proxy(self)), stage.run.spend)
         self.row = row
         """The row on which the per-relationship predicates are evaluated."""
         self.walked = walked
@@ -56,7 +62,7 @@ class _Tree:
         self.is_shared = False
         self.size_bytes = 0
         self.work = 0
-        self._stage = stage
+        self._stage: Shortest = weakref.proxy(stage)
         self._direction = OPPOSITE[stage.way.direction] if self.is_far else stage.way.direction
         self._ways_in: dict[EntityId, list[_Step]] = {start: []}
         """For each node reached, its predecessors on shortest paths."""
