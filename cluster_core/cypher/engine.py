@@ -46,8 +46,6 @@ LONG_CHARACTERS: Final = 2_000
 """Preparation takes about 5 µs per character. Longer statements are prepared in a thread."""
 _CHARACTERS_PER_PAIR: Final = 8
 """The optimizer's time for one pair of pattern nodes, expressed in characters."""
-_BYTES_PER_BATCH_ROW: Final = 1_024
-"""A batch has at most one row for so much of a statement's memory, as many are in flight."""
 
 _THREAD: Final = ThreadPoolExecutor(1, "cypher")
 """A single thread, so the event loop keeps half of the interpreter under any load."""
@@ -128,7 +126,7 @@ class _QueryProgram:
         if self._wants_columns(store, plan):
             run.view = await store.columns(plan.cost, plan.properties, run.spend)
         if run.view is not None:
-            run.view.limit_batches(self.limits.cypher_memory_bytes_max // _BYTES_PER_BATCH_ROW)
+            run.view.limit_batches(run.batch_rows)
             run.store = cast("Store", CachedStore(store, run.view))
             plan = await self._cached_plan(store, stats)
         stream = stream and self.access == "read" and bool(columns)

@@ -14,6 +14,7 @@ and holds the claim until it ends.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -54,6 +55,12 @@ class FairScheduler:
             while self.is_used_up:
                 self._rested.clear()
                 await self._rested.wait()
+
+    def finish_later(self, steps: Iterator[None]) -> None:
+        """Run one of ``steps`` in each iteration of the event loop. Nobody waits for them."""
+        for _ in steps:
+            asyncio.get_running_loop().call_soon(self.finish_later, steps)
+            break
 
     def _end(self) -> None:
         if self.is_used_up:

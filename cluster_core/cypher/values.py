@@ -50,17 +50,19 @@ class Element:
     Changes are made in place, so a statement that writes keeps one object per element.
     """
 
-    __slots__ = ("deleted", "id", "properties")
+    __slots__ = ("deleted", "id", "is_retained", "properties")
 
     record: Vertex | Edge | None
     """The snapshot's record. None while the element is unloaded, or new and not yet committed."""
 
-    def __init__(self, id: EntityId, properties: dict[str, Value] | None) -> None:
-        self.id: Final = id
-        """The id in storage keys. A new element has a unique temporary id of another length."""
-        self.properties = properties
-        """The current properties, without nulls; None if unloaded. Replaced, never mutated."""
-        self.deleted = False
+    # The subclasses set these themselves, because calling a shared constructor slows scans.
+    id: EntityId
+    """The id in storage keys. A new element has a unique temporary id of another length."""
+    properties: dict[str, Value] | None
+    """The current properties, without nulls; None if unloaded. Replaced, never mutated."""
+    deleted: bool
+    is_retained: bool
+    """An operator holds the element, so loading it adds to the statement's memory."""
 
     def current_properties(self) -> dict[str, Value]:
         """Raises :class:`NotLoaded`, or EntityNotFound if this statement deleted the element."""
@@ -88,7 +90,9 @@ class Node(Element):
         labels: tuple[str, ...] | None = None,
         properties: dict[str, Value] | None = None,
     ) -> None:
-        super().__init__(id, properties)
+        self.id = id
+        self.properties = properties
+        self.deleted = self.is_retained = False
         self.labels = labels
         self.record = None
 
@@ -129,7 +133,9 @@ class Relationship(Element):
         target: Node,
         properties: dict[str, Value] | None = None,
     ) -> None:
-        super().__init__(id, properties)
+        self.id = id
+        self.properties = properties
+        self.deleted = self.is_retained = False
         self.type: Final = type
         self.source: Final = source
         self.target: Final = target

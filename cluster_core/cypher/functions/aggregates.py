@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import math
 import operator
+from array import array
 from collections.abc import Callable
 from functools import partial
 from itertools import filterfalse
 from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
 
 from cluster_core.cypher.arithmetic import add, divide, integer
 from cluster_core.cypher.comparison import sort_key
@@ -18,6 +22,10 @@ from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.graph.temporal import Duration
 
 __all__ = ["TABLE"]
+
+_SORTED_MAX: Final = 5_000
+"""A percentile of more numbers is found by selection, in linear time."""
+_EXACT_MAX: Final = 2**53
 
 
 def _number(value: Datum) -> float:
@@ -124,6 +132,10 @@ class _Collect(Accumulator):
     def result(self) -> list[Datum]:
         return bounded(self._items) if self._nests else self._items  # adds a nesting level
 
+    @property
+    def result_work(self) -> int:
+        return 1 + self._weight // (8 * ITEM_BYTES)
+
 
 class _Deviation(Accumulator):
     """Standard deviation by Welford's method, which is numerically stable for large means."""
@@ -157,11 +169,13 @@ class _Deviation(Accumulator):
 
 
 class _Percentile(Accumulator):
-    __slots__ = ("_numbers", "_pick", "_share")
+    __slots__ = ("_numbers", "_pick", "_rounded", "_share")
 
-    def __init__(self, pick: Callable[[list[float], float], float]) -> None:
+    def __init__(self, pick: Callable[[Callable[[int], float], int, float], float]) -> None:
         self._pick = pick
         self._numbers: list[float] = []
+        self._rounded = array("d")
+        """The same numbers as floats. A million take too long to convert at the end."""
         self._share = 0.0
 
     def add(self, value: Datum, /, *others: Datum) -> None:
@@ -171,6 +185,7 @@ class _Percentile(Accumulator):
             raise argument_error("a percentile must be from 0.0 to 1.0", "NumberOutOfRange")
         self._share = others[0]
         self._numbers.append(_number(value))
+        self._rounded.fromlist(self._numbers[len(self._rounded) :])
         require_room(ITEM_BYTES * len(self._numbers))
 
     def add_all(self, values: list[Datum], /, *others: Datum) -> None:
@@ -178,19 +193,37 @@ class _Percentile(Accumulator):
         self.add(values[-1], *others)
 
     def result(self) -> float | None:
-        ordered = sorted(filterfalse(math.isnan, self._numbers))
-        ordered += [math.nan] * (len(self._numbers) - len(ordered))
-        return self._pick(ordered, self._share) if ordered else None
+        numbers = self._numbers
+        if len(numbers) > _SORTED_MAX:
+            ranked = partial(_ranked, numbers, np.frombuffer(self._rounded))
+            return self._pick(ranked, len(numbers), self._share)
+        ordered = sorted(filterfalse(math.isnan, numbers))
+        ordered += [math.nan] * (len(numbers) - len(ordered))
+        return self._pick(ordered.__getitem__, len(ordered), self._share) if ordered else None
+
+    @property
+    def result_work(self) -> int:
+        return 2 + len(self._numbers) // 4
 
 
-def _nearest(ordered: list[float], share: float) -> float:
-    return ordered[max(math.ceil(share * len(ordered)) - 1, 0)]
+def _ranked(numbers: list[float], rounded: NDArray[np.float64], rank: int) -> float:
+    """Return the number that a stable sort puts at ``rank``. NaN is last."""
+    if math.isnan(near := np.partition(rounded, rank)[rank]):
+        return math.nan
+    ties, rank = (rounded == near).nonzero()[0], rank - int(np.count_nonzero(rounded < near))
+    if abs(near) < _EXACT_MAX:
+        return numbers[int(ties[rank])]
+    return sorted(map(numbers.__getitem__, ties.tolist()))[rank]
 
 
-def _interpolated(ordered: list[float], share: float) -> float:
-    place, rest = divmod(share * (len(ordered) - 1), 1)
-    below = float(ordered[int(place)])
-    return below + rest * (ordered[int(place) + 1] - below) if rest else below
+def _nearest(ranked: Callable[[int], float], count: int, share: float) -> float:
+    return ranked(max(math.ceil(share * count) - 1, 0))
+
+
+def _interpolated(ranked: Callable[[int], float], count: int, share: float) -> float:
+    place, rest = divmod(share * (count - 1), 1)
+    below = float(ranked(int(place)))
+    return below + rest * (ranked(int(place) + 1) - below) if rest else below
 
 
 _SUMMED: Final = Kind.NUMBER | Kind.DURATION

@@ -107,6 +107,11 @@ class Accumulator(Protocol):
 
     def result(self) -> Datum: ...
 
+    @property
+    def result_work(self) -> int:
+        """About the microseconds that it takes to compute the result and to free the state."""
+        return 1
+
 
 @dataclass(frozen=True, kw_only=True)
 class Aggregate(Signature):

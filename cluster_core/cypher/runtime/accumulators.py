@@ -8,18 +8,18 @@ occur, the arrays are *spilled* into the accumulators, so the result does not de
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Iterator
+from functools import partial
 from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.arrays import EMPTY, Array, compute
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Aggregate
-from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext
+from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
 from cluster_core.cypher.runtime.kernels import EXACT_MAX, magnitude
 from cluster_core.cypher.runtime.vectors import (
     Coded,
@@ -36,11 +36,8 @@ from cluster_core.graph.values import INT_MAX
 __all__ = ["Counts", "IdSets", "State", "state_of"]
 
 RUN_ROWS_MIN: Final = 64
-_ACCUMULATOR_BYTES: Final = 300
+_ACCUMULATOR_BYTES: Final = 200
 _MEMBER_BYTES: Final = 100
-_ARRAY_BYTES: Final = 32
-
-Keep = Callable[[int], None]
 
 
 class State(ABC):
@@ -54,15 +51,28 @@ class State(ABC):
     async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None: ...
 
     @abstractmethod
-    async def results(self, count: int) -> Vector: ...
+    async def results(self, begin: int, end: int) -> Vector:
+        """Return the values of a range of groups. It is called once for each group, in order."""
 
-    def _grown(self, array: Array, count: int, fill: float = 0) -> Array:
+    def freeing(self) -> Iterator[None]:
+        """Free the Python objects in short steps."""
+        return iter(())
+
+    async def _grown(self, array: Array, count: int, fill: float = 0) -> Array:
         """Return ``array`` with room for ``count`` groups."""
         if count <= len(array):
             return array
-        more = max(count - len(array), len(array) // 2)
-        self._keep(_ARRAY_BYTES * more // 2)
-        return np.concatenate([array, np.full(more, fill, array.dtype)])
+        size = max(count, 2 * len(array))
+        self._keep(array.itemsize * size)
+        grown = await compute(size, partial(_padded, array, size, fill))
+        self._keep(-array.nbytes)
+        return grown
+
+
+def _padded(array: Array, size: int, fill: float = 0) -> Array:
+    padded = np.full(size, fill, array.dtype) if fill else np.zeros(size, array.dtype)
+    padded[: len(array)] = array
+    return padded
 
 
 def _add_at(totals: Array, groups: Array, count: int, values: Array | int) -> None:
@@ -86,15 +96,15 @@ class Counts(State):
         self._counts = EMPTY
 
     async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
-        self._counts = self._grown(self._counts, count)
+        self._counts = await self._grown(self._counts, count)
         if self._weighted:
             _add_at(self._counts, groups, count, integers(arguments[0]))
             return
         nulls = arguments[0].nulls() if arguments else None
         _add_at(self._counts, groups if nulls is None else groups[~nulls], count, 1)
 
-    async def results(self, count: int) -> Vector:
-        return Numbers(self._grown(self._counts, count)[:count])
+    async def results(self, begin: int, end: int) -> Vector:
+        return Numbers(_padded(self._counts[begin:end], end - begin))
 
 
 class IdSets(State):
@@ -114,8 +124,8 @@ class IdSets(State):
             self._keep(_MEMBER_BYTES * (len(self._sets[group]) - before))
             await self._run.spend(len(ids) // 16 if before else 1)
 
-    async def results(self, count: int) -> Vector:
-        return Objects([len(self._sets.get(group, ())) for group in range(count)])
+    async def results(self, begin: int, end: int) -> Vector:
+        return Objects([len(self._sets.pop(group, ())) for group in range(begin, end)])
 
 
 class _Accumulators(State):
@@ -125,12 +135,21 @@ class _Accumulators(State):
         super().__init__(run, keep)
         self._function = function
         self._start = start
+        self._each: list[Any] = []
+        """By group; None until the group has a value."""
 
-        def new() -> Any:  # a method would make a reference cycle
-            keep(_ACCUMULATOR_BYTES)
-            return function.start()
-
-        self._each: defaultdict[int, Any] = defaultdict(new)
+    def _of(self, group: int, value: Datum) -> Any:
+        """Return the accumulator of a group that is about to receive ``value``."""
+        each = self._each
+        if group >= len(each):
+            self._keep(8 * (group + 1 - len(each)))
+            each += [None] * (group + 1 - len(each))
+        if each[group] is None:  # an extreme retains one value, of which the first is a sample
+            self._keep(
+                _ACCUMULATOR_BYTES + (self._run.held(value) if self._function.by_item else 0)
+            )
+            each[group] = self._function.start()
+        return each[group]
 
     async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
         first, *others = arguments
@@ -157,13 +176,13 @@ class _Accumulators(State):
                 self._keep(self._run.held(values))
             starts = np.diff(owners, prepend=-1).nonzero()[0].tolist()
             for group, (start, end) in zip(
-                owners[starts].tolist(), pairwise([*starts, None]), strict=True
+                owners[starts].tolist(), pairwise([*starts, len(some)]), strict=True
             ):
-                self._each[group].add_all(values[start:end], *others)
+                self._of(group, values[start]).add_all(values[start:end], *others)
             await self._run.spend(20 + len(some) // 4 + 4 * len(starts))
 
     async def _add_each(self, groups: Array, arguments: list[Vector]) -> None:
-        run, function, each = self._run, self._function, self._each
+        run, function = self._run, self._function
         columns = zip(*(it.values() for it in arguments), strict=True)
         for group, values in zip(groups.tolist(), columns, strict=True):
             run.work += 1
@@ -175,14 +194,25 @@ class _Accumulators(State):
                 (run.examine if function.by_item else run.handle)(value)
             if function.holds_values:
                 self._keep(run.held(value))
-            each[group].add(*values)
+            self._of(group, value).add(*values)
 
-    async def results(self, count: int) -> Vector:
-        results, empty = [], self._function.start()
-        for group in range(count):
-            results.append(self._each.get(group, empty).result())
-            await self._run.spend(1)
+    async def results(self, begin: int, end: int) -> Vector:
+        results, each = [], self._each
+        for group in range(begin, min(end, len(each))):
+            accumulator = each[group] or self._function.start()
+            each[group] = None
+            results.append(accumulator.result())
+            await self._run.spend(accumulator.result_work)
+        results += [self._function.start().result() for _ in range(end - begin - len(results))]
         return Objects(results)
+
+    def freeing(self) -> Iterator[None]:
+        work = 0
+        while self._each:
+            work += getattr(self._each.pop(), "result_work", 1)
+            if work > 10 * PAUSE_AFTER:
+                work = 0
+                yield
 
 
 class _Numeric(_Accumulators):
@@ -202,15 +232,15 @@ class _Numeric(_Accumulators):
             if data.dtype != self._values.dtype:
                 await self._spill()
                 self._values = np.zeros(0, data.dtype)
-            if self._fold(some, count, data):
-                self._counts = self._grown(self._counts, count)
+            if await self._fold(some, count, data):
+                self._counts = await self._grown(self._counts, count)
                 _add_at(self._counts, some, count, 1)
                 return
         await self._spill()
         await super().add(groups, count, arguments)
 
     @abstractmethod
-    def _fold(self, groups: Array, count: int, data: Array) -> bool:
+    async def _fold(self, groups: Array, count: int, data: Array) -> bool:
         """Fold ``data`` into the values, or return False if the arrays cannot do that exactly."""
 
     @abstractmethod
@@ -220,35 +250,41 @@ class _Numeric(_Accumulators):
     def _finished(self, values: Array, counts: Array) -> Vector | None: ...
 
     async def _spill(self) -> None:
-        used = self._counts.nonzero()[0]
-        values, counts = self._values.take(used).tolist(), self._counts.take(used).tolist()
-        self._values, self._counts = self._values[:0], EMPTY
-        for group, value, count in zip(used.tolist(), values, counts, strict=True):
+        values, counts = self._values, self._counts
+        self._values, self._counts = np.zeros(0, values.dtype), EMPTY
+        for begin in range(0, len(counts), BATCH):
+            await self._spill_range(values, counts, begin, begin + BATCH)
+        self._keep(-values.nbytes - counts.nbytes)
+
+    async def _spill_range(self, values: Array, counts: Array, begin: int, end: int) -> None:
+        used = begin + counts[begin:end].nonzero()[0]
+        columns = used.tolist(), values.take(used).tolist(), counts.take(used).tolist()
+        for group, value, count in zip(*columns, strict=True):
             try:
-                self._merge(self._each[group], value, count)
+                self._merge(self._of(group, value), value, count)
             except CypherError as error:
                 raise error.at(self._start) from None
-            await self._run.spend(1)
+            await self._run.spend(2)
 
-    async def results(self, count: int) -> Vector:
-        if not self._each:
-            values, counts = self._grown(self._values, count), self._grown(self._counts, count)
-            if (finished := self._finished(values[:count], counts[:count])) is not None:
+    async def results(self, begin: int, end: int) -> Vector:
+        if len(self._each) <= begin:
+            arrays = (_padded(it[begin:end], end - begin) for it in (self._values, self._counts))
+            if (finished := self._finished(*arrays)) is not None:
                 return finished
-        await self._spill()
-        return await super().results(count)
+        await self._spill_range(self._values, self._counts, begin, end)
+        return await super().results(begin, end)
 
 
 class _Sums(_Numeric):
     _bound = 0
     """No integer total can have a larger magnitude."""
 
-    def _fold(self, groups: Array, count: int, data: Array) -> bool:
+    async def _fold(self, groups: Array, count: int, data: Array) -> bool:
         if data.dtype.kind == "i":
             self._bound = (self._bound if len(self._counts) else 0) + magnitude(data) * len(data)
             if self._bound > INT_MAX:
                 return False
-        self._values = self._grown(self._values, count)
+        self._values = await self._grown(self._values, count)
         with np.errstate(all="ignore"):
             _add_at(self._values, groups, count, data)
         return True
@@ -266,13 +302,13 @@ class _Sums(_Numeric):
 
 
 class _Extremes(_Numeric):
-    def _fold(self, groups: Array, count: int, data: Array) -> bool:
+    async def _fold(self, groups: Array, count: int, data: Array) -> bool:
         if data.dtype.kind == "f" and np.isnan(data).any():
             return False
         is_min = self._function.name == "min"
         worst = np.inf if data.dtype.kind == "f" else INT_MAX
         fill = worst if is_min else -worst - 1
-        self._values = self._grown(self._values, count, fill)
+        self._values = await self._grown(self._values, count, fill)
         (np.minimum if is_min else np.maximum).at(self._values, groups, data)
         return True
 

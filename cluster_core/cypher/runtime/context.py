@@ -7,11 +7,12 @@ flight (*passing*).
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
+from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.comparison import equivalence_key
@@ -25,6 +26,8 @@ from cluster_core.errors import TooLarge
 Row: TypeAlias = list[Datum]
 """One value per slot. The operator that holds a row owns it and may modify it."""
 Rows: TypeAlias = list[Row]
+Keep: TypeAlias = Callable[[int], None]
+"""Accounts for retained bytes, or for freed ones if negative. Raises TooLarge."""
 
 BATCH: Final = 1_000
 """The number of rows passed between operators at a time, if they hold Python objects."""
@@ -39,6 +42,8 @@ BULKY: Final = frozenset((list, dict, str, bytes, Path))
 _BYTES_PER_WORK: Final = 512
 _BYTES_PER_EXAMINATION: Final = 48
 _ELEMENT_BYTES: Final = 250
+_BYTES_PER_BATCH_ROW: Final = 1_024
+"""A batch has at most one row for so much of a statement's memory, as many are in flight."""
 _VECTOR_SHARE: Final = 16
 """The values of one vector may take one in so many bytes of the statement's memory."""
 WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
@@ -88,8 +93,6 @@ class ExecutionContext:
         self.passing_bytes = 0
         self._governor = governor
         self._claimed_bytes = 0
-        self._held_unloaded: set[int] = set()
-        """The ``id()`` of retained elements that will grow when they are loaded."""
         self.profile: dict[object, ResourceUsage] | None = None
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
@@ -99,6 +102,11 @@ class ExecutionContext:
     def graph(self) -> GraphView:
         assert self.view is not None
         return self.view
+
+    @property
+    def batch_rows(self) -> int:
+        """The length of the longest batch that an operator may build."""
+        return min(self.limits.cypher_memory_bytes_max // _BYTES_PER_BATCH_ROW, VECTOR_ROWS)
 
     async def pause(self) -> None:
         self.work = 0
@@ -174,9 +182,9 @@ class ExecutionContext:
         unloaded = [it for it in values if isinstance(it, Element) and it.properties is None]
         if unloaded:
             await self.store.load(unloaded)
-        for element in unloaded if self._held_unloaded else ():
-            if id(element) in self._held_unloaded:
-                self._held_unloaded.remove(id(element))
+        for element in unloaded:
+            if element.is_retained:
+                element.is_retained = False
                 self.take(kept=size_of(element) - _ELEMENT_BYTES)
                 await self.spend(3)
 
@@ -186,7 +194,8 @@ class ExecutionContext:
             return weight(value)
         size = self.handle(value)
         sample = list(islice(elements_in(value), BATCH))
-        self._held_unloaded.update(id(it) for it in sample if it.properties is None)
+        for element in sample:
+            element.is_retained = True
         self.work += 2 * len(sample)
         # Extrapolate for a longer list: its producer has registered each element already.
         times = 1 if len(sample) < BATCH else size // (ITEM_BYTES * BATCH)
@@ -196,6 +205,13 @@ class ExecutionContext:
 def size_of(element: Element) -> int:
     """Return the approximate size in bytes, including the properties if they are loaded."""
     return _ELEMENT_BYTES + sum(map(weight, (element.properties or {}).values()))
+
+
+def emptying(items: list[Any], step: int = 1) -> Iterator[None]:
+    """Remove ``step`` items at a time. Freeing a million objects takes a tenth of a second."""
+    while items:
+        del items[-step:]
+        yield
 
 
 def row_bytes(row: Row) -> int:

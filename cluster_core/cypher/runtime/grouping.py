@@ -6,16 +6,17 @@ grouped in numpy; any other values go through a dictionary of their equivalence 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import EMPTY, Array, compute, hashed
+from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, compute, hashed
 from cluster_core.cypher.comparison import equivalence_key
-from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext
+from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
 from cluster_core.cypher.runtime.vectors import (
     REPEATED_ROWS_MIN,
     Coded,
@@ -24,7 +25,6 @@ from cluster_core.cypher.runtime.vectors import (
     Scalar,
     Vector,
 )
-from cluster_core.cypher.values import Datum
 from cluster_core.graph.values import INT_MIN
 
 __all__ = ["DenseIds", "Grouper", "repeats_in"]
@@ -32,10 +32,26 @@ __all__ = ["DenseIds", "Grouper", "repeats_in"]
 _DIRECT_SPAN_MIN: Final = 1 << 16
 _DIRECT_SPAN_PER_KEY: Final = 8
 _QUADRUPLED_MAX: Final = 1 << 18
-"""A hash table with more keys only doubles, so that it takes at most 64 bytes for each."""
-_TYPED_KEY_BYTES: Final = 64
+"""A hash table with more keys only doubles, so that it takes at most 32 bytes for each."""
+_SHARDS: Final = 251
+"""Object keys are spread over so many dictionaries, because a large one takes long to grow."""
 _OBJECT_KEY_BYTES: Final = 100
 _ROWS_PER_WORK: Final = 100
+_UNCACHED_ROWS: Final = 16_384
+"""The keys assigned between yields in a table that exceeds the processor's cache."""
+_NO_SLOTS: Final = np.zeros(0, np.int32)
+
+
+class _Layout(NamedTuple):
+    slots: int
+    keys: int
+    """The most keys that fit."""
+    low: int | None
+    """The key of the first slot, or None for a hash table."""
+
+    @property
+    def size_bytes(self) -> int:
+        return 4 * self.slots + 8 * self.keys
 
 
 class DenseIds:
@@ -47,81 +63,115 @@ class DenseIds:
 
     def __init__(self) -> None:
         self.count = 0
-        self._keys: list[Array] = []
-        """The known keys in the order of their ids."""
+        self._layout = _Layout(0, 0, 0)
         self._range = (0, -1)
-        self._ids = EMPTY
+        self._slots = _NO_SLOTS
         """For each slot, 1 + the id; 0 if it is free."""
-        self._low = 0
-        self._slot_keys: Array | None = None
-        """None while keys are their own slots."""
+        self._keys = EMPTY
+        """The keys, at 1 + their ids."""
+
+    @property
+    def keys(self) -> Array:
+        """The known keys in the order of their ids."""
+        return self._keys[1 : self.count + 1]
+
+    @property
+    def size_bytes(self) -> int:
+        return self._layout.size_bytes
 
     def assign(self, keys: Array) -> tuple[Array, Array]:
         """Return each key's id, and the ascending indexes of the first occurrences of new keys."""
-        if (rebuild := self._rebuild_for(keys)) is not None:
-            rebuild()
+        if (layout := self._layout_for(keys)) is not None:
+            self._rebuild(layout)
         return self._assign(keys)
 
-    async def assign_growing(self, keys: Array) -> tuple[Array, Array]:
-        """Like :meth:`assign`, for a table that may be too large to rebuild on the event loop."""
-        if (rebuild := self._rebuild_for(keys)) is not None:
-            await compute(self.count, rebuild)
-        return self._assign(keys)
+    async def assign_growing(
+        self, run: ExecutionContext, keys: Array, keep: Keep
+    ) -> tuple[Array, Array]:
+        """Like :meth:`assign`, for a table that may be too large to rebuild on the event loop.
+
+        Memory is accounted for before it is allocated.
+        """
+        if (layout := self._layout_for(keys)) is not None:
+            keep(layout.size_bytes - self.size_bytes)
+            await compute(self.count, partial(self._rebuild, layout))
+        if self.count <= VECTOR_ROWS:
+            await run.spend(10 + len(keys) // _ROWS_PER_WORK)
+            return self._assign(keys)
+        ids, firsts = [], []
+        for begin in range(0, len(keys), _UNCACHED_ROWS):
+            some, new = self._assign(keys[begin : begin + _UNCACHED_ROWS])
+            ids.append(some)
+            firsts.append(begin + new)
+            await run.spend(10 + len(some) // 8)
+        return np.concatenate(ids), np.concatenate(firsts)
 
     def _assign(self, keys: Array) -> tuple[Array, Array]:
-        slots = self._slots(keys)
-        ids, firsts = self._ids.take(slots), EMPTY
-        if len(missing := (ids <= 0).nonzero()[0]):
+        table, count = self._slots, self.count
+        slots = self._probed(keys) if self._layout.low is None else keys - self._layout.low
+        ids, firsts = table.take(slots), EMPTY
+        if len(missing := ((ids == 0) | (ids > count)).nonzero()[0]):
             slots = slots.take(missing)
-            self._ids[slots[::-1]] = missing[::-1]  # the last assignment to a slot stays
-            is_first = self._ids.take(slots) == missing
+            table[slots[::-1]] = missing[::-1]  # the last assignment to a slot stays
+            is_first = table.take(slots) == missing
             firsts = missing[is_first]
-            self._ids[slots[is_first]] = np.arange(self.count + 1, self.count + 1 + len(firsts))
-            ids[missing] = self._ids.take(slots)
             self.count += len(firsts)
-            self._keys.append(keys.take(firsts))
-        ids -= 1
-        return ids, firsts
+            table[slots[is_first]] = np.arange(count + 1, self.count + 1)
+            self._keys[count + 1 : self.count + 1] = keys.take(firsts)
+            ids[missing] = table.take(slots)
+        return np.subtract(ids, 1, dtype=np.int64), firsts
 
-    def _rebuild_for(self, keys: Array) -> Callable[[], None] | None:
-        """Return the work that makes room for ``keys``, if there is any."""
-        most = self.count + len(keys)
-        if self._slot_keys is not None:
-            size = (4 if most <= _QUADRUPLED_MAX else 2) * most
-            return partial(self._rebuild, size, hashing=True) if 2 * most > len(self._ids) else None
-        low, high = int(keys.min()), int(keys.max())
-        if self.count:
-            low, high = min(low, self._range[0]), max(high, self._range[1])
-        self._range = low, high
-        if self._low <= low and high < self._low + len(self._ids):
-            return None
-        if (span := high - low + 1) > max(_DIRECT_SPAN_MIN, _DIRECT_SPAN_PER_KEY * most):
-            size = (3 if most <= _QUADRUPLED_MAX else 2) * most
-            return partial(self._rebuild, size, hashing=True)
-        self._low = max(low - span // 2, INT_MIN)
-        return partial(self._rebuild, 2 * span, hashing=False)
-
-    def _rebuild(self, size: int, *, hashing: bool) -> None:
-        size = 1 << size.bit_length() if hashing else size
-        self._ids = np.zeros(size, np.int64)
-        self._slot_keys = np.zeros(size, np.int64) if hashing else None
-        if self.count:
-            self._keys = [np.concatenate(self._keys)]
-            self._ids[self._slots(self._keys[0])] = np.arange(1, self.count + 1)
-
-    def _slots(self, keys: Array) -> Array:
-        """Return the slot of each key. A new key claims one, whose id is then -1."""
-        if (known := self._slot_keys) is None:
-            return keys - self._low
-        slots = hashed(keys, len(known).bit_length() - 1)
-        unsettled = ((known.take(slots) != keys) | (self._ids.take(slots) == 0)).nonzero()[0]
+    def _probed(self, keys: Array) -> Array:
+        """Return the slot of each key. A new key claims one with the id ``count`` + its index."""
+        table, known, first = self._slots, self._keys, self.count + 1
+        known[first : first + len(keys)] = keys
+        slots = hashed(keys, len(table).bit_length() - 1)
+        ids = table.take(slots)
+        unsettled = ((known.take(ids) != keys) | (ids == 0)).nonzero()[0]
         while len(unsettled):
-            probed, some = slots.take(unsettled), keys.take(unsettled)
-            is_free = self._ids.take(probed) == 0
-            known[probed[is_free]], self._ids[probed[is_free]] = some[is_free], -1
-            unsettled = unsettled[known.take(probed) != some]
-            slots[unsettled] = (slots.take(unsettled) + 1) & (len(known) - 1)
+            probed = slots.take(unsettled)
+            is_free = table.take(probed) == 0
+            table[probed[is_free]] = first + unsettled[is_free]
+            unsettled = unsettled[known.take(table.take(probed)) != keys.take(unsettled)]
+            slots[unsettled] = (slots.take(unsettled) + 1) & (len(table) - 1)
         return slots
+
+    def _layout_for(self, keys: Array) -> _Layout | None:
+        """Return a layout that has room for ``keys``, unless the present one has."""
+        most, (slots, room, first) = self.count + len(keys), self._layout
+        if first is not None:
+            low, high = int(keys.min()), int(keys.max())
+            if self.count:
+                low, high = min(low, self._range[0]), max(high, self._range[1])
+            self._range, span = (low, high), high - low + 1
+            if first <= low and high < first + slots and min(most, span) <= room:
+                return None
+            if span <= max(_DIRECT_SPAN_MIN, _DIRECT_SPAN_PER_KEY * most):
+                return _Layout(2 * span, 2 * min(most, span), max(low - span // 2, INT_MIN))
+        elif most <= room:
+            return None
+        slots = 1 << ((4 if most <= _QUADRUPLED_MAX else 2) * most).bit_length()
+        return _Layout(slots, slots // 2, None)
+
+    def _rebuild(self, layout: _Layout) -> None:
+        """Frees the old slots first and works in chunks, so it needs little beyond ``layout``."""
+        keys, self._slots = self.keys, _NO_SLOTS
+        self._layout, self._keys = layout, np.empty(1 + layout.keys, np.int64)
+        self._keys[1 : 1 + len(keys)] = keys
+        keys = self.keys
+        self._slots = table = np.zeros(layout.slots, np.int32)
+        for begin in range(0, len(keys), VECTOR_ROWS):
+            some = keys[begin : begin + VECTOR_ROWS]
+            ids = np.arange(begin + 1, begin + 1 + len(some))
+            if layout.low is not None:
+                table[some - layout.low] = ids
+                continue
+            slots = hashed(some, len(table).bit_length() - 1)
+            while len(ids):
+                is_free = table.take(slots) == 0
+                table[slots[is_free]] = ids[is_free]
+                is_left = table.take(slots) != ids
+                ids, slots = ids[is_left], (slots[is_left] + 1) & (len(table) - 1)
 
 
 def repeats_in(vector: Vector) -> tuple[Array, Array] | None:
@@ -138,25 +188,32 @@ def repeats_in(vector: Vector) -> tuple[Array, Array] | None:
 class _ColumnIds:
     """Ids for the values of one key column. It stays in numpy while the vectors have one type."""
 
-    def __init__(self) -> None:
-        self.size_bytes = 0
+    def __init__(self, keep: Keep, counts_values: bool) -> None:
+        self._keep = keep
+        self._counts_values = counts_values
         self._typed: DenseIds | None = DenseIds()
         self._domain: object = None
-        self._firsts: list[Vector] = []
-        self._objects: dict[Hashable, int] = {}
+        self._sample: Vector | None = None
+        """An empty vector of the domain."""
+        self._objects: defaultdict[int, dict[Hashable, int]] = defaultdict(dict)
+        self._object_count = 0
 
     async def assign(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
         domain, keys = _integer_keys(vector)
-        if self._typed is not None:
-            if keys is not None and (self._domain is None or self._domain is domain):
-                ids, firsts = await self._typed.assign_growing(keys)
+        if (typed := self._typed) is not None:
+            if keys is not None and self._domain is None:
                 self._domain = domain
-                self._firsts.append(vector.take(firsts))
-                self.size_bytes += _TYPED_KEY_BYTES * len(firsts)
-                return ids, firsts
-            self._typed = None
-            while self._firsts:
-                await self._of_values(run, self._firsts.pop(0))
+                self._sample = (
+                    vector.with_codes(EMPTY) if isinstance(vector, Coded) else vector.take(EMPTY)
+                )
+            if keys is not None and self._domain is domain:
+                return await typed.assign_growing(run, keys, self._keep)
+            for begin in range(0, typed.count, BATCH):
+                await self._of_values(
+                    run, _decoded(typed.keys[begin : begin + BATCH], self._sample)
+                )
+            self._typed = self._domain = self._sample = None
+            self._keep(-typed.size_bytes)
         if type(vector) is Scalar:
             keys = np.zeros(len(vector), np.int64)
         elif type(vector) is Repeated:
@@ -168,26 +225,28 @@ class _ColumnIds:
         return ids.take(local), distinct.take(firsts)
 
     async def _of_values(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
-        known = self._objects
-        ids: list[int] = []
-        firsts: list[int] = []
+        shards, ids, firsts = self._objects, list[int](), list[int]()
         for begin in range(0, len(vector), BATCH):
             part = vector.take(np.arange(begin, min(begin + BATCH, len(vector))))
             for value in part.values():
-                ids.append(known.setdefault(self._key_of(run, value), count := len(known)))
-                if len(known) > count:
+                if type(value) in BULKY:
+                    run.examine(value)
+                key, count = equivalence_key(value), self._object_count
+                ids.append(found := shards[hash(key) % _SHARDS].setdefault(key, count))
+                if found == count:
+                    self._object_count += 1
                     firsts.append(len(ids) - 1)
-                    self.size_bytes += _OBJECT_KEY_BYTES + run.held(value)
+                    is_counted = self._counts_values or key is not value
+                    self._keep(_OBJECT_KEY_BYTES + (run.held(value) if is_counted else 0))
                 run.work += 1
                 if run.work > PAUSE_AFTER:
                     await run.pause()
         return np.array(ids, np.int64), np.array(firsts, np.int64)
 
-    @staticmethod
-    def _key_of(run: ExecutionContext, value: Datum) -> Hashable:
-        if type(value) in BULKY:
-            run.examine(value)
-        return equivalence_key(value)
+    def freeing(self) -> Iterator[None]:
+        while self._objects:
+            self._objects.popitem()
+            yield
 
 
 def _integer_keys(vector: Vector) -> tuple[object, Array | None]:
@@ -204,25 +263,39 @@ def _integer_keys(vector: Vector) -> tuple[object, Array | None]:
     return data.dtype.type, keys if vector.mask is None else np.where(vector.mask, INT_MIN, keys)
 
 
+def _decoded(keys: Array, sample: Vector | None) -> Vector:
+    """The inverse of :func:`_integer_keys`, up to equivalence, for the domain of ``sample``."""
+    if isinstance(sample, Coded):
+        return sample.with_codes(keys)
+    assert type(sample) is Numbers
+    dtype = sample.data.dtype
+    return Numbers(keys.view(dtype) if dtype.kind == "f" else keys.astype(dtype), keys == INT_MIN)
+
+
 class Grouper:
-    """Ids for the distinct combinations of one or more key columns."""
+    """Ids for the distinct combinations of one or more key columns.
 
-    def __init__(self, width: int) -> None:
+    It accounts for its memory with ``keep``; without ``counts_values``, only for what it needs
+    beyond the first value of each key.
+    """
+
+    def __init__(self, width: int, keep: Keep, *, counts_values: bool = True) -> None:
         self.count = 0
-        self._columns = [_ColumnIds() for _ in range(width)]
+        self._keep = keep
+        self._columns = [_ColumnIds(keep, counts_values) for _ in range(width)]
         self._pairs = [DenseIds() for _ in range(width - 1)]
-
-    @property
-    def size_bytes(self) -> int:
-        pairs = _TYPED_KEY_BYTES * sum(it.count for it in self._pairs)
-        return pairs + sum(it.size_bytes for it in self._columns)
 
     async def assign(self, run: ExecutionContext, keys: Sequence[Vector]) -> tuple[Array, Array]:
         """Return each row's group, and the ascending indexes of the rows that start new ones."""
         ids, firsts = await self._columns[0].assign(run, keys[0])
         for column, pairs, key in zip(self._columns[1:], self._pairs, keys[1:], strict=True):
             more, _ = await column.assign(run, key)
-            ids, firsts = await pairs.assign_growing(pair_keys(ids, more))
+            ids, firsts = await pairs.assign_growing(run, pair_keys(ids, more), self._keep)
         self.count += len(firsts)
-        await run.spend(len(keys) * (10 + len(ids) // _ROWS_PER_WORK))
+        await run.spend(10 + len(ids) // _ROWS_PER_WORK)
         return ids, firsts
+
+    def freeing(self) -> Iterator[None]:
+        """Free the object keys in short steps."""
+        for column in self._columns:
+            yield from column.freeing()

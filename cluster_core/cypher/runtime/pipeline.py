@@ -13,14 +13,17 @@ The executor has an explicit stack, so the number of clauses is not limited by r
 
 from __future__ import annotations
 
+import weakref
+from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import ClassVar, Final, Protocol, TypeAlias, TypeVar
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
@@ -28,12 +31,13 @@ from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
     BatchTooLong,
     ExecutionContext,
+    Keep,
     ResourceUsage,
     Row,
     Rows,
+    emptying,
     row_bytes,
 )
-from cluster_core.cypher.runtime.grouping import Grouper
 from cluster_core.cypher.runtime.vectors import (
     Numbers,
     RelationshipLists,
@@ -51,6 +55,12 @@ _STEP_WORK: Final = 3
 _VECTOR_ROWS_PER_WORK: Final = 50
 _VECTOR_ROW_BYTES: Final = 16
 """The memory that an operator needs per row of a column batch: about an index and one value."""
+_VECTOR_VALUE_BYTES: Final = 9
+"""An array element or a reference, and a null flag."""
+_SMALL: Final = frozenset((type(None), bool, int, float))
+FREED_AT_ONCE_BYTES: Final = 8 << 20
+"""Freeing Python objects of this size takes about 5 ms."""
+_ADDRESS_BITS: Final = 20
 
 
 class _Expression(Protocol):
@@ -89,9 +99,26 @@ class Stage:
         self.kept_bytes += size_bytes
         self.run.take(kept=size_bytes)
 
+    def keeper(self) -> Keep:
+        """Return :meth:`keep` for an object that the stage holds.
+
+        It makes no reference cycle: arrays do not trigger the garbage collector, and would pile up.
+        """
+        return partial(Stage.keep, weakref.proxy(self))
+
     def release(self) -> None:
         self.run.kept_bytes -= self.kept_bytes
         self.kept_bytes = 0
+
+    def close(self) -> None:
+        """End the stage. A large state is freed over several iterations of the event loop."""
+        self.run.kept_bytes -= self.kept_bytes
+        if self.kept_bytes > FREED_AT_ONCE_BYTES:
+            self.run.scheduler.finish_later(self.freeing())
+
+    def freeing(self) -> Iterator[None]:
+        """Free the stage's Python objects in short steps."""
+        return iter(())
 
 
 @dataclass(kw_only=True)
@@ -109,13 +136,6 @@ class BatchStage(Stage):
         if not all(it.is_vectorized for it in expressions):
             self.rows_max = BATCH
 
-    async def grouped(self, grouper: Grouper, keys: Sequence[Vector]) -> tuple[Array, Array]:
-        """Call ``grouper.assign``, and account for the keys that it retains."""
-        before = grouper.size_bytes
-        assigned = await grouper.assign(self.run, keys)
-        self.keep(grouper.size_bytes - before)
-        return assigned
-
 
 @dataclass(kw_only=True)
 class BlockingStage(Stage):
@@ -125,8 +145,11 @@ class BlockingStage(Stage):
     by_row = False
 
     rows: Rows = field(default_factory=list)
-    _counted: set[int] = field(default_factory=set)
-    """The ``id()`` of large values already counted, since many rows may share one."""
+    _counted: defaultdict[int, set[int]] = field(default_factory=partial(defaultdict, set))
+    """The ``id()`` of large values already counted, since many rows may share one.
+
+    There is a set for each range of addresses, because a large set takes long to grow.
+    """
 
     async def feed(self, rows: Rows) -> Batches:
         await self.count(rows)
@@ -146,24 +169,39 @@ class BlockingStage(Stage):
             await self.count(batch.rows())
             return
         for vector in map(batch.column, batch.slots):
-            width = vector.numbers.shape[1] if type(vector) is RelationshipLists else 1
-            self.keep(0 if type(vector) is Scalar else _VECTOR_ROW_BYTES * width * len(vector))
-            for value in objects_in(vector):
+            await self.count_vector(vector)
+
+    async def count_vector(self, vector: Vector) -> None:
+        width = vector.numbers.shape[1] if type(vector) is RelationshipLists else 1
+        self.keep(0 if type(vector) is Scalar else _VECTOR_VALUE_BYTES * width * len(vector))
+        for values in batched(objects_in(vector)):
+            if _SMALL.issuperset(map(type, values)):
+                self.keep(ITEM_BYTES * len(values))
+                await self.run.spend(len(values) // 16)
+                continue
+            for value in values:
                 self.keep(self._size_of([value]))
-                await self.run.spend(1)
+                await self.run.spend(2)
+        await self.run.spend(len(vector) // _VECTOR_ROWS_PER_WORK)
 
     def _size_of(self, values: Iterable[Datum]) -> int:
         size, counted = 0, self._counted
         for value in values:
-            if value is not None and id(value) not in counted:
+            if value is not None and id(value) not in counted.get(id(value) >> _ADDRESS_BITS, ()):
                 size += (own := self.run.held(value))
                 if own > 4 * ITEM_BYTES:
-                    counted.add(id(value))
+                    counted[id(value) >> _ADDRESS_BITS].add(id(value))
         return size
 
     def release(self) -> None:
         super().release()
         self._counted.clear()
+
+    def freeing(self) -> Iterator[None]:
+        yield from emptying(self.rows, 10 * BATCH)
+        while self._counted:
+            self._counted.popitem()
+            yield
 
 
 @dataclass(eq=False, slots=True)
@@ -215,7 +253,7 @@ async def flow_batches(
             if not stack:
                 index = unfinished.pop()
                 while ended < index:  # free the memory of the stages that have ended
-                    stages.pop(ended).release()
+                    stages.pop(ended).close()
                     ended += 1
                 stack.append((index, stages[index].finish(), passing))
             index, batches, passing_before = stack[-1]
@@ -242,7 +280,7 @@ async def flow_batches(
     finally:
         await _close(stack)
         for stage in stages.values():
-            run.kept_bytes -= stage.kept_bytes
+            stage.close()
 
 
 def _seed(pipeline: Pipeline, batch: Batch) -> Row:

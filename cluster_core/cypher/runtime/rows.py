@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import numpy as np
@@ -30,11 +31,16 @@ def passing(batch: Batch, condition: Vector) -> Batch:
 @dataclass
 class Filter(BatchStage):
     condition: Evaluator
+    proven: int | None = None
+    """The slot that is true in a batch if the scan before has applied the condition exactly."""
 
     def __post_init__(self) -> None:
         self.limit_batches([self.condition])
 
     async def accept(self, batch: Batch) -> Batches:
+        if self.proven is not None and batch.slice(0, 1).rows()[0][self.proven]:
+            yield batch
+            return
         yield passing(batch, await self.condition.vector(self.run, batch))
 
 
@@ -62,7 +68,7 @@ class PatternFilter(BatchStage):
         errors = batch.column(self.error_slot)
         if self.last and not (type(errors) is Scalar and errors.value is None):
             for error in filter(None, errors.values()):
-                raise error
+                raise error.detached()
         yield batch
 
     async def _outcomes(self, condition: Evaluator, batch: Batch) -> Vector:
@@ -76,7 +82,7 @@ class PatternFilter(BatchStage):
         failed = np.array([isinstance(it, CypherError) for it in outcomes]).nonzero()[0].tolist()
         errors = batch.column(self.error_slot).values().copy()
         for index in failed:
-            errors[index] = errors[index] or outcomes[index].with_traceback(None)
+            errors[index] = errors[index] or outcomes[index]
             outcomes[index] = True
         batch.set(self.error_slot, Objects(errors))
         return Objects(outcomes)
@@ -121,12 +127,15 @@ class Distinct(BatchStage):
     slots: list[int]
 
     def __post_init__(self) -> None:
-        self.grouper = Grouper(max(len(self.slots), 1))
+        self.grouper = Grouper(max(len(self.slots), 1), self.keeper())
 
     async def accept(self, batch: Batch) -> Batches:
         keys = list(map(batch.column, self.slots)) or [Scalar(None, len(batch))]
-        _, firsts = await self.grouped(self.grouper, keys)
+        _, firsts = await self.grouper.assign(self.run, keys)
         yield batch if len(firsts) == len(batch) else batch.take(firsts)
+
+    def freeing(self) -> Iterator[None]:
+        return self.grouper.freeing()
 
 
 @dataclass(frozen=True, slots=True)

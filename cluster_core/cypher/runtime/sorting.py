@@ -2,28 +2,34 @@
 
 Each sort key becomes arrays whose numeric order is Cypher's order, and numpy sorts by those. Values
 other than typed numbers are ranked first, by a merge sort that can yield.
+
+The rows stay in *blocks* of about one batch, and each output batch is gathered from them. No step
+on the event loop therefore handles all rows.
 """
 
 from __future__ import annotations
 
 import operator
+from array import array
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import merge, nlargest, nsmallest
 from itertools import repeat
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
 from cluster_core.columns.arrays import VECTOR_ROWS, Array, compute
 from cluster_core.cypher.comparison import sort_key
-from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
-from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
+from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
 from cluster_core.cypher.runtime.evaluators import Evaluator
-from cluster_core.cypher.runtime.grouping import repeats_in
+from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, BlockingStage
 from cluster_core.cypher.runtime.rows import Amount, bounds_of
 from cluster_core.cypher.runtime.vectors import (
+    Coded,
     Numbers,
     Scalar,
     Strings,
@@ -32,13 +38,28 @@ from cluster_core.cypher.runtime.vectors import (
     narrowed,
     objects_in,
 )
+from cluster_core.cypher.sizes import ITEM_BYTES
 
 __all__ = ["Sort"]
 
-_KEY_BYTES: Final = 120
-_TYPED_KEY_BYTES: Final = 24
+_KEY_BYTES: Final = 32
+"""For each row and key: the key, its sort array, and the indexes and buffers of the sort."""
+_RANKED_BYTES: Final = 80
+"""The sort key of a value that is ranked."""
 _TOP_MAX: Final = 5_000
 """The largest limit for top-k selection. Above it, all rows are kept and sorted."""
+
+
+class _Block(NamedTuple):
+    rows: Batch
+    keys: list[Vector]
+
+
+def _joined(blocks: list[_Block]) -> _Block:
+    if len(blocks) == 1:
+        return blocks[0]
+    keys = [concatenated(parts) for parts in zip(*(it.keys for it in blocks), strict=True)]
+    return _Block(joined([it.rows for it in blocks]), keys)
 
 
 @dataclass
@@ -52,7 +73,12 @@ class Sort(BatchStage, BlockingStage):
     presorted: int | None
     """The slot that is true in a batch if no later row has an earlier first key than its last."""
     bounds: tuple[int, int | None] | None = None
-    held: list[tuple[Batch, list[Vector]]] = field(default_factory=list)
+    blocks: list[_Block] = field(default_factory=list)
+    recent: list[_Block] = field(default_factory=list)
+    """The batches that form the next block."""
+    recent_rows: int = 0
+    runs: list[list[tuple[Any, ...]]] = field(default_factory=list)
+    """The sorted runs of the key that is being ranked."""
 
     def __post_init__(self) -> None:
         self.limit_batches(key for key, _ in self.keys)
@@ -76,8 +102,10 @@ class Sort(BatchStage, BlockingStage):
         if len(batch) > 2 * count and (best := _best(keys[0], self.keys[0][1], count)) is not None:
             batch, keys = batch.take(best), [key.take(best) for key in keys]
         await self._hold(batch, keys)
-        if is_ordered or sum(len(it) for it, _ in self.held) > 2 * count + BATCH // 2:
-            batch, keys, order = await self._sorted()
+        if is_ordered or self.blocks or self.recent_rows > 2 * count + BATCH // 2:
+            self._end_block()
+            (batch, keys), self.blocks = (block := _joined(self.blocks)), []
+            order = await self._order([block])
             self.release()
             await self._hold(batch.take(order[:count]), [key.take(order[:count]) for key in keys])
             if is_ordered and len(order) >= count:
@@ -94,34 +122,127 @@ class Sort(BatchStage, BlockingStage):
     async def _hold(self, batch: Batch, keys: list[Vector]) -> None:
         run = self.run
         for key in keys:
-            self.keep((_TYPED_KEY_BYTES if type(key) is Numbers else _KEY_BYTES) * len(key))
+            self.keep(_KEY_BYTES * len(key))
             for value in objects_in(key):
-                if type(value) in BULKY:
-                    self.keep(run.examine(value) * (1 if type(value) is str else 3))
-                    await run.spend(0)
+                size = run.examine(value) if type(value) in BULKY else ITEM_BYTES
+                self.keep(size if type(value) is str or type(value) not in BULKY else 3 * size)
+                await run.spend(1)
         await self.count_batch(batch)
-        self.held.append((batch, keys))
+        if self.recent_rows + len(batch) > VECTOR_ROWS:
+            self._end_block()
+        self.recent.append(_Block(batch, keys))
+        self.recent_rows += len(batch)
 
-    async def _sorted(self) -> tuple[Batch, list[Vector], Array]:
-        """Remove the held rows. Return them with their keys and the indexes that sort them."""
-        held, self.held = self.held, []
-        keys = [concatenated(parts) for parts in zip(*(it for _, it in held), strict=True)]
-        batch, arrays = joined([it for it, _ in held]), list[Array]()
-        for key, (_, descending) in zip(keys, self.keys, strict=True):
-            ascending = await _order_arrays(self.run, key)
-            arrays += map(_reversed, ascending) if descending else ascending
-        await self.run.spend(10 + min(len(batch), VECTOR_ROWS) * len(arrays) // 10)
-        if not arrays:
-            return batch, keys, np.arange(len(batch))
-        return batch, keys, await compute(len(batch), partial(np.lexsort, arrays[::-1]))
+    def _end_block(self) -> None:
+        if self.recent:
+            self.blocks.append(_joined(self.recent))
+            self.recent, self.recent_rows = [], 0
+
+    async def _order(self, blocks: list[_Block]) -> Array:
+        """Return the indexes that sort the rows of ``blocks``."""
+        count, keys = sum(len(it.rows) for it in blocks), list[tuple[Vector, bool]]()
+        for index, (_, descending) in enumerate(self.keys):
+            if (key := await self._numbers([it.keys[index] for it in blocks], count)) is not None:
+                keys.append((key, descending))
+        await self.run.spend(10 + min(count, VECTOR_ROWS) * len(keys) // 10)
+        return await compute(count * len(keys), partial(_lexsort, keys, count))
+
+    async def _numbers(self, parts: list[Vector], count: int) -> Vector | None:
+        """Return numbers that sort as the ``count`` keys in ``parts`` do, or None if all tie."""
+        first = parts[0]
+        if all(type(it) is type(first) is Scalar and it.value is first.value for it in parts):
+            return None
+        typed = []
+        for part in parts:
+            typed.append(narrowed(part))
+            await self.run.spend(len(part) // 16 if typed[-1] is not part else 0)
+        known = [it for it in typed if type(it) is not Scalar or it.value is not None]
+        if (
+            len({it.data.dtype if type(it) is Numbers else None for it in known}) == 1
+            and type(known[0]) is Numbers
+        ):
+            return await compute(count, partial(concatenated, typed))
+        if len(parts) == 1 and (repeats := repeats_in(first)) is not None:
+            return Numbers((await self._ranks([first.take(repeats[1])])).take(repeats[0]))
+        coded = [it for it in parts if isinstance(it, Coded)]
+        if len(coded) == len(parts) > 1 and all(it.domain is coded[0].domain for it in coded):
+            return Numbers(await self._ranks_of_codes(coded, count))
+        return Numbers(await self._ranks(parts))
+
+    async def _ranks_of_codes(self, parts: list[Coded], count: int) -> Array:
+        """Like :meth:`_ranks`, but each distinct value is ranked once."""
+        table = DenseIds()
+        ids = [(await table.assign_growing(self.run, it.codes, self.keep))[0] for it in parts]
+        ranks = await self._ranks([parts[0].with_codes(table.keys)])
+        self.keep(-table.size_bytes)
+        return await compute(count, lambda: ranks.take(np.concatenate(ids)))
+
+    async def _ranks(self, parts: Sequence[Vector]) -> Array:
+        """Return the rank of each value in Cypher's order. Equivalent values have the same rank."""
+        run, count = self.run, 0
+        merged: list[Iterator[tuple[tuple[Any, ...], int]]] = []
+        for part in parts:
+            for begin in range(0, len(part), BATCH):
+                values = part.take(np.arange(begin, min(begin + BATCH, len(part)))).values()
+                self.keep(_RANKED_BYTES * len(values))
+                keys = []
+                for value in values:
+                    if type(value) in BULKY:
+                        run.examine(value)
+                        await run.spend(0)
+                    keys.append(sort_key(value))
+                order = sorted(range(len(keys)), key=keys.__getitem__)
+                self.runs.append(keys := [keys[it] for it in reversed(order)])
+                places = array("q", [count + it for it in order])
+                merged.append(zip(map(list.pop, repeat(keys, len(keys))), places, strict=True))
+                count += len(keys)
+                await run.spend(2 * len(keys))
+        ranks, rank, previous = np.empty(count, np.int64), 0, None
+        for key, index in merge(*merged):  # it frees the keys as it goes
+            if key != previous:
+                rank, previous = rank + 1, key
+            ranks[index] = rank
+            run.work += 3
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        self.runs.clear()
+        self.keep(-_RANKED_BYTES * count)
+        return ranks
 
     async def finish(self) -> Batches:
         begin, end = self.bounds or await bounds_of(self, self.skip, self.limit)
-        if self.held:
-            batch, _, order = await self._sorted()
-            order, size = order[begin:end], BATCH if type(batch) is RowBatch else VECTOR_ROWS
-            for start in range(0, len(order), size):
-                yield batch.take(order[start : start + size])
+        self._end_block()
+        if not self.blocks:
+            return
+        order = (await self._order(self.blocks))[begin:end]
+        blocks = [it.rows for it in self.blocks]
+        size = BATCH if all(type(it) is RowBatch for it in blocks) else VECTOR_ROWS
+        for start in range(0, len(order), size):
+            yield await self._gathered(blocks, order[start : start + size])
+
+    async def _gathered(self, blocks: list[Batch], indexes: Array) -> Batch:
+        """Return the rows at ``indexes`` of the concatenation of ``blocks``."""
+        if len(blocks) == 1:
+            return blocks[0].take(indexes)
+        starts = np.cumsum([0, *map(len, blocks)])
+        ascending = indexes.argsort()
+        indexes = indexes.take(ascending)
+        cuts, parts = indexes.searchsorted(starts), []
+        for number in np.diff(cuts).nonzero()[0].tolist():
+            part = blocks[number].take(indexes[cuts[number] : cuts[number + 1]] - starts[number])
+            columns = list(map(part.column, part.slots)) if isinstance(part, ColumnBatch) else ()
+            await self.run.spend(10 + len(part) * (1 + len(columns)) // 20)
+            parts.append(part)
+        places = np.empty_like(ascending)
+        places[ascending] = np.arange(len(places))
+        return joined(parts).take(places)
+
+    def freeing(self) -> Iterator[None]:
+        for keys in self.runs:
+            keys.clear()
+            yield
+        yield from emptying(self.blocks)
+        yield from super().freeing()
 
 
 def _best(key: Vector, descending: bool, count: int) -> Array | None:
@@ -146,46 +267,15 @@ def _reversed(data: Array) -> Array:
     return -data if data.dtype.kind == "f" else ~data
 
 
-async def _order_arrays(run: ExecutionContext, key: Vector) -> list[Array]:
-    """Return arrays, the most significant first, that sort as ``key`` does in ascending order."""
-    if type(key) is Scalar:
-        return []
-    if (
-        type(key) is not Numbers
-        and len(key) <= VECTOR_ROWS
-        and (repeats := repeats_in(key)) is not None
-    ):
-        ids, distinct = repeats
-        return [(await _ranks(run, key.take(distinct))).take(ids)]
-    if type(typed := narrowed(key)) is not Numbers:
-        return [await _ranks(run, key)]
-    data, flags = typed.data, []
-    if typed.mask is not None:
-        data, flags = np.where(typed.mask, data.dtype.type(0), data), [typed.mask]
-    if data.dtype.kind == "f" and (is_nan := np.isnan(data)).any():
-        data, flags = np.where(is_nan, 0.0, data), [*flags, is_nan]
-    return [*flags, data]
-
-
-async def _ranks(run: ExecutionContext, key: Vector) -> Array:
-    """Return the rank of each value in Cypher's order. Equivalent values have the same rank."""
-    keys: list[tuple[Any, ...]] = []
-    runs: list[list[int]] = []
-    for begin in range(0, len(key), BATCH):
-        places = np.arange(begin, min(begin + BATCH, len(key)))
-        for value in key.take(places).values():
-            if type(value) in BULKY:
-                run.examine(value)
-                await run.spend(0)
-            keys.append(sort_key(value))
-        runs.append(sorted(places.tolist(), key=keys.__getitem__))
-        await run.spend(2 * len(places))
-    ranks, rank, previous = [0] * len(keys), 0, None
-    for index in merge(*runs, key=keys.__getitem__):
-        if keys[index] != previous:
-            rank, previous = rank + 1, keys[index]
-        ranks[index] = rank
-        run.work += 2
-        if run.work > PAUSE_AFTER:
-            await run.pause()
-    return np.array(ranks, np.int64)
+def _lexsort(keys: list[tuple[Vector, bool]], count: int) -> Array:
+    """Return the indexes that sort by these numbers. Null and NaN come last in ascending order."""
+    arrays: list[Array] = []
+    for key, descending in keys:
+        assert type(key) is Numbers
+        data, flags = key.data, []
+        if key.mask is not None:
+            data, flags = np.where(key.mask, data.dtype.type(0), data), [key.mask]
+        if data.dtype.kind == "f" and (is_nan := np.isnan(data)).any():
+            data, flags = np.where(is_nan, 0.0, data), [*flags, is_nan]
+        arrays += map(_reversed, [*flags, data]) if descending else [*flags, data]
+    return np.lexsort(arrays[::-1]) if arrays else np.arange(count)

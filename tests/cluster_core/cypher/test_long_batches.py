@@ -129,10 +129,10 @@ async def test_a_sort_makes_no_objects_for_the_trails_that_it_holds(node, monkey
 async def test_a_large_hash_table_is_rebuilt_off_the_event_loop(node, monkeypatch):
     rebuilt, rebuild = [], DenseIds._rebuild
 
-    def noted(table, size, *, hashing):
+    def noted(table, layout):
         if table.count > VECTOR_ROWS:
             rebuilt.append(threading.current_thread())
-        rebuild(table, size, hashing=hashing)
+        rebuild(table, layout)
 
     monkeypatch.setattr(DenseIds, "_rebuild", noted)
     statement = """MATCH (a:N), (b:N), (c:N) WHERE a.key >= 0 AND b.key >= 0 AND c.key < 10

@@ -15,8 +15,8 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
-from cluster_core.cypher.runtime.cached.input_order import in_input_order
 from cluster_core.cypher.runtime.grouping import DenseIds
+from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.pipeline import Batches
 from cluster_core.cypher.runtime.var_length import is_on_cycle
 from cluster_core.cypher.runtime.vectorized import satisfying
@@ -27,7 +27,7 @@ __all__ = ["CachedReach", "CachedTrails"]
 _EDGES_PER_BATCH: Final = 200_000
 """The edge numbers in one batch of trails, so that long trails come in short batches."""
 _TRAILS_MIN: Final = 256
-_VISITED_BYTES: Final = 48
+_FRONTIER_BYTES: Final = 16
 _VISITED_PER_GROUP: Final = 100_000
 """Searches from several rows run together while they visit fewer nodes than this in all."""
 _GROUP_GROWTH: Final = 4
@@ -170,7 +170,8 @@ class CachedReach(HopStage):
         """
         view, way, owners = self.run.graph, self.way, np.arange(len(starts))
         if way.least == 0 or self.excludes_start or way.direction == "both":
-            visited.assign(pair_keys(owners, starts))  # otherwise a cycle reaches it like any node
+            # Otherwise a cycle reaches the start like any node.
+            await visited.assign_growing(self.run, pair_keys(owners, starts), self.keep)
         if way.least == 0 and not self.excludes_start:
             yield owners, starts
         frontier, depth, sizes = [(owners, starts)], 0, view.sizes(self.first)
@@ -182,9 +183,10 @@ class CachedReach(HopStage):
                     if not len(hops.fars):
                         continue
                     of_hops = some.take(hops.owners)
-                    _, new = await visited.assign_growing(pair_keys(of_hops, hops.fars))
+                    pairs = pair_keys(of_hops, hops.fars)
+                    _, new = await visited.assign_growing(self.run, pairs, self.keep)
                     if len(new):
-                        self.keep(_VISITED_BYTES * len(new))
+                        self.keep(_FRONTIER_BYTES * len(new))
                         frontier.append((of_hops.take(new), hops.fars.take(new)))
                         yield frontier[-1]
         if way.least and way.direction == "both" and not self.excludes_start:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import Final
+from typing import Final, TypeVar, cast
 
 import numpy as np
 
-from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, joined
+from cluster_core.cypher.runtime.batches import Batch, joined
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.vectors import Numbers, integers
 
 __all__ = ["in_input_order"]
+
+B = TypeVar("B", bound=Batch)
 
 _GROUP_FACTOR: Final = 4
 _ROWS_PER_WORK: Final = 50
@@ -20,9 +22,9 @@ _ROWS_PER_WORK: Final = 50
 
 async def in_input_order(
     run: ExecutionContext,
-    rows: ColumnBatch,
+    rows: B,
     tag: int | None,
-    produce: Callable[[ColumnBatch], AsyncGenerator[Batch, None]],
+    produce: Callable[[B], AsyncGenerator[Batch, None]],
     size_of: Callable[[Batch], int] = len,
 ) -> AsyncGenerator[Batch, None]:
     """Yield the output of ``produce``, in the order of ``rows`` if ``tag`` names a free slot.
@@ -30,9 +32,10 @@ async def in_input_order(
     The output of a group of rows is buffered and sorted. If it exceeds one batch, it is discarded
     and a smaller group is tried. The output of a single row streams.
     """
-    begin, count, size_max = 0, len(rows), run.graph.batch_rows
+    begin, count, size_max = 0, len(rows), run.batch_rows
     while begin < len(rows):
-        group = rows if count == len(rows) and not begin else rows.slice(begin, begin + count)
+        is_whole = count == len(rows) and not begin
+        group = rows if is_whole else cast("B", rows.slice(begin, begin + count))
         sorted_by = tag if len(group) > 1 else None
         if sorted_by is not None:
             group.set(sorted_by, Numbers(np.arange(len(group))))
