@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import partial
@@ -10,12 +10,13 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures import Procedure
 from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BatchStage,
@@ -32,7 +33,7 @@ from cluster_core.cypher.runtime.vectors import Numbers, integers
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
 
-_ORDERED_MAX: Final = 10 * BATCH
+_BUFFERED_MAX: Final = 10 * BATCH
 """Up to this many rows are buffered to restore the order of their input rows."""
 
 
@@ -46,10 +47,12 @@ class Application:
     optional: bool = False
     prefetch: Pipeline = ()
 
-    async def apply(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
+    async def apply(
+        self, run: ExecutionContext, batch: Batch, buffered_max: int = _BUFFERED_MAX
+    ) -> AsyncGenerator[Batch, None]:
+        """Yield the output. If the rows run together, it is ordered only up to ``buffered_max``."""
         if self.prefetch:
             await prefetch(self.prefetch, run, batch.rows())
-        tag = self.subplan.tag
         answered = np.zeros(len(batch), np.bool_)
         held: list[Batch] = []
         held_rows = 0
@@ -60,21 +63,33 @@ class Application:
                 if not self.optional:
                     yield output
                     continue
-                answered[integers(output.column(tag))] = True
+                answered[tags := integers(output.column(self.subplan.tag))] = True
                 held.append(output)
                 held_rows += len(output)
-                if len(batch) == 1 or held_rows > _ORDERED_MAX:
+                if len(batch) == 1 or held_rows > buffered_max:
+                    if not self.subplan.together and tags[0]:  # all earlier rows have ended
+                        held = list(self._merged(held, batch, answered[: tags[0]]))
                     while held:
                         yield held.pop(0)
                     held_rows = 0
-        if (self.optional or not self.returns) and len(missing := (~answered).nonzero()[0]):
-            held.append(unanswered := batch.take(missing))
-            unanswered.set(tag, Numbers(missing))
-        if held:
-            rest = joined(held)
-            rest = rest.take(integers(rest.column(tag)).argsort(kind="stable"))
-            for part in rest.slices(BATCH if type(rest) is RowBatch else VECTOR_ROWS):
+        if self.optional or not self.returns:
+            for part in self._merged(held, batch, answered):
                 yield part
+
+    def _merged(self, outputs: list[Batch], batch: Batch, answered: Array) -> Iterator[Batch]:
+        """Add the rows of ``batch`` that had no output, mark them, and sort by input row."""
+        tag = self.subplan.tag
+        if len(missing := (~answered).nonzero()[0]):
+            outputs.append(unanswered := batch.take(missing))
+            unanswered.set(tag, Numbers(missing))
+            answered[missing] = True
+        if outputs:
+            whole = joined(outputs)
+            yield from _slices(whole.take(integers(whole.column(tag)).argsort(kind="stable")))
+
+
+def _slices(batch: Batch) -> Iterator[Batch]:
+    return batch.slices(BATCH if type(batch) is RowBatch else VECTOR_ROWS)
 
 
 @dataclass
@@ -84,11 +99,23 @@ class Apply(BatchStage):
     """The order of the input rows matters."""
 
     def __post_init__(self) -> None:
-        if self.in_order and self.application.optional:  # so that the output fits in the buffer
+        application = self.application
+        self.reorders = self.in_order and application.optional and application.subplan.together
+        if self.reorders:  # so that the output usually fits in the buffer
             self.rows_max = BATCH
 
     def accept(self, batch: Batch) -> Batches:
+        if self.reorders and len(batch) > 1:
+            return self._reordered(batch)
         return self.application.apply(self.run, batch)
+
+    async def _reordered(self, batch: Batch) -> Batches:
+        unordered = partial(self.application.apply, self.run, buffered_max=0)
+        outputs = in_input_order(self.run, batch, self.application.subplan.tag, unordered)
+        async with aclosing(outputs):
+            async for output in outputs:
+                for part in _slices(output):
+                    yield part
 
 
 @dataclass
