@@ -136,6 +136,13 @@ class Engine(Protocol):
         """The first pair with ``begin <= key < end``."""
         ...
 
+    def firsts(self, prefixes: list[bytes], low: bytes) -> list[tuple[bytes, bytes]]:
+        """For each prefix that has one, the first pair in ``DATA`` from ``prefix + low`` on.
+
+        The prefixes are the user keys of a versioned table. This is faster than :meth:`first`.
+        """
+        ...
+
     def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> Scan:
         """The pairs with ``begin <= key < end``, in key order, as of the moment of the call."""
         ...

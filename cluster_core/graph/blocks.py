@@ -24,6 +24,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterable, Mapping, Sequence
+from contextlib import suppress
 from hashlib import sha256
 from struct import Struct
 from types import NoneType
@@ -40,6 +41,7 @@ from cluster_core.graph.values import Link, Value
 __all__ = [
     "NODE_NONCE",
     "NONCE_BYTES",
+    "decode_all_properties",
     "decode_block",
     "decode_properties",
     "digest_of",
@@ -259,6 +261,18 @@ def decode_properties(encoded: bytes) -> dict[str, Value]:
     return properties
 
 
+def decode_all_properties(encoded: list[bytes]) -> list[dict[str, Value]]:
+    """Like :func:`decode_properties` for each item. They are decoded as one CBOR array."""
+    joined = b"".join(encoded)
+    if len(encoded) > 1 and joined.find(_LINK_START) < 0 and not _may_be_temporal(joined):
+        count = dumps(len(encoded))  # an array's head differs from it only in the major type
+        with suppress(ValueError):
+            decoded: Any = decode_dag_cbor(bytes((count[0] | _ARRAY,)) + count[1:] + joined)
+            return decoded  # type: ignore[no-any-return]
+    return list(map(decode_properties, encoded))
+
+
+_ARRAY: Final = 0x80
 _LINK_START: Final = bytes((0xD8, LINK_TAG))
 _ONE_KEY: Final = 0xA1
 _may_be_temporal: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration)").search

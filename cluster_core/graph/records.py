@@ -20,6 +20,7 @@ versions carry the resolved time. An empty value is the tombstone of a deleted e
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 from struct import Struct
 from typing import Final
@@ -31,6 +32,7 @@ from cluster_core.errors import StorageFailed
 from cluster_core.graph.blocks import (
     NODE_NONCE,
     NONCE_BYTES,
+    decode_all_properties,
     decode_block,
     decode_properties,
     digest_of,
@@ -52,7 +54,9 @@ __all__ = [
     "VERTEX",
     "VERTEX_BLOCK",
     "VERTEX_RECORD_HEAD",
+    "all_properties",
     "decode_record",
+    "decode_records",
     "edge_ends",
     "edge_form",
     "first_record",
@@ -75,6 +79,7 @@ EDGE: Final = 2
 
 _WHOLE: Final = 4
 """Flag in the form byte of a record that stores its whole block."""
+_TOGETHER_BYTES_MAX: Final = 256 << 10
 _FORMS: Final = tuple(bytes((form,)) for form in range(8))
 
 _WHOLE_HEAD: Final = Struct(">B32s32sQ")
@@ -97,7 +102,6 @@ EDGE_RECORD_HEAD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, LABELS_LE
 _DIGEST_REST: Final = slice(1, 33 - ID_BYTES)
 _REST: Final = (0, sum(VERTEX_RECORD_HEAD[:-1]), sum(EDGE_RECORD_HEAD[:-1]))
 """Offset of the labels' length field, by kind."""
-_VERTEX_LABELS: Final = sum(VERTEX_RECORD_HEAD)
 _SOURCE: Final = slice(1 + NONCE_BYTES, 33 + NONCE_BYTES)
 _TARGET: Final = slice(33 + NONCE_BYTES, 65 + NONCE_BYTES)
 _SOURCE_ID: Final = slice(_SOURCE.start, _SOURCE.start + ID_BYTES)
@@ -364,6 +368,28 @@ def record_properties(record: bytes) -> dict[str, Value]:
     return properties
 
 
+def all_properties(records: list[bytes]) -> Iterable[dict[str, Value]]:
+    """Like :func:`record_properties` for each record.
+
+    Small records are returned as a list, and their first versions are decoded together in half the
+    time. Large ones are decoded on demand.
+    """
+    if sum(map(len, records)) > _TOGETHER_BYTES_MAX:
+        return map(record_properties, records)
+    firsts = decode_all_properties(
+        [
+            it[at + 2 + it[at] * 256 + it[at + 1] :]
+            for it in records
+            if it[0] < _WHOLE
+            for at in (_REST[it[0]],)
+        ]
+    )
+    if len(firsts) == len(records):
+        return firsts
+    each = iter(firsts)
+    return [next(each) if it[0] < _WHOLE else record_properties(it) for it in records]
+
+
 def edge_ends(record: bytes) -> tuple[Digest, ...]:
     """Return the source and target of an edge's record, or ``()`` for any other record."""
     if not record or record_kind(record) != EDGE:
@@ -387,20 +413,38 @@ def split_edge(record: bytes) -> tuple[str, bytes, bytes]:
     return _decoded_labels(record[_EDGE_LABEL:end])[0], ends, record[end:]
 
 
-def decode_record(entity: EntityId, timestamp: Timestamp, record: bytes) -> Entity:
-    """Decode the version written at ``timestamp``. The record must not be a tombstone."""
+def decode_record(
+    entity: EntityId,
+    timestamp: Timestamp,
+    record: bytes,
+    properties: dict[str, Value] | None = None,
+) -> Entity:
+    """Decode the version written at ``timestamp``. The record must not be a tombstone.
+
+    ``properties`` are those of the record, if they have been decoded already.
+    """
     form = record[0]
-    if form == VERTEX:  # the most common form, so it makes few calls
-        digest = entity + record[_DIGEST_REST]
-        end = _VERTEX_LABELS + record[_VERTEX_LABELS - 2] * 256 + record[_VERTEX_LABELS - 1]
-        labels = _decoded_labels(record[_VERTEX_LABELS:end])
-        return Vertex(digest, digest, labels, decode_properties(record[end:]), timestamp, timestamp)
     if form & _WHOLE:
         return _decode_whole(timestamp, record)
-    digest, (names, values) = _first_digest(entity, record), _rest(record)
-    label, properties = _decoded_labels(names)[0], decode_properties(values)
-    source, target = record[_SOURCE], record[_TARGET]
-    return Edge(digest, digest, label, source, target, properties, timestamp, timestamp)
+    at = _REST[form] + 2
+    end = at + record[at - 2] * 256 + record[at - 1]
+    labels = _decoded_labels(record[at:end])
+    if properties is None:
+        properties = decode_properties(record[end:])
+    if form == VERTEX:
+        digest = entity + record[_DIGEST_REST]
+        return Vertex(digest, digest, labels, properties, timestamp, timestamp)
+    digest, source, target = _first_digest(entity, record), record[_SOURCE], record[_TARGET]
+    return Edge(digest, digest, labels[0], source, target, properties, timestamp, timestamp)
+
+
+def decode_records(
+    entities: Iterable[EntityId], timestamps: Iterable[Timestamp], records: list[bytes]
+) -> list[Entity]:
+    """Like :func:`decode_record` for each record, but faster."""
+    if len(records) < 2 or max(records)[0] >= _WHOLE:  # those decode their whole block anyway
+        return list(map(decode_record, entities, timestamps, records))
+    return list(map(decode_record, entities, timestamps, records, all_properties(records)))
 
 
 def _decode_whole(timestamp: Timestamp, record: bytes) -> Entity:

@@ -15,7 +15,7 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.unique import DROPPED, index_of, lock_of
-from cluster_core.scan.task_context import TaskContext, record_filter
+from cluster_core.scan.task_context import RecordFilter, TaskContext
 from cluster_core.scan.tasks import (
     HistoryResult,
     HistoryTask,
@@ -35,6 +35,7 @@ __all__ = ["history", "load", "locate", "owners"]
 
 _BURST: Final = 64
 """Lookups between checks of the time slice."""
+_BULK_MIN: Final = 8
 
 
 async def load(task: LoadTask, work: TaskContext) -> LoadResult:
@@ -45,10 +46,13 @@ async def load(task: LoadTask, work: TaskContext) -> LoadResult:
             await work.settle_all(partition, skip_detach_locks=True)
     else:
         await work.settle_each(task.partitions, task.names)
-    fits = record_filter(task.kind, [], task.where)
+    fits = RecordFilter(task.kind, [], task.where).fits
     result = LoadResult(0)
     size = read = weight = 0
-    for partition, name in zip(task.partitions, task.names, strict=True):
+    if len(task.names) >= _BULK_MIN:
+        size = await _load_leading(task, work, result)
+    done = len(result.records)
+    for partition, name in zip(task.partitions[done:], task.names[done:], strict=True):
         stored = (
             await _named(partition, name, True, work)
             if task.exact
@@ -68,6 +72,25 @@ async def load(task: LoadTask, work: TaskContext) -> LoadResult:
     await work.spend(read, weight)
     result.scanned = work.scanned
     return result
+
+
+async def _load_leading(task: LoadTask, work: TaskContext, result: LoadResult) -> int:
+    """Load plain records in bursts, up to the first that is not. Return the bytes added."""
+    if task.exact or task.where or task.want != "records" or task.kind is None:
+        return 0
+    size = 0
+    for begin in range(0, len(task.names), _BURST):
+        names = task.names[begin : begin + _BURST]
+        live = work.read_live(task.partitions[begin : begin + _BURST], names, task.kind)
+        weight = sum([len(it.record) for it in live])
+        if size + weight >= work.budget.bytes:
+            break
+        result.records += live
+        size += weight
+        await work.spend(len(live), weight)
+        if len(live) < len(names):
+            break
+    return size
 
 
 def _add_wanted(task: LoadTask, result: LoadResult, stored: Stored | None) -> int:

@@ -30,7 +30,7 @@ from cluster_core.scan.local_index import (
 )
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import GROUP_BY_LABEL, GROUP_BY_SOURCE, GROUP_BY_TARGET
-from cluster_core.scan.task_context import PAUSE_AFTER, TaskContext, record_filter, weight_of
+from cluster_core.scan.task_context import PAUSE_AFTER, RecordFilter, TaskContext, weight_of
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 from cluster_core.storage import keys
 
@@ -38,7 +38,6 @@ __all__ = ["count", "scan", "scan_position"]
 
 _pack_u16: Final = Struct(">H").pack
 
-_Fits = Callable[[bytes], bool]
 _Pairs = list[tuple[bytes, bytes]]
 
 _NULL: Final = order_key(None)
@@ -69,7 +68,7 @@ async def _scan(task: ScanTask, work: TaskContext) -> ScanResult:
 
 
 async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
-    fits = _filter_of(task, work)
+    wanted = _filter_of(task, work)
     result = ScanResult(0, [])
     size = 0
     for partition in sorted(set(task.partitions)):
@@ -79,10 +78,13 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         for pairs, told in _entities_by_id(task, partition, after, work):
             await work.yield_if_used_up()
-            found = _matching(pairs, fits)
+            decoded: list[dict[str, Value]] = []
+            found = wanted.matching(pairs, decoded)
             room, weight = task.limit - len(result.rows), weight_of(found)
             if size + weight >= work.budget.bytes:
                 room = min(room, _count_within(found, work.budget.bytes - size))
+            if len(result.decoded) == len(result.rows):
+                result.decoded += decoded[:room]
             result.rows += _stored(found[:room])
             size += weight
             if len(found) > room:
@@ -99,20 +101,16 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
     return result
 
 
-def _filter_of(task: ScanTask | CountTask, work: TaskContext) -> _Fits | None:
-    """Return the filter for the records that the access path finds, or None if all of them match.
+def _filter_of(task: ScanTask | CountTask, work: TaskContext) -> RecordFilter:
+    """Return the filter for the records that the access path finds.
 
     In a snapshot, an index entry proves its entity's kind and label. A read that skips intents may
     find a record that has changed since.
     """
     if not task.access.label or work.point.skip_intents:
-        return record_filter(task.kind, task.labels, task.where)
+        return RecordFilter(task.kind, task.labels, task.where)
     others = [label for label in task.labels if label != task.access.label]
-    return record_filter(None, others, task.where) if others or task.where else None
-
-
-def _matching(pairs: _Pairs, fits: _Fits | None) -> _Pairs:
-    return pairs if fits is None else [pair for pair in pairs if fits(pair[1])]
+    return RecordFilter(None, others, task.where)
 
 
 def _count_within(pairs: _Pairs, size: int) -> int:
@@ -157,14 +155,14 @@ def _stored(pairs: Iterable[tuple[bytes, bytes]]) -> list[Stored]:
 
 async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
     """Top-k scan: keeps the best rows, and prunes when there are about twice as many as needed."""
-    fits = _filter_of(task, work)
+    wanted = _filter_of(task, work)
     best = _TopK(task.limit + 1, work.budget.bytes)
     order = compile_order(task.order_by)
     for partition in sorted(set(task.partitions)):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         here = _pack_u16(partition)
         for pairs in _in_any_order(task.access, task.kind, partition, work):
-            for key, record in _matching(pairs, fits):
+            for key, record in wanted.matching(pairs):
                 place = order(record_properties(record)) + keys.entity_id(key) + here
                 if place > task.after:
                     best.add(place, key, record)
@@ -192,7 +190,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
     result = ScanResult(0, [])
     streams: list[Iterator[Row | None]] = []
     heads: list[tuple[Row, int]] = []
-    fits = record_filter(task.kind, task.labels, task.where)
+    fits = RecordFilter(task.kind, task.labels, task.where).fits
     for partition in sorted(set(task.partitions)):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         (order,) = task.order_by
@@ -351,9 +349,9 @@ def _enter_records(
     task: CountTask, partition: int, groups: _Groups, work: TaskContext
 ) -> Iterator[None]:
     """Count from records. Like all generators here, it never waits and yields often."""
-    fits = _filter_of(task, work)
+    wanted = _filter_of(task, work)
     for pairs in _in_any_order(task.access, task.kind, partition, work):
-        found = _matching(pairs, fits)
+        found = wanted.matching(pairs)
         if task.group_by is None and found:
             groups.add(_NULL, None, len(found))
         elif task.group_by is not None:

@@ -22,6 +22,7 @@ Predicate = Callable[[Mapping[str, Value]], bool]
 SMALL_BYTES_MAX: Final = 2 << 10
 """A compiled literal takes about 30 times its encoded size, so this cache holds at most 16 MiB."""
 
+_NUMBERS: Final = frozenset((int, float))
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "lt": operator.lt,
     "le": operator.le,
@@ -111,11 +112,7 @@ def _ordered(name: str, order: Callable[[Any, Any], bool], value: Value) -> Pred
 
         def ordered_number(properties: Mapping[str, Value]) -> bool:
             found = properties.get(name)
-            return (
-                isinstance(found, int | float)
-                and not isinstance(found, bool)
-                and order(found, value)
-            )
+            return type(found) in _NUMBERS and order(found, value)
 
         return ordered_number
     key, family = order_key(value), _family(value)
@@ -156,10 +153,10 @@ def _contains(name: str, value: Value) -> Predicate:
 
     def contains(properties: Mapping[str, Value]) -> bool:
         found = properties.get(name)
-        if isinstance(found, list):
-            return any(order_key(each) == element for each in found)
         if isinstance(found, str):
             return isinstance(value, str) and value in found
+        if isinstance(found, list):
+            return any(order_key(each) == element for each in found)
         if isinstance(found, bytes):
             return isinstance(value, bytes) and value in found
         return False

@@ -239,7 +239,7 @@ class _ServerScan:
         if result.bound == "scanned":
             self._gather.bound = result.bound
             return
-        self.rows, self.has_more = await decode_rows(result.rows), result.more
+        self.rows, self.has_more = await decode_rows(result.rows, result.decoded), result.more
         if result.more:
             last = _position(self.rows[-1], self._gather)
             home = int.from_bytes(last[:2], "big")

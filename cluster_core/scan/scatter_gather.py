@@ -18,7 +18,7 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of
 from cluster_core.errors import InternalError
 from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.records import EDGE, decode_record
+from cluster_core.graph.records import EDGE, decode_record, decode_records
 from cluster_core.graph.unique import UniqueKey, partition_of_key
 from cluster_core.graph.values import Value
 from cluster_core.scan.host import QueryHost, ReadAgain, ReadPoint
@@ -53,6 +53,7 @@ __all__ = [
     "ScatterGather",
     "as_edge",
     "as_vertex",
+    "decode_chunk",
     "decode_rows",
     "flip",
     "in_chunks",
@@ -249,8 +250,9 @@ class ScatterGather:
         places = self._places(names, partitions)
         left = bytes_left or self.limits.query_bytes_max
         records: list[Stored | None] = []
-        for chunk in in_chunks(zip(names, places, strict=True), CHUNK):
-            column, cut = await self._load_chunk(chunk, LoadTask([], [], kind, exact=exact), left)
+        for at in range(0, len(names), CHUNK):
+            some = list(names[at : at + CHUNK]), list(places[at : at + CHUNK])
+            column, cut = await self._load_chunk(*some, LoadTask([], [], kind, exact=exact), left)
             for record in column:
                 if left <= 0:
                     return records
@@ -279,28 +281,33 @@ class ScatterGather:
         self, names: Sequence[Name], places: Sequence[int], task: LoadTask
     ) -> list[Any]:
         whole: list[Any] = []
-        for chunk in in_chunks(zip(names, places, strict=True), CHUNK):
-            column, _ = await self._load_chunk(chunk, task, 0)
+        for at in range(0, len(names), CHUNK):
+            some = list(names[at : at + CHUNK]), list(places[at : at + CHUNK])
+            column, _ = await self._load_chunk(*some, task, 0)
             whole += column
         return whole
 
     async def _load_chunk(
-        self, chunk: list[tuple[Name, int]], task: LoadTask, bytes_left: int
+        self, names: list[Name], places: list[int], task: LoadTask, bytes_left: int
     ) -> tuple[list[Any], bool]:
-        """Return one column for ``chunk``, and True if a server's budget truncated it."""
+        """Return one column for ``names``, and True if a server's budget truncated it."""
+        if len(servers := set(map(self.node_of, dict.fromkeys(places)))) == 1:
+            task = msgspec.structs.replace(task, names=names, partitions=places)
+            found = getattr(await self.ask(servers.pop(), task, LoadResult, bytes_left), task.want)
+            return found, len(found) < len(names)
         indexes: dict[NodeId, list[int]] = {}
-        for index, (_, partition) in enumerate(chunk):
+        for index, partition in enumerate(places):
             indexes.setdefault(self.node_of(partition), []).append(index)
         tasks: dict[NodeId, Task] = {
             node: msgspec.structs.replace(
                 task,
-                names=[chunk[index][0] for index in mine],
-                partitions=[chunk[index][1] for index in mine],
+                names=[names[index] for index in mine],
+                partitions=[places[index] for index in mine],
             )
             for node, mine in indexes.items()
         }
-        column: list[Any] = [None] * len(chunk)
-        whole = len(chunk)
+        column: list[Any] = [None] * len(names)
+        whole = len(names)
         for node, result in await self.ask_each(tasks, LoadResult, bytes_left):
             mine = indexes[node]
             part: list[Any] = getattr(result, task.want)
@@ -308,7 +315,7 @@ class ScatterGather:
                 column[index] = item
             if len(part) < len(mine):
                 whole = min(whole, mine[len(part)])
-        return column[:whole], whole < len(chunk)
+        return column[:whole], whole < len(names)
 
     async def owners(self, wanted: Sequence[UniqueKey]) -> list[Digest | None]:
         """Return the owner of each unique key."""
@@ -489,13 +496,27 @@ def _only_marked(entries: Adjacency, marks: list[bool], weights: list[Value]) ->
     return kept
 
 
-async def decode_rows(versions: Iterable[Stored]) -> list[Entity]:
-    """Decode records, at about 3 µs each, yielding to the event loop between chunks."""
+async def decode_rows(
+    versions: Iterable[Stored], decoded: Sequence[dict[str, Value]] = ()
+) -> list[Entity]:
+    """Decode records, at about 2 µs each, yielding to the event loop between chunks.
+
+    ``decoded`` has the properties of the leading versions, if they are known.
+    """
     entities: list[Entity] = []
     for chunk in in_chunks(versions, PAUSE_AFTER):
-        entities += [decode_record(each.id, each.timestamp, each.record) for each in chunk]
+        entities += decode_chunk(chunk, decoded[len(entities) : len(entities) + len(chunk)])
         await asyncio.sleep(0)
     return entities
+
+
+def decode_chunk(versions: list[Stored], decoded: Sequence[dict[str, Value]] = ()) -> list[Entity]:
+    """Like :func:`decode_rows`, without yielding."""
+    ids, timestamps = [it.id for it in versions], [it.timestamp for it in versions]
+    records = [it.record for it in versions]
+    if len(decoded) == len(versions):
+        return list(map(decode_record, ids, timestamps, records, decoded))
+    return decode_records(ids, timestamps, records)
 
 
 def as_vertex(stored: Stored) -> Vertex:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import compress
 from struct import Struct
 from typing import Final
 
@@ -10,25 +11,30 @@ from cluster_core.common.ports import DATA
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of, id_of
 from cluster_core.graph.records import (
+    VERTEX,
+    all_properties,
     edge_ends,
     is_named,
     record_kind,
     record_labels,
     record_properties,
 )
+from cluster_core.graph.values import Value
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.predicates import predicate
 from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
 from cluster_core.storage.mvcc import last_value, visible_batches
 
-__all__ = ["PAUSE_AFTER", "TaskContext", "record_filter", "weight_of"]
+__all__ = ["PAUSE_AFTER", "RecordFilter", "TaskContext", "weight_of"]
 
 PAUSE_AFTER: Final = 500
 """Stored pairs between yields: about 2 ms, at 3 to 5 µs per decoded record."""
 _PAIR_BYTES: Final = 2048
 """A pair counts once more per this many bytes, so a 1 MiB record uses a whole time slice."""
 _pack_u64: Final = Struct(">Q").pack
+
+_Pairs = list[tuple[bytes, bytes]]
 
 
 class TaskContext:
@@ -121,6 +127,21 @@ class TaskContext:
             return None
         return Stored(id_of(name), *found)
 
+    def read_live(self, partitions: list[int], names: list[Name], kind: int) -> list[Stored]:
+        """Read leading ids as :meth:`read_settled` does, while that takes no further check.
+
+        It stops at an entity that is absent, large or of another kind, or that may need a wait.
+        """
+        if kind != VERTEX and any(map(self.host.detaching, set(partitions))):
+            return []
+        record, timestamp, live = self.host.record_cache.record, self.timestamp, list[Stored]()
+        for group, name in zip(map(group_of, partitions), names, strict=True):
+            found = record(group, name, timestamp) if len(name) == ID_BYTES else None
+            if not found or not 0 < len(found[1]) < _PAIR_BYTES or record_kind(found[1]) != kind:
+                break
+            live.append(Stored(name, found[0], found[1]))
+        return live
+
     def _is_of(self, partition: int, name: Name, record: bytes) -> bool:
         """Return True if the record under the id of ``name`` is that entity or its deletion."""
         if len(name) == ID_BYTES:
@@ -148,14 +169,9 @@ class TaskContext:
 
     def load_all(self, partition: int, entities: Iterable[EntityId]) -> list[tuple[bytes, bytes]]:
         """Like :meth:`load` for several entities; the absent ones are left out."""
-        table, first = keys.table_prefix(group_of(partition), keys.ENTITY), self.engine.first
-        newest, end = _pack_u64(keys.TIMESTAMP_MAX - self.timestamp), keys.ALL_VERSIONS
-        pairs = [
-            pair
-            for entity in entities
-            if (pair := first(DATA, (user_key := table + entity) + newest, user_key + end))
-            and pair[1]
-        ]
+        table = keys.table_prefix(group_of(partition), keys.ENTITY)
+        newest = _pack_u64(keys.TIMESTAMP_MAX - self.timestamp)
+        pairs = [it for it in self.engine.firsts([table + it for it in entities], newest) if it[1]]
         self.note(len(pairs), weight_of(pairs))
         return pairs
 
@@ -171,22 +187,39 @@ def weight_of(visible: list[tuple[bytes, bytes]]) -> int:
     return sum([len(value) for _, value in visible])
 
 
-def record_filter(kind: int | None, labels: list[str], where: bytes) -> Callable[[bytes], bool]:
-    """Return a filter for records that have this kind and these labels and satisfy ``where``."""
-    holds = predicate(where)
-    if not labels and holds is None:
-        return lambda record: kind is None or record_kind(record) == kind
-    wanted = frozenset(labels)
-    # A record that lacks the bytes of a label is rejected without decoding.
-    needles = [label.encode() for label in sorted(wanted)]
+class RecordFilter:
+    """Accepts the records that have a kind and some labels, and satisfy ``where``."""
 
-    def fits(record: bytes) -> bool:
-        if kind is not None and record_kind(record) != kind:
-            return False
-        if needles and not all(needle in record for needle in needles):
-            return False
-        if wanted and not wanted.issubset(record_labels(record)):
-            return False
-        return holds is None or holds(record_properties(record))
+    __slots__ = ("_holds", "_kind", "_labels", "_needles")
 
-    return fits
+    def __init__(self, kind: int | None, labels: list[str], where: bytes) -> None:
+        self._kind = kind
+        self._labels = frozenset(labels)
+        self._needles = [label.encode() for label in labels]
+        self._holds = predicate(where)
+
+    def fits(self, record: bytes) -> bool:
+        holds = self._holds
+        return self._is_labelled(record) and (holds is None or holds(record_properties(record)))
+
+    def matching(self, pairs: _Pairs, decoded: list[dict[str, Value]] | None = None) -> _Pairs:
+        """Return the pairs whose records fit. Properties decoded for them go to ``decoded``."""
+        if self._kind is not None or self._labels:
+            pairs = [pair for pair in pairs if self._is_labelled(pair[1])]
+        if self._holds is None or not pairs:
+            return pairs
+        each = all_properties([record for _, record in pairs])
+        if decoded is None or not isinstance(each, list):
+            return list(compress(pairs, map(self._holds, each)))
+        verdicts = list(map(self._holds, each))
+        decoded += compress(each, verdicts)
+        return list(compress(pairs, verdicts))
+
+    def _is_labelled(self, record: bytes) -> bool:
+        if self._kind is not None and record_kind(record) != self._kind:
+            return False
+        # A record that lacks the bytes of a label is rejected without decoding.
+        return not self._labels or (
+            all(needle in record for needle in self._needles)
+            and self._labels.issubset(record_labels(record))
+        )

@@ -7,6 +7,7 @@ never decodes them.
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -269,7 +270,7 @@ class LocateResult(msgspec.Struct, array_like=True, tag=2):
     found: list[Located]
 
 
-class ScanResult(msgspec.Struct, array_like=True, tag=3):
+class ScanResult(msgspec.Struct, array_like=True, tag=3, dict=True):
     scanned: int
     rows: list[Stored]
     more: bool = False
@@ -280,6 +281,11 @@ class ScanResult(msgspec.Struct, array_like=True, tag=3):
     """Without ``order_by``: the position at which the budget ran out. All before it is covered."""
     refused: bool = False
     """True if the scan fell back from the property index to the label index."""
+
+    @cached_property
+    def decoded(self) -> list[dict[str, Value]]:
+        """The properties of the leading rows, if the filter has decoded them. They are not sent."""
+        return []
 
 
 class CountResult(msgspec.Struct, array_like=True, tag=4):

@@ -20,6 +20,7 @@ from sortedcontainers import SortedDict
 
 from cluster_core.common.ports import DATA, FAMILIES, Batch, Random, StorageState
 from cluster_core.errors import KotobaError, StorageFailed, StorageFull
+from cluster_core.storage.keys import ALL_VERSIONS
 from cluster_core.storage.leading import leading
 from cluster_core.storage.reserve import Reserve
 
@@ -236,6 +237,9 @@ class MemoryEngine:
         for key in pairs.irange(begin, end, (True, False)):
             return key, pairs[key]
         return None
+
+    def firsts(self, prefixes: list[bytes], low: bytes) -> list[_Pair]:
+        return [pair for it in prefixes if (pair := self.first(DATA, it + low, it + ALL_VERSIONS))]
 
     def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> _MemoryScan:
         self._check_open()

@@ -34,6 +34,7 @@ from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, Stor
 from cluster_core.storage.compaction import LOOK_EVERY_S, IdleCompaction
 from cluster_core.storage.folder_lock import FolderLock
 from cluster_core.storage.inventory import Inventory
+from cluster_core.storage.keys import ALL_VERSIONS
 from cluster_core.storage.leading import leading
 from cluster_core.storage.reserve import ReserveFile, capacity_bytes, free_bytes
 from cluster_core.storage.rocks_errors import damage_of, is_out_of_space
@@ -61,6 +62,10 @@ _SKIPPED_MAX: Final = 500
 """Tombstones that the cursor skips before it gives up, in about 0.2 ms. A vertex may have any
 number of deleted edges.
 """
+_STEPS_PER_SEEK: Final = 8
+"""A seek takes as long as stepping over this many keys."""
+_STEPPED_MIN: Final = 8
+_SEEKING_CALLS: Final = 4
 _FETCH_MAX: Final = 64
 _FETCH_BYTES_MAX: Final = 1 << 20
 _WRITE_BUFFER_SHARE: Final = 64
@@ -151,6 +156,7 @@ class RocksEngine:
         self._families: list[Rdict] = []
         self._handles: list[ColumnFamily] = []
         self._cursor: RdictIter | None = None
+        self._seeking_calls = 0
         self._total_order, self._within_prefix = _read_options()
         self._scans: WeakSet[_Scan] = WeakSet()
         self._looked_at = -LOOK_EVERY_S
@@ -274,6 +280,54 @@ class RocksEngine:
             return (key, cursor.value()) if key < end else None
         except Exception:  # the cursor gave up; a real failure recurs in the scan
             return next(self.scan(family, begin, end), None)
+
+    def firsts(self, prefixes: list[bytes], low: bytes) -> list[_Pair]:
+        pairs: list[_Pair] = []
+        try:
+            done = self._step_to(prefixes, low, pairs) if len(prefixes) >= _STEPPED_MIN else 0
+            cursor = self._cursor or self._open_cursor()
+            seek, current, value_of = cursor.seek, cursor.key, cursor.value
+            for prefix in prefixes[done:]:
+                seek(prefix + low)
+                if (key := current()) is None:
+                    cursor.status()
+                elif key.startswith(prefix):
+                    pairs.append((key, value_of()))
+        except Exception:  # the cursor gave up; a real failure recurs in a scan
+            return [
+                pair for it in prefixes if (pair := self.first(DATA, it + low, it + ALL_VERSIONS))
+            ]
+        return pairs
+
+    def _step_to(self, prefixes: list[bytes], low: bytes, pairs: list[_Pair]) -> int:
+        """Serve :meth:`firsts` without seeks while the keys are near each other, and ascend.
+
+        Returns the number of prefixes served. After distant keys, the next calls only seek.
+        """
+        if self._seeking_calls or prefixes != sorted(set(prefixes)):
+            self._seeking_calls = max(self._seeking_calls - 1, 0)
+            return 0
+        options = ReadOptions()
+        options.set_total_order_seek(True)
+        options.set_max_skippable_internal_keys(_SKIPPED_MAX)
+        cursor = self._families[DATA].iter(options)
+        cursor.seek(prefixes[0] + low)
+        current, value_of, step = cursor.key, cursor.value, cursor.next
+        key, steps_left = current(), _STEPS_PER_SEEK * _STEPPED_MIN
+        for done, prefix in enumerate(prefixes):
+            begin = prefix + low
+            steps_left += _STEPS_PER_SEEK
+            while key is not None and key < begin:
+                if not (steps_left := steps_left - 1):
+                    self._seeking_calls = _SEEKING_CALLS
+                    return done
+                step()
+                key = current()
+            if key is None:  # the end, many tombstones or a failure: a seek tells which
+                return done
+            if key.startswith(prefix):
+                pairs.append((key, value_of()))
+        return len(prefixes)
 
     def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> _Scan:
         """Open a point-in-time scan of ``[begin, end)``.

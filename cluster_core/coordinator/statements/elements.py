@@ -129,8 +129,10 @@ class Elements:
                 await asyncio.sleep(0)
             for one in some:
                 if one.properties is None:
-                    unread = nodes if type(one) is Node else relationships
-                    unread.setdefault(identity_of(one), []).append(one)
+                    if type(one) is Node:
+                        nodes.setdefault(one.id, []).append(one)
+                    else:
+                        relationships.setdefault(identity_of(one), []).append(one)
         if nodes:
             await self._load(VERTEX, nodes)
         if relationships:
@@ -146,5 +148,9 @@ class Elements:
                 await asyncio.sleep(0)
             for same, entity in some:
                 for element in same:
-                    if element.properties is None:
+                    if element.properties is not None:
+                        continue
+                    if entity is None or self.keeps:
                         self._read(element, entity)
+                    else:
+                        element.read(entity)  # type: ignore[attr-defined]  # it is of this kind

@@ -26,7 +26,7 @@ from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_entity, record_kind
+from cluster_core.graph.records import EDGE, VERTEX, record_entity, record_kind
 from cluster_core.graph.unique import UniqueKey, unique_key
 from cluster_core.graph.values import Value
 from cluster_core.scan import scans
@@ -40,6 +40,7 @@ from cluster_core.scan.scatter_gather import (
     Expansion,
     Hop,
     ScatterGather,
+    decode_chunk,
     decode_rows,
     in_chunks,
     together,
@@ -280,7 +281,9 @@ class SnapshotReader:
                 self.read_tracker.entities(kind, zip(some, places, strict=True))
             records = await gather.records(some, kind=kind, partitions=places)
             decoded = await _decoded(records)
-            self.loaded_bytes += sum(map(_loaded_bytes, records, decoded))
+            sizes = [len(one.record) for one in records if one is not None]
+            is_small = max(sizes, default=0) < _MEASURED_BYTES_MIN
+            self.loaded_bytes += sum(sizes if is_small else map(_loaded_bytes, records, decoded))
             if self.loaded_bytes - before > most:
                 detail = f"a statement may read {most} bytes of records at a time"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
@@ -406,8 +409,10 @@ async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
     for some in in_chunks(records, PAUSE_AFTER):
         if found:
             await asyncio.sleep(0)
-        found += [
-            decode_record(one.id, one.timestamp, one.record) if one and one.record else None
-            for one in some
-        ]
+        live = decode_chunk([one for one in some if one is not None and one.record])
+        if len(live) == len(some):
+            found += live
+        else:
+            each = iter(live)
+            found += [next(each) if one is not None and one.record else None for one in some]
     return found

@@ -84,6 +84,8 @@ class _GraphPlanner:
         self.supply = Supply(demand.counted)
         self.error_slot: int | None = None
         """Set while rows may carry a deferred error (:class:`PatternFilter`)."""
+        self.pushed: tuple[int, set[Condition]] | None = None
+        """For the filter after a scan: its :attr:`~scans.Scan.exact`, and its conditions."""
 
     def plan(self, merging: bool) -> Supply:
         builder = self.builder
@@ -139,6 +141,7 @@ class _GraphPlanner:
     def _settle(self, rows: float) -> None:
         """Add the filters and paths whose slots are now bound."""
         self._filter_ready(rows)
+        self.pushed = None
         if self._make_paths(self.builder):
             self._filter_ready()
 
@@ -177,7 +180,9 @@ class _GraphPlanner:
         if conditions:
             builder.rows = builder.rows / 2 if rows is None else rows
             expressions = [condition.expression for condition in conditions]
-            stage = partial(Filter, conjunction(expressions, builder))
+            exact, pushed = self.pushed or (None, set())
+            proven = exact if pushed.issuperset(conditions) else None
+            stage = partial(Filter, conjunction(expressions, builder), proven)
             builder.add("Filter", self.formatter.all_of(expressions, " AND "), stage)
 
     def _make_paths(self, builder: PlanBuilder) -> list[NamedPath]:
@@ -277,7 +282,11 @@ class _GraphPlanner:
         row_by_row = find.by_index is not None and any(
             it.needs and it.property in find.by_index.properties for it in find.compared
         )
-        return partial(scans.Scan, find.slot, self._scan_spec(find), first, row_by_row)
+        exact = None
+        if find.link is None and find.by_index is None and 0 < len(find.compared) <= _PUSHED_MAX:
+            exact = self.builder.statement.slot()
+            self.pushed = exact, {it.condition for it in find.compared if not it.needs}
+        return partial(scans.Scan, find.slot, self._scan_spec(find), first, row_by_row, exact=exact)
 
     @property
     def _first(self) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import product
 from typing import Final, NamedTuple
 
@@ -122,12 +122,17 @@ class Scan(Stage):
     first: int
     row_by_row: bool
     """Run one index lookup per row, instead of one scan per batch."""
+    exact: int | None = field(default=None, kw_only=True)
+    """The slot that is set to true if the store applies all of ``spec`` as Cypher would."""
 
     async def feed(self, rows: Rows) -> Batches:
         for some in ([row] for row in rows) if self.row_by_row else [rows]:
-            search, _ = await self.spec.search(self.run, some)
+            search, is_exact = await self.spec.search(self.run, some)
             if search is None:
                 continue
+            if self.exact is not None:
+                for row in some:
+                    row[self.exact] = is_exact
             order = await self.order(search, some)
             async with aclosing(
                 self.run.store.scan(search, first=self.first, order=order)

@@ -71,7 +71,9 @@ async def test_a_stream_has_the_rows_of_one_large_page(servers, bytes_max):
 
 async def test_no_server_sends_a_row_twice(monkeypatch):
     decoded, decode = [], scans.decode_rows
-    monkeypatch.setattr(scans, "decode_rows", lambda rows: decoded.extend(rows) or decode(rows))
+    monkeypatch.setattr(
+        scans, "decode_rows", lambda rows, *more: decoded.extend(rows) or decode(rows, *more)
+    )
     found = await streamed(FindNodes(labels=("Post",), limit=10), gather_of(posts(3)), 20)
     assert len(found) == len(decoded) == COUNT
 
@@ -95,3 +97,16 @@ async def test_only_a_read_without_a_snapshot_checks_the_label_again(
     gather = gather_of(posts(1), skip_intents=skip_intents)
     assert len(await streamed(FindNodes(labels=("Post",), limit=999), gather, 999)) == COUNT
     assert len(checked) == checks
+
+
+async def test_a_local_scan_decodes_each_record_once_and_in_batches(monkeypatch):
+    batches, decode = [], records.decode_all_properties
+    monkeypatch.setattr(
+        records, "decode_all_properties", lambda it: batches.append(it) or decode(it)
+    )
+    cluster = posts(1)
+    monkeypatch.setattr(records, "decode_properties", None)
+    query = FindNodes(labels=("Post",), where=Comparison("n", "ge", 100), limit=COUNT)
+    found = await streamed(query, gather_of(cluster), COUNT)
+    assert sorted(it.properties["n"] for it in found) == list(range(100, COUNT))
+    assert sum(map(len, batches)) == COUNT > 10 * len(batches)

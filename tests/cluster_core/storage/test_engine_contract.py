@@ -265,3 +265,21 @@ def test_the_size_of_the_store_and_of_the_disk_are_known(engine: Engine) -> None
     assert engine.disk_bytes() > 0
     assert engine.disk_free_bytes() > 0
     assert engine.state == "ok"
+
+
+@pytest.mark.parametrize("stride", [1, 3, 41, -2])
+@pytest.mark.parametrize("has_tombstones", [False, True])
+def test_firsts_finds_what_first_finds(engine: Engine, stride: int, has_tombstones: bool) -> None:
+    prefixes = [b"abc%08d" % n for n in range(900)]
+    write(engine, *((it + bytes([v]), it) for n, it in enumerate(prefixes) for v in range(n % 4)))
+    flush_to_files(engine)
+    if has_tombstones:
+        batch = engine.batch()
+        for n in range(2_000):
+            batch.delete(DATA, prefixes[120] + b"\1%05d" % n)
+        engine.write(batch)
+    wanted = [*prefixes, b"abc99999999"][::stride]
+    expected = [pair for it in wanted if (pair := engine.first(DATA, it + b"\1", it + b"\xff"))]
+    assert expected
+    for _ in range(2):
+        assert engine.firsts(wanted, b"\1") == expected
