@@ -239,6 +239,7 @@ async def _follow_piece_by_piece(world: World) -> None:
 async def _move_replicas(world: World) -> None:
     nodes = table_of(world.nodes[0], GROUP).nodes
     away = next(node for node in world.nodes if node.name not in nodes)
+    await away.ask(lambda cluster: cluster.node.router._ask_for_leader(GROUP, within(5)))
     await away.ask(lambda cluster: cluster.transfer_leadership(0, nodes[1]))
     await away.ask(lambda cluster: cluster.move_partition(0, nodes[2], away.name))
     await asyncio.sleep(2)

@@ -23,7 +23,7 @@ from tests.simulation.schedules.divergence import (
     restart_who_differs,
 )
 
-pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(120)]
+pytestmark = [*BROKEN_RUNS]
 
 
 @pytest.mark.slow

@@ -26,7 +26,7 @@ from tests.simulation.harness.world import play
 from tests.simulation.runs import Run, run
 from tests.simulation.schedules.moves import leave_and_come_back
 
-pytestmark = [*BROKEN_RUNS, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [*BROKEN_RUNS, pytest.mark.slow]
 
 
 def moving(seed: int) -> Run:

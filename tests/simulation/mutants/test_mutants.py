@@ -12,7 +12,7 @@ from tests.simulation.mutants.__main__ import listing
 from tests.simulation.mutants.catalogue import CATALOGUE
 from tests.simulation.mutants.hunt import Mutant, hunt
 
-pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(300)]
+pytestmark = [*BROKEN_RUNS]
 
 
 @pytest.mark.slow

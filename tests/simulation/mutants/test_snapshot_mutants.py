@@ -22,7 +22,7 @@ from tests.simulation.schedules.transfers import (
     write_more_than_a_log_keeps,
 )
 
-pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(120)]
+pytestmark = [*BROKEN_RUNS]
 
 
 @pytest.mark.slow

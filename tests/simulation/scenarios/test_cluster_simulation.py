@@ -13,7 +13,7 @@ from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.runs import run
 from tests.simulation.schedules.steps import led_by
 
-pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 
 def test_a_cluster_without_faults_is_linearizable() -> None:

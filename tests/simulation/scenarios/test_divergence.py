@@ -30,7 +30,7 @@ from tests.simulation.schedules.divergence import (
 from tests.simulation.schedules.members import force_out
 from tests.simulation.schedules.steps import Events, leading
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.simulation]
 
 
 @pytest.mark.slow

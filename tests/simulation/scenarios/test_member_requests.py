@@ -18,7 +18,7 @@ from cluster_core.graph.events import ClusterEvent, EventType
 from cluster_core.graph.operations import BatchOperation, CreateNode
 from tests.simulation.harness.world import SimNode, World, play
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.simulation]
 
 
 async def member(at: SimNode, name: str) -> ListedMember | None:

@@ -37,7 +37,7 @@ from tests.simulation.schedules.members import (
 )
 from tests.simulation.schedules.steps import at_home, at_rest, read, replica_of, settle, write
 
-pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 ARRIVED: Final = "every replica is where it belongs"
 

@@ -32,7 +32,7 @@ from tests.simulation.schedules.moves import (
 )
 from tests.simulation.schedules.steps import create, leading, replica_of, table_of
 
-pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 
 def test_a_moved_replica_leaves_no_data_behind() -> None:

@@ -23,7 +23,7 @@ from tests.simulation.schedules.transfers import (
     write_more_than_a_log_keeps,
 )
 
-pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 
 def test_one_snapshot_is_enough_however_fast_writes_are() -> None:

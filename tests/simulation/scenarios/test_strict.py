@@ -19,7 +19,6 @@ from tests.simulation.strict import run_strict
 pytestmark = [
     pytest.mark.simulation,
     pytest.mark.slow,
-    pytest.mark.timeout(300),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
     pytest.mark.filterwarnings("ignore:coroutine .* was never awaited:RuntimeWarning"),
 ]

@@ -57,6 +57,7 @@ from tests.simulation.schedules.steps import (
     create,
     execute,
     leading,
+    replica_of,
     settle,
 )
 
@@ -310,7 +311,9 @@ async def _finish(world: World, name: str, rows: list[Row], why_not: str) -> Non
 
 async def _hand_over(world: World, to: SimNode) -> None:
     await _insist(world, lambda cluster: cluster.transfer_leadership(0, to.name))
-    await world.until(lambda: leading(world, group_of(0))[0] is to, 5, f"{to.name} leads")
+    await world.until(
+        lambda: replica_of(to, group_of(0)).evaluation is not None, 5, f"{to.name} leads"
+    )
 
 
 def _hold_gathered_keys(world: World) -> tuple[SimNode, HeldUp]:

@@ -50,6 +50,7 @@ from tests.simulation.schedules.steps import (
     settle,
     transact,
 )
+from tests.simulation.schedules.unique_keys import until_index_is
 
 T = TypeVar("T")
 
@@ -299,6 +300,12 @@ async def _promote(world: World) -> Timestamp:
     return parse_timestamp(status.applied)
 
 
+async def _begin_switch(pair: Pair) -> None:
+    """Request a switchover once the primary would accept it: it refuses while an index builds."""
+    await until_index_is(pair.first.nodes[0], "ready")
+    await insist(pair.second, KotobaCluster.switch)
+
+
 # Schedules.
 
 
@@ -431,7 +438,7 @@ async def switch_while_behind(pair: Pair) -> None:
     async with run.clients.at_work():
         pair.to_first.before = lose_windows
         await asyncio.sleep(3.0)
-        await insist(second, KotobaCluster.switch)
+        await _begin_switch(pair)
         await come_to(first, "fenced")
         pair.to_first.before = None
         await come_to(second, "open")
@@ -452,8 +459,8 @@ async def take_a_switch_back(pair: Pair) -> None:
             await is_back.wait()
 
     pair.to_first.before = hold
-    await insist(second, KotobaCluster.switch)
-    await is_held.wait()
+    await _begin_switch(pair)
+    await first.until(is_held.is_set, 20, "the standby asks for the handover")
     await insist(first, KotobaCluster.stop_following)
     await come_to(first, "open")
     made = await insist(first, lambda cluster: cluster.execute_operation(CreateNode(("Other",))))
@@ -471,7 +478,7 @@ async def take_a_switch_back(pair: Pair) -> None:
 async def promote_during_a_switch(pair: Pair) -> None:
     """The standby is promoted without knowing that the primary has handed over."""
     run, first, second = await Run.following(pair), pair.first, pair.second
-    await insist(second, KotobaCluster.switch)
+    await _begin_switch(pair)
     await Director(first).when(lambda: standby_state_of(first).state == "handing_over", pair.cut)
     promoted = await _promote(second)
     await come_to(second, "promoted")
