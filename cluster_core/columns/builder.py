@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Iterator
 from itertools import accumulate
 from typing import Final
 
@@ -19,7 +19,9 @@ from cluster_core.graph.records import (
     EDGE,
     EDGE_RECORD_HEAD,
     KIND_MASK,
+    LABELS_LENGTH,
     VERTEX,
+    VERTEX_RECORD_HEAD,
     record_labels,
     split_edge,
 )
@@ -35,11 +37,40 @@ _BATCH_BYTES: Final = 16 << 20
 _BATCH_ROWS_MIN: Final = 1_000
 _ROW_BYTES: Final = 44
 
-_SOURCE, _TARGET, _LABEL_LENGTH = list(accumulate(EDGE_RECORD_HEAD))[1:4]
-"""Offsets in the record of an edge's first version."""
+_SOURCE, _TARGET, _EDGE_LABELS = list(accumulate(EDGE_RECORD_HEAD))[1:4]
+_VERTEX_LABELS: Final = sum(VERTEX_RECORD_HEAD[:-1])
+"""Offsets in the record of a first version. The labels begin with their length."""
 _WORD: Final = ID_BYTES
-_TYPES_PER_PAGE: Final = 16
-"""The edges of so many types of a page are split as arrays, and any others one by one."""
+_KINDS_PER_PAGE: Final = 16
+"""The records of so many types or label sets of a page are read as arrays, any others singly."""
+
+
+class _Page:
+    """Records, joined in one array."""
+
+    def __init__(self, records: list[bytes]) -> None:
+        self.records = records
+        self.joined = np.frombuffer(b"".join([*records, bytes(_WORD)]), np.uint8)
+        self.words: Array = np.ndarray(len(self.joined) - _WORD + 1, "<u8", self.joined, 0, (1,))
+        """The eight bytes at each offset."""
+        self.lengths = np.fromiter(map(len, records), np.int64, len(records))
+        self.starts = self.lengths.cumsum() - self.lengths
+
+    def by_labels(self, left: Array, offset: int) -> Iterator[Array]:
+        """Yield groups of the first versions ``left`` that have the same labels at ``offset``."""
+        for _ in range(_KINDS_PER_PAGE):
+            if not len(left):
+                return
+            sample = self.records[left[0]]
+            end = offset + LABELS_LENGTH.size + LABELS_LENGTH.unpack_from(sample, offset)[0]
+            same, starts = np.arange(len(left)), self.starts.take(left)
+            # The first word has the length, so later words lie within the records that remain.
+            for begin in range(offset, end, _WORD):
+                part = sample[begin : min(begin + _WORD, end)]
+                found = self.words[starts.take(same) + begin] & np.uint64((1 << 8 * len(part)) - 1)
+                same = same[found == int.from_bytes(part, "little")]
+            yield left.take(same)
+            left = np.delete(left, same)
 
 
 class _Rows:
@@ -52,11 +83,7 @@ class _Rows:
         self.ids = bytearray()
         self.payloads = bytearray()
 
-    def add(self, ids: Array, kinds: Sequence[int], payloads: Sequence[bytes]) -> None:
-        lengths = np.fromiter(map(len, payloads), np.int32)
-        self.add_joined(ids, np.array(kinds), lengths, b"".join(payloads))
-
-    def add_joined(self, ids: Array, kinds: Array, lengths: Array, payloads: bytes) -> None:
+    def add(self, ids: Array, kinds: Array, lengths: Array, payloads: bytes) -> None:
         self.ids += ids.tobytes()
         self.kind.frombytes(kinds.astype(np.int32).tobytes())
         self.length.frombytes(lengths.astype(np.int32).tobytes())
@@ -96,49 +123,41 @@ class Builder:
         return _ROW_BYTES * self.rows + len(self._vertices.payloads) + len(self._edges.payloads)
 
     def add(self, ids: Array, timestamps: Array, records: list[bytes]) -> None:
-        joined = np.frombuffer(b"".join([*records, bytes(_WORD)]), np.uint8)
-        lengths = np.fromiter(map(len, records), np.int64, len(records))
-        starts = lengths.cumsum() - lengths
-        forms = joined.take(starts)
+        page = _Page(records)
+        forms = page.joined.take(page.starts)
+
         chosen = (forms & KIND_MASK == VERTEX).nonzero()[0]
-        vertices = list(map(records.__getitem__, chosen.tolist()))
-        kinds = list(map(self._vertices.kinds.code_of, map(record_labels, vertices)))
-        self._vertices.add(ids[chosen], kinds, vertices)
+        kinds = np.zeros(len(records), np.int32)
+        for same in page.by_labels((forms == VERTEX).nonzero()[0], _VERTEX_LABELS):
+            kinds[same] = self._vertices.kinds.code_of(record_labels(records[same[0]]))
+        for index in chosen[kinds.take(chosen) == 0].tolist():
+            kinds[index] = self._vertices.kinds.code_of(record_labels(records[index]))
+        payloads = b"".join(map(records.__getitem__, chosen.tolist()))
+        self._vertices.add(ids[chosen], kinds[chosen], page.lengths[chosen], payloads)
         self._written += timestamps[chosen].tobytes()
-        is_left, is_first = forms & KIND_MASK == EDGE, forms == EDGE
-        for _ in range(_TYPES_PER_PAGE):
-            if len(chosen := (is_left & is_first).nonzero()[0]):
-                sample = records[chosen[0]]
-                same = self._add_like(sample, joined, ids[chosen], starts[chosen], lengths[chosen])
-                is_left[chosen[same]] = False
+
+        is_left = forms & KIND_MASK == EDGE
+        for same in page.by_labels((forms == EDGE).nonzero()[0], _EDGE_LABELS):
+            self._add_edges_of_one_type(page, ids.take(same), same)
+            is_left[same] = False
         if len(chosen := is_left.nonzero()[0]):
             edges = map(split_edge, map(records.__getitem__, chosen.tolist()))
             labels, ends, properties = zip(*edges, strict=True)
-            kinds = [self._edges.kinds.code_of((label,)) for label in labels]
-            self._edges.add(ids[chosen], kinds, properties)
+            kinds = np.array([self._edges.kinds.code_of((label,)) for label in labels])
+            sizes = np.fromiter(map(len, properties), np.int32)
+            self._edges.add(ids[chosen], kinds, sizes, b"".join(properties))
             self._ends += b"".join(ends)
 
-    def _add_like(
-        self, sample: bytes, joined: Array, ids: Array, starts: Array, lengths: Array
-    ) -> Array:
-        """Add the first versions of edges that have the type of ``sample``; return their indexes.
-
-        This is :func:`split_edge` on arrays, and five times as fast.
-        """
+    def _add_edges_of_one_type(self, page: _Page, ids: Array, chosen: Array) -> None:
+        """This is :func:`split_edge` on arrays of first versions, and five times as fast."""
+        sample = page.records[chosen[0]]
         label, _, properties = split_edge(sample)
         head = len(sample) - len(properties)
-        same = (lengths >= head).nonzero()[0]
-        words = np.ndarray(len(joined) - _WORD + 1, "<u8", joined, strides=(1,))
-        for offset in range(_LABEL_LENGTH, head, _WORD):
-            part = sample[offset : min(offset + _WORD, head)]
-            found = words[starts.take(same) + offset] & np.uint64((1 << 8 * len(part)) - 1)
-            same = same[found == int.from_bytes(part, "little")]
-        starts, sizes = starts.take(same), lengths.take(same) - head
-        kinds = np.full(len(same), self._edges.kinds.code_of((label,)))
-        payloads = joined.take(spread(starts + head, sizes)[1]).tobytes()
-        self._edges.add_joined(ids.take(same), kinds, sizes, payloads)
-        self._ends += words[np.add.outer(starts, (_SOURCE, _TARGET))].tobytes()
-        return same
+        starts, sizes = page.starts.take(chosen), page.lengths.take(chosen) - head
+        kinds = np.full(len(chosen), self._edges.kinds.code_of((label,)), np.int32)
+        payloads = page.joined.take(spread(starts + head, sizes)[1]).tobytes()
+        self._edges.add(ids, kinds, sizes, payloads)
+        self._ends += page.words[np.add.outer(starts, (_SOURCE, _TARGET))].tobytes()
 
     async def finish(self) -> Generation:
         return await compute(self.rows, self._generation)
@@ -151,11 +170,7 @@ class Builder:
         ids = vertices.id[1 : vertices.base_end]
         directory = Postings().extended(ids, np.arange(1, vertices.base_end, dtype=np.int32))
 
-        ids = np.frombuffer(self._ends, ">u8").astype(np.uint64)
-        order, ends = ids.argsort(), np.zeros(len(ids), np.int32)
-        ends[order] = directory.lookup(
-            ids.take(order)
-        )  # in order, the searches hit the CPU's cache
+        ends = _look_up(directory, np.frombuffer(self._ends, ">u8"))
         sources, targets = ends[0::2], ends[1::2]
         order = ((sources != 0) & (targets != 0)).nonzero()[0]  # see Generation.change_edge
         order = order.take(pair_keys(sources, targets).take(order).argsort())
@@ -170,6 +185,18 @@ class Builder:
         generation.ends = EdgeEnds(vertices, generation.edges, generation.source, generation.target)
         generation.batch_rows = min(map(_batch_rows, (vertices, generation.edges)))
         return generation
+
+
+def _look_up(directory: Postings, ids: Array) -> Array:
+    """Return the numbers of vertices. Searches in nearly sorted order hit the CPU's cache."""
+    numbers = np.zeros(len(ids), np.int32)
+    low_bits = np.uint64((1 << len(ids).bit_length()) - 1)
+    places = ids.astype(np.uint64) & ~low_bits | np.arange(len(ids), dtype=np.uint64)
+    places.sort()  # five times as fast as argsort
+    for begin in range(0, len(ids), VECTOR_ROWS):
+        some = (places[begin : begin + VECTOR_ROWS] & low_bits).view(np.int64)
+        numbers[some] = directory.lookup(ids.take(some).astype(np.uint64))
+    return numbers
 
 
 def _stable_order(kinds: Array) -> Array:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left, bisect_right
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Iterable
 from typing import Final, NamedTuple, Protocol, TypeVar, cast
 from weakref import WeakSet, WeakValueDictionary
@@ -32,6 +32,7 @@ _VERTEX_BYTES: Final = 20
 _EDGE_BYTES: Final = 8
 DERIVED_MAX: Final = 2_000
 """Statements choose the names of derived structures, and an empty one counts as no memory."""
+INDEX_MISSES: Final = 8
 
 
 class Sized(Protocol):
@@ -73,6 +74,9 @@ class Generation:
         """The number of rows whose property values may be in memory at once."""
         self.readers: Final[WeakSet[object]] = WeakSet()
         """The views that are open on this generation."""
+        self.wanted_indexes: Final[list[tuple[tuple[str, ...], str, tuple[str, ...]]]] = []
+        """Value indexes to build in the background: labels, key, and other properties to decode."""
+        self._index_misses = Counter[Hashable]()
         self._new_vertices: dict[int, int] = {}
         self._new_edges: dict[tuple[int, int], int] = {}
         """By id and source: an edge id is unique only within its source's partition."""
@@ -118,8 +122,18 @@ class Generation:
 
     # Derived structures.
 
-    def has_derived(self, key: Hashable) -> bool:
-        return key in self._derived
+    def has_index(self, labels: tuple[str, ...], name: str, names: tuple[str, ...]) -> bool:
+        """Return True if a value index is built. One that is missed often becomes wanted.
+
+        That happens once, so an index that does not fit the budget is not built again and again.
+        """
+        if (key := (labels, name)) in self._derived:
+            return True
+        if key in self._index_misses or len(self._index_misses) < DERIVED_MAX:
+            self._index_misses[key] += 1
+            if self._index_misses[key] == INDEX_MISSES:
+                self.wanted_indexes.append((labels, name, names))
+        return False
 
     def derived_now(self, key: Hashable, make: Callable[[], S]) -> S:
         if key not in self._derived:

@@ -207,7 +207,7 @@ class GraphView:
     # Value indexes.
 
     def has_index(self, labels: tuple[str, ...], name: str) -> bool:
-        return self.generation.has_derived((labels, name))
+        return self.generation.has_index(labels, name, self._names)
 
     async def index(self, labels: tuple[str, ...], name: str) -> ValueIndex:
         """Return an index of the vertices with ``labels`` by a property, building it if needed."""

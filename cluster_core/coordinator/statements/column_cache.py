@@ -20,7 +20,7 @@ import asyncio
 import logging
 import weakref
 from collections.abc import Callable
-from contextlib import aclosing, suppress
+from contextlib import aclosing, closing, suppress
 from itertools import compress
 from typing import Final
 
@@ -30,6 +30,7 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.builder import Builder
 from cluster_core.columns.generation import Generation, Version
 from cluster_core.columns.table import TAIL_ROW_BYTES
+from cluster_core.columns.view import GraphView
 from cluster_core.common.deadlines import within
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
@@ -115,10 +116,13 @@ class ColumnCache:
         """Replaced generations. They count toward the budget while statements read them."""
         self._building: asyncio.Task[None] | None = None
         self._build_began = 0.0
+        self._build_ends = 0.0
+        """When the running build is expected to have read all partitions."""
         self._build_s = 0.0
         """The duration of the last build."""
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
+        self._indexing: asyncio.Task[None] | None = None
         self._is_closed = False
 
     @property
@@ -134,7 +138,7 @@ class ColumnCache:
 
     async def close(self) -> None:
         self._is_closed = True
-        tasks = [task for task in (self._building, self._advancing) if task is not None]
+        tasks = [task for task in (self._building, self._advancing, self._indexing) if task]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -146,6 +150,8 @@ class ColumnCache:
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
         self.trim()
+        if generation is not None and generation.wanted_indexes and self._indexing is None:
+            self._indexing = spawn(self._build_indexes(generation), name="column cache index")
         return generation
 
     def trim(self) -> None:
@@ -171,6 +177,8 @@ class ColumnCache:
                 if has_built or (building := self.build(point)) is None:
                     return None
                 until = max(deadline, self._build_began + SMALL_BUILD_S)
+                if self._build_ends > until:
+                    return None
                 await asyncio.wait([building], timeout=max(until - loop.time(), 0))
                 has_built = True
                 continue
@@ -179,7 +187,7 @@ class ColumnCache:
                 return generation if self._has_history(generation, point) else None
             if self._advancing is None and not self._stale(current, point):
                 generation.watermark = point.timestamp
-                continue
+                return generation
             if self._advancing is None:
                 self._advancing = spawn(self._advance(current, point), name="column cache update")
             advancing = self._advancing
@@ -314,7 +322,7 @@ class ColumnCache:
         is_allowed = self._bytes_max and not self._is_closed and now >= self._paused_until
         has_room = sum(it.table_bytes for it in self._still_read()) <= self._bytes_max
         if self._building is None and is_allowed and has_room:
-            self._build_began = now
+            self._build_began = self._build_ends = now
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
@@ -353,7 +361,27 @@ class ColumnCache:
                     self._make_room(builder.size_bytes)
                     if len(page.finished) < len(partitions):
                         began = await _rest(began)
+                        share = (len(states) + 1) / len(point.applied)
+                        self._build_ends = self._build_began + (began - self._build_began) / share
         return _Current(await builder.finish(), states, epoch, replicas)
+
+    async def _build_indexes(self, generation: Generation) -> None:
+        """Build the value indexes that short statements keep missing."""
+        began = asyncio.get_running_loop().time()
+
+        async def spend(work: int) -> None:
+            nonlocal began
+            began = await _rest(began)
+
+        try:
+            while generation.wanted_indexes and generation is self.latest:
+                labels, name, names = generation.wanted_indexes.pop()
+                view = GraphView(generation, generation.watermark, names, spend, None)
+                with closing(view):
+                    await view.index(labels, name)
+                self.trim()
+        finally:
+            self._indexing = None
 
     def _make_room(self, size_bytes: int) -> None:
         """Shrink or drop the current generation for a new one. Raises _Overflow."""
@@ -365,23 +393,27 @@ class ColumnCache:
             raise _Overflow
 
 
-def _columns_of(page: VersionPage) -> tuple[Array, Array]:
-    """Return the ids and the timestamps of a page's versions."""
-    found = np.frombuffer(b"".join(page.keys), _KEY)
+def _columns_of(joined_keys: bytes) -> tuple[Array, Array]:
+    """Return the ids and the timestamps of versions."""
+    found = np.frombuffer(joined_keys, _KEY)
     return found["id"].astype(np.uint64), (~found["time"]).astype(np.int64)
 
 
 def _visible(page: VersionPage, timestamp: Timestamp) -> tuple[Array, Array, list[bytes]]:
     """Return the id, timestamp and record of each entity's version at ``timestamp``, if live."""
-    ids, timestamps = _columns_of(page)
+    ids, timestamps = _columns_of(joined := b"".join(page.keys))
     is_visible = timestamps <= timestamp
-    entities = np.frombuffer(b"".join(page.keys), _ENTITY)["entity"]
+    entities = np.frombuffer(joined, _ENTITY)["entity"]
     is_visible[1:] &= ~(is_visible[:-1] & (entities[1:] == entities[:-1]))  # the newest is first
     if not all(page.records):
-        is_visible &= np.array(list(map(bool, page.records)))
+        is_visible &= np.frombuffer(bytes(map(bool, page.records)), np.bool_)
     if is_visible.all():
         return ids, timestamps, page.records
-    return ids[is_visible], timestamps[is_visible], list(compress(page.records, is_visible))
+    return (
+        ids[is_visible],
+        timestamps[is_visible],
+        list(compress(page.records, is_visible.tobytes())),
+    )
 
 
 async def _rest(began: float) -> float:
@@ -396,7 +428,7 @@ async def _rest(began: float) -> float:
 
 
 def _versions_of(page: VersionPage) -> list[Version]:
-    ids, timestamps = _columns_of(page)
+    ids, timestamps = _columns_of(b"".join(page.keys))
     deletions = map(set(page.deletions).__contains__, range(len(ids)))
     return list(map(Version, ids.tolist(), timestamps.tolist(), page.records, deletions))
 

@@ -2,7 +2,8 @@
 
 Like the store's, a lookup finds a superset of the matches, and the filter after it narrows them. A
 value index is built on first use. Until then a declared index of the store answers small lookups,
-so that a point read never waits for a whole column to be decoded.
+so that a point read never waits for a whole column to be decoded. After a few such lookups, the
+cache builds the value index in the background.
 """
 
 from __future__ import annotations

@@ -1,0 +1,70 @@
+"""Tests of what the column cache builds, and of when statements wait for it."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cluster_core.columns.generation import INDEX_MISSES
+from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements import store
+from cluster_core.coordinator.statements.column_cache import ColumnCache
+from tests.cluster_core.single_node import single_node
+
+SUM = "MATCH (i:Item) RETURN sum(i.n)"
+
+
+@pytest.fixture
+async def node(monkeypatch):
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    async with single_node(ClusterConfig(partition_count=2)) as node:
+        yield node
+
+
+def cache_of(node) -> ColumnCache:
+    return node.node.statements._context.columns
+
+
+async def test_a_build_tells_apart_many_labels_and_types_with_common_prefixes(node) -> None:
+    names = ["L" * length + end for length in range(1, 20) for end in "ab"]
+    for name in names:
+        await node.execute_cypher(
+            f"UNWIND range(1, 3) AS n CREATE (:{name} {{of: $of}})-[:{name} {{of: $of}}]->()",
+            {"of": name},
+        )
+    found = await node.execute_cypher(
+        "MATCH (a)-[r]->() RETURN labels(a), a.of, type(r), r.of, count(*) ORDER BY a.of"
+    )
+    assert found.rows == [[[name], name, name, name, 3] for name in sorted(names)]
+    assert (await node.measure()).columns.hits == 1
+
+
+async def test_repeated_lookups_build_a_value_index_in_the_background(node) -> None:
+    await node.execute_cypher("CREATE CONSTRAINT FOR (i:Item) REQUIRE i.n IS UNIQUE")
+    await node.execute_cypher("CALL db.awaitIndexes()")
+    await node.execute_cypher("UNWIND range(1, 300) AS n CREATE (:Item {n: n})-[:HAS]->({m: -n})")
+    lookup = "MATCH (:Item {n: $n})-[:HAS]->(part) RETURN part.m"
+    for n in range(1, INDEX_MISSES + 2):
+        assert (await node.execute_cypher(lookup, {"n": n})).rows == [[-n]]
+        assert n > INDEX_MISSES or (("Item",), "n") not in cache_of(node).latest._derived
+    if (indexing := cache_of(node)._indexing) is not None:
+        await indexing
+    assert (("Item",), "n") in cache_of(node).latest._derived
+    await node.execute_cypher("MATCH (i:Item {n: 7}) SET i.n = 1000")
+    assert (await node.execute_cypher(lookup, {"n": 7})).rows == []
+    assert (await node.execute_cypher(lookup, {"n": 1000})).rows == [[-7]]
+
+
+async def test_a_statement_does_not_wait_for_a_build_that_ends_too_late(node, monkeypatch) -> None:
+    async def never_built(self, point):
+        self._build_ends += 3600
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(ColumnCache, "_built", never_built)
+    await node.execute_cypher("UNWIND range(1, 4) AS n CREATE (:Item {n: n})")
+    assert (await node.execute_cypher(SUM, timeout_ms=2_000)).rows == [[10]]  # it starts the build
+    async with asyncio.timeout(20):
+        assert (await node.execute_cypher(SUM, timeout_ms=60_000)).rows == [[10]]
+    assert (await node.measure()).columns.misses == 2
