@@ -150,7 +150,8 @@ class ColumnCache:
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
         self.trim()
-        if generation is not None and generation.wanted_indexes and self._indexing is None:
+        is_idle = self._indexing is None or self._indexing.done()
+        if generation is not None and generation.wanted_indexes and is_idle:
             self._indexing = spawn(self._build_indexes(generation), name="column cache index")
         return generation
 
@@ -230,6 +231,8 @@ class ColumnCache:
     def _replace(self, current: _Current | None) -> None:
         if self._current is not None:
             self._retired.add(self._current.generation)
+        if self._indexing is not None:
+            self._indexing.cancel()
         self._current = current
         self.trim()
 
@@ -373,15 +376,11 @@ class ColumnCache:
             nonlocal began
             began = await _rest(began)
 
-        try:
-            while generation.wanted_indexes and generation is self.latest:
-                labels, name, names = generation.wanted_indexes.pop()
-                view = GraphView(generation, generation.watermark, names, spend, None)
-                with closing(view):
-                    await view.index(labels, name)
-                self.trim()
-        finally:
-            self._indexing = None
+        while generation.wanted_indexes and generation is self.latest:
+            labels, name, names = generation.wanted_indexes.pop()
+            with closing(GraphView(generation, generation.watermark, names, spend, None)) as view:
+                await view.index(labels, name)
+            self.trim()
 
     def _make_room(self, size_bytes: int) -> None:
         """Shrink or drop the current generation for a new one. Raises _Overflow."""

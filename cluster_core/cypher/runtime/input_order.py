@@ -17,6 +17,8 @@ __all__ = ["in_input_order"]
 B = TypeVar("B", bound=Batch)
 
 _GROUP_FACTOR: Final = 4
+_GROUPS_BEFORE_GROWTH: Final = 8
+"""Groups grow again only after so many small ones, or skewed input would overflow all the time."""
 _ROWS_PER_WORK: Final = 50
 
 
@@ -32,7 +34,7 @@ async def in_input_order(
     The output of a group of rows is buffered and sorted. If it exceeds one batch, it is discarded
     and a smaller group is tried. The output of a single row streams.
     """
-    begin, count, size_max = 0, len(rows), run.batch_rows
+    begin, count, size_max, small_groups = 0, len(rows), run.batch_rows, 0
     while begin < len(rows):
         is_whole = count == len(rows) and not begin
         group = rows if is_whole else cast("B", rows.slice(begin, begin + count))
@@ -40,7 +42,7 @@ async def in_input_order(
         if sorted_by is not None:
             group.set(sorted_by, Numbers(np.arange(len(group))))
         held: list[Batch] = []
-        size = 0
+        size, passing_bytes = 0, run.passing_bytes
         async with aclosing(produce(group)) as outputs:
             async for output in outputs:
                 size += size_of(output)
@@ -53,11 +55,13 @@ async def in_input_order(
                     held.append(output)
                 await run.spend(30 + len(output) // _ROWS_PER_WORK)
         if sorted_by is not None and size > size_max:
-            count = max(len(group) // _GROUP_FACTOR, 1)
+            count, run.passing_bytes = max(len(group) // _GROUP_FACTOR, 1), passing_bytes
             continue
         if sorted_by is not None and held:
             whole = joined(held)
             yield whole.take(integers(whole.column(sorted_by)).argsort(kind="stable"))
         begin += len(group)
-        count *= _GROUP_FACTOR if 2 * _GROUP_FACTOR * size <= size_max else 1
+        small_groups = small_groups + 1 if 2 * _GROUP_FACTOR * size <= size_max else 0
+        if small_groups == _GROUPS_BEFORE_GROWTH:
+            count, small_groups = count * _GROUP_FACTOR, 0
         await run.spend(30)

@@ -3,7 +3,7 @@
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import store
 from tests.cluster_core.cypher.town import STORAGES, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -40,3 +40,17 @@ async def test_rows_without_a_match_keep_their_place(node, monkeypatch, clause, 
         inputs=inputs,
     )
     assert keys == [k for k in reversed(range(inputs)) for _ in range(COUNT if k % 3 == 1 else 1)]
+
+
+async def test_discarded_attempts_do_not_count_toward_the_memory_limit():
+    limits = LimitConfig(cypher_memory_bytes_max=4 << 20)
+    async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:
+        keys = await value_of(
+            node,
+            """UNWIND range(0, 999) AS i
+            OPTIONAL CALL (i) {
+                UNWIND range(1, CASE WHEN i % 25 = 0 THEN 5000 ELSE 0 END) AS j RETURN j
+            }
+            RETURN collect(CASE WHEN j = 1 THEN i END)""",
+        )
+    assert keys == list(range(0, 1000, 25))

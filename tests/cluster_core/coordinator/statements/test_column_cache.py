@@ -49,8 +49,7 @@ async def test_repeated_lookups_build_a_value_index_in_the_background(node) -> N
     for n in range(1, INDEX_MISSES + 2):
         assert (await node.execute_cypher(lookup, {"n": n})).rows == [[-n]]
         assert n > INDEX_MISSES or (("Item",), "n") not in cache_of(node).latest._derived
-    if (indexing := cache_of(node)._indexing) is not None:
-        await indexing
+    await cache_of(node)._indexing
     assert (("Item",), "n") in cache_of(node).latest._derived
     await node.execute_cypher("MATCH (i:Item {n: 7}) SET i.n = 1000")
     assert (await node.execute_cypher(lookup, {"n": 7})).rows == []
