@@ -51,7 +51,10 @@ def _every(predicates: list[Predicate]) -> Predicate:
         return lambda properties: first(properties) and second(properties)
 
     def every(properties: Mapping[str, Value]) -> bool:
-        return all(holds(properties) for holds in predicates)
+        for holds in predicates:  # noqa: SIM110 (a generator takes twice as long)
+            if not holds(properties):
+                return False
+        return True
 
     return every
 
