@@ -17,10 +17,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from time import monotonic
 from typing import Any, Final
 
-from rocksdict import BottommostLevelCompaction, CompactOptions, Rdict
+from rocksdict import BottommostLevelCompaction, CompactOptions, Rdict, ReadOptions
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT
 
@@ -81,8 +82,10 @@ class IdleCompaction:
 
     def drop_spent(self) -> None:
         """Start dropping the files of GATHERED if all their keys are deleted. Needs no space."""
-        if not self.is_running and _is_spent(self._families[GATHERED]):
-            self._work = self._thread.submit(_drop, self._families[GATHERED])
+        family = self._families[GATHERED]
+        if not self.is_running and family.property_int_value("rocksdb.live-sst-files-size"):
+            ends = sorted(end for _, end in self._deleted[GATHERED].values())
+            self._work = self._thread.submit(_drop_if_empty, family, ends)
 
     def look(self, now: float, log_bytes: int, room_bytes: int) -> None:
         """Start a flush and compaction if the server is idle and one is due.
@@ -133,23 +136,26 @@ class IdleCompaction:
         self._took_s = monotonic() - began
 
 
-def _is_spent(family: Rdict) -> bool:
-    """True if the family has SST files but no live keys."""
-    if not family.property_int_value("rocksdb.live-sst-files-size"):
-        return False
-    try:
-        keys = family.iter()
-        keys.seek_to_first()
-        keys.status()
-    except Exception:  # the next read reports it
-        return False
-    return not keys.valid()
+def _drop_if_empty(family: Rdict, ends: list[bytes]) -> None:
+    """Compact ``family`` if it has no live keys. ``ends`` are those of its deleted ranges.
+
+    A seek holds the GIL, and reads a block of every file for each deleted range that it passes. One
+    seek past all of them would stop the server for seconds.
+    """
+    with suppress(Exception):  # the next read or write reports it
+        if not any(map(partial(_has_key, family), [b"", *ends], [*ends, None])):
+            family.flush()
+            family.compact_range(None, None, _compact_options())
 
 
-def _drop(family: Rdict) -> None:
-    with suppress(Exception):
-        family.flush()
-        family.compact_range(None, None, _compact_options())
+def _has_key(family: Rdict, begin: bytes, end: bytes | None) -> bool:
+    options = ReadOptions()
+    if end is not None:
+        options.set_iterate_upper_bound(end)
+    keys = family.iter(options)
+    keys.seek(begin)
+    keys.status()
+    return keys.valid()
 
 
 def _compact_options() -> CompactOptions:

@@ -375,10 +375,10 @@ class RocksEngine:
             compaction.prepare_ingestion(self._compaction_room())
         if now - self._looked_at >= LOOK_EVERY_S:
             self._looked_at = now
-            if free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
-                compaction.drop_spent()
             if self.state == "ok":
                 compaction.look(now, _log_bytes(self._path), self._compaction_room())
+            if free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
+                compaction.drop_spent()
 
     def _compaction_room(self) -> int:
         return free_bytes(self._path) - self.reserve_bytes

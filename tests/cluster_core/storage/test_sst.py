@@ -140,6 +140,25 @@ def test_deleting_staged_data_frees_a_full_disk(
     assert not store.table_bytes(GATHERED)
 
 
+@pytest.mark.parametrize("live", [None, 1, 3, 5])
+def test_staged_data_is_probed_one_deleted_range_at_a_time(store, monkeypatch, live) -> None:
+    """One seek across all deleted ranges would hold the GIL for seconds after a large load."""
+    batch = store.batch()
+    for group in range(1, 6):
+        batch.put(GATHERED, keys.gathered(group, b"..E", 1, 0), b"chunk")
+    store.write(batch)
+    store.flush()
+    size, batch = store.table_bytes(GATHERED), store.batch()
+    for group in set(range(1, 6)) - {live}:
+        batch.delete_range(GATHERED, keys.group_prefix(group), keys.group_prefix(group + 1))
+    store.write(batch)
+    has_key, spans = compaction._has_key, []
+    monkeypatch.setattr(compaction, "_has_key", lambda *a: spans.append(a[1:]) or has_key(*a))
+    tidy(store)
+    assert store.table_bytes(GATHERED) == (0 if live is None else size)
+    assert len(spans) == (live or 6)
+
+
 def test_a_failed_or_unfinished_sst_leaves_no_file(tmp_path: Path) -> None:
     RocksEngine(tmp_path).close()
     (tmp_path / "7.table").write_bytes(b"of a crash")
