@@ -8,7 +8,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final, NamedTuple
 
-from benchmarks.cypher.shop import DAYS
+from benchmarks.cypher.shop import DAYS, sizes
 
 __all__ = ["STATEMENTS", "WRITE", "Statement"]
 
@@ -34,6 +34,8 @@ class Statement(NamedTuple):
 WRITE: Final = "MATCH (c:Customer {id: $customer}) SET c.seen = $now"
 """Changes a node that the statements read, but none of their answers."""
 
+_EXPORTED: Final = sizes(1)
+"""Exports do not grow beyond scale 1, so that they fit in one JSON response."""
 _OWN: Final = "MATCH (c:Customer {id: $customer})"
 _PERIOD: Final = "o.day >= $day AND o.day < $day"
 
@@ -122,12 +124,13 @@ STATEMENTS: Final = (
     Statement(
         "rows",
         "export purchases",
-        f"MATCH (o:Purchase) WHERE {_PERIOD} + 300 RETURN o.id, o.day, o.channel, o.cents",
+        f"MATCH (o:Purchase) WHERE {_PERIOD} + 300 AND o.id < {_EXPORTED['Purchase']} "
+        "RETURN o.id, o.day, o.channel, o.cents",
     ),
     Statement(
         "rows",
         "export reviews",
         "MATCH (c:Customer)-[r:REVIEWED]->(p:Product) WHERE c.born >= $born AND c.born < $born + 8 "
-        "RETURN c.name, p.title, r.stars",
+        f"AND c.id < {_EXPORTED['Customer']} RETURN c.name, p.title, r.stars",
     ),
 )

@@ -121,7 +121,7 @@ class Table:
         if not self.has_updates:
             return numbers
         newest = self.newest.take(numbers)
-        updated = newest.nonzero()[0]
+        updated = (newest != 0).nonzero()[0]  # several times as fast on booleans
         if not len(updated):
             return numbers
         rows = numbers.copy()
