@@ -146,7 +146,7 @@ MUTANTS = [
         area="Standby",
         rule=rule,
         scenario=Everywhere(in_pair(schedule)),
-        within=3,
+        within=12,  # some rules matter only with odd seeds
         quick=False,
     )
     for broken, rule, schedule in (

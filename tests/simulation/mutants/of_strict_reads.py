@@ -275,6 +275,7 @@ MUTANTS = [
         area=AREA,
         rule="a strong read sees intents that are resolved while it runs",
         scenario=run_strict,
+        within=120,  # one seed in sixteen shows it
         quick=False,
     ),
 ]
