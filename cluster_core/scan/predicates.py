@@ -51,10 +51,7 @@ def _every(predicates: list[Predicate]) -> Predicate:
         return lambda properties: first(properties) and second(properties)
 
     def every(properties: Mapping[str, Value]) -> bool:
-        for holds in predicates:  # noqa: SIM110 (a generator takes twice as long)
-            if not holds(properties):
-                return False
-        return True
+        return all(holds(properties) for holds in predicates)
 
     return every
 

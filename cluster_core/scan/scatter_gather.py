@@ -15,7 +15,7 @@ import msgspec
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of, partitions_of
+from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of
 from cluster_core.errors import InternalError
 from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.records import EDGE, decode_record, decode_records
@@ -159,7 +159,8 @@ class ScatterGather:
         return partition_of(name, self.host.partition_count)
 
     def homes(self, names: Iterable[Name]) -> list[int]:
-        return partitions_of(names, self.host.partition_count)
+        count = self.host.partition_count
+        return [partition_of(name, count) for name in names]
 
     def by_node(self, partitions: Iterable[int]) -> dict[NodeId, list[int]]:
         """Group ``partitions`` by the server that serves them."""

@@ -11,7 +11,6 @@ from cluster_core.common.ports import DATA
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of, id_of
 from cluster_core.graph.records import (
-    KIND_MASK,
     VERTEX,
     all_properties,
     edge_ends,
@@ -138,7 +137,7 @@ class TaskContext:
         record, timestamp, live = self.host.record_cache.record, self.timestamp, list[Stored]()
         for group, name in zip(map(group_of, partitions), names, strict=True):
             found = record(group, name, timestamp) if len(name) == ID_BYTES else None
-            if not found or not 0 < len(found[1]) < _PAIR_BYTES or found[1][0] & KIND_MASK != kind:
+            if not found or not 0 < len(found[1]) < _PAIR_BYTES or record_kind(found[1]) != kind:
                 break
             live.append(Stored(name, found[0], found[1]))
         return live
