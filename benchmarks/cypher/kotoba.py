@@ -45,11 +45,11 @@ class Kotoba:
             file = write_csv(self._cluster.folder / f"{table.name}.csv", _import_rows(table))
             command += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
-        with suppress(Refused):  # On a large graph it times out, and the build goes on.
+        try:
             self.execute("CREATE CONSTRAINT FOR (c:Customer) REQUIRE c.id IS UNIQUE", {})
-        self._wait_for_constraint()
-
-    def _wait_for_constraint(self) -> None:
+        except Refused as error:
+            if not str(error).startswith("504 "):  # After a timeout, the build goes on.
+                raise
         for _ in _polls("the uniqueness constraint"):
             if self.execute("SHOW INDEXES YIELD state", {}) == [["ONLINE"]]:
                 return
