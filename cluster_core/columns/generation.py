@@ -25,7 +25,7 @@ from cluster_core.columns.table import Table
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.graph.records import record_labels, split_edge
 
-__all__ = ["Generation", "Version"]
+__all__ = ["Generation", "Version", "WantedIndex"]
 
 _VERTEX_BYTES: Final = 20
 """A base vertex has a timestamp and an entry in the directory, besides its row."""
@@ -33,6 +33,7 @@ _EDGE_BYTES: Final = 8
 DERIVED_MAX: Final = 2_000
 """Statements choose the names of derived structures, and an empty one counts as no memory."""
 INDEX_MISSES: Final = 8
+"""A value index is built in the background once this many lookups have lacked it."""
 
 
 class Sized(Protocol):
@@ -50,6 +51,15 @@ class Version(NamedTuple):
     timestamp: Timestamp
     record: bytes
     is_deletion: bool
+
+
+class WantedIndex(NamedTuple):
+    """A value index to build in the background."""
+
+    labels: tuple[str, ...]
+    key: str
+    also_decoded: tuple[str, ...]
+    """The other properties that the requesting statement reads."""
 
 
 class Generation:
@@ -74,8 +84,7 @@ class Generation:
         """The number of rows whose property values may be in memory at once."""
         self.readers: Final[WeakSet[object]] = WeakSet()
         """The views that are open on this generation."""
-        self.wanted_indexes: Final[list[tuple[tuple[str, ...], str, tuple[str, ...]]]] = []
-        """Value indexes to build in the background: labels, key, and other properties to decode."""
+        self.wanted_indexes: Final[list[WantedIndex]] = []
         self._index_misses = Counter[Hashable]()
         self._new_vertices: dict[int, int] = {}
         self._new_edges: dict[tuple[int, int], int] = {}
@@ -122,18 +131,19 @@ class Generation:
 
     # Derived structures.
 
-    def has_index(self, labels: tuple[str, ...], name: str, names: tuple[str, ...]) -> bool:
-        """Return True if a value index is built. One that is missed often becomes wanted.
+    def has_derived(self, key: Hashable) -> bool:
+        return key in self._derived
 
-        That happens once, so an index that does not fit the budget is not built again and again.
+    def count_index_miss(self, index: WantedIndex) -> None:
+        """Count a lookup that lacked a value index, and request the index if that happens often.
+
+        It is requested once, so an index that does not fit the budget is not built repeatedly.
         """
-        if (key := (labels, name)) in self._derived:
-            return True
+        key = index.labels, index.key
         if key in self._index_misses or len(self._index_misses) < DERIVED_MAX:
             self._index_misses[key] += 1
             if self._index_misses[key] == INDEX_MISSES:
-                self.wanted_indexes.append((labels, name, names))
-        return False
+                self.wanted_indexes.append(index)
 
     def derived_now(self, key: Hashable, make: Callable[[], S]) -> S:
         if key not in self._derived:

@@ -18,7 +18,7 @@ from cluster_core.columns.arrays import (
     cuts,
     spread,
 )
-from cluster_core.columns.generation import Generation
+from cluster_core.columns.generation import Generation, WantedIndex
 from cluster_core.columns.properties import UNDECODED, PropertyColumn
 from cluster_core.columns.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.table import Table
@@ -206,8 +206,11 @@ class GraphView:
 
     # Value indexes.
 
-    def has_index(self, labels: tuple[str, ...], name: str) -> bool:
-        return self.generation.has_index(labels, name, self._names)
+    def probe_index(self, labels: tuple[str, ...], name: str) -> bool:
+        """Return True if a value index is built, and otherwise count a miss."""
+        if not (is_built := self.generation.has_derived((labels, name))):
+            self.generation.count_index_miss(WantedIndex(labels, name, self._names))
+        return is_built
 
     async def index(self, labels: tuple[str, ...], name: str) -> ValueIndex:
         """Return an index of the vertices with ``labels`` by a property, building it if needed."""

@@ -377,9 +377,10 @@ class ColumnCache:
             began = await _rest(began)
 
         while generation.wanted_indexes and generation is self.latest:
-            labels, name, names = generation.wanted_indexes.pop()
-            with closing(GraphView(generation, generation.watermark, names, spend, None)) as view:
-                await view.index(labels, name)
+            wanted = generation.wanted_indexes.pop()
+            view = GraphView(generation, generation.watermark, wanted.also_decoded, spend, None)
+            with closing(view):
+                await view.index(wanted.labels, wanted.key)
             self.trim()
 
     def _make_room(self, size_bytes: int) -> None:

@@ -147,7 +147,7 @@ class CachedScan(BatchStage):
             return None
         if (lookup := self._lookup(comparisons)) is not None:
             name, keys = lookup
-            if self.run.graph.has_index(search.labels, name) or len(keys) > self.store_rows_max:
+            if self.run.graph.probe_index(search.labels, name) or len(keys) > self.store_rows_max:
                 return None
         elif search.of == "nodes" and any(_range_of(comparisons, it) for it in self.indexed):
             return None
@@ -270,7 +270,7 @@ class CachedSeek(Seek):
         view = self.run.graph
         self.store_rows_max -= len(batch)
         keyed = None
-        if self.store_rows_max < 0 or view.has_index(self.labels, self.names[0]):
+        if self.store_rows_max < 0 or view.probe_index(self.labels, self.names[0]):
             keyed = await self._keys(batch)
         if keyed is None:
             async with aclosing(self.feed(batch.rows())) as outputs:
