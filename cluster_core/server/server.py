@@ -218,7 +218,9 @@ class Server:
         self.follower_reads = FollowerReads(
             self.host, self.closed, self.initial_cluster.partition_count
         )
-        self.router = Router(self.host, self.rpc, self.tables)
+        self.router = Router(
+            self.host, self.rpc, self.tables, lambda: self.member_directory.members.cluster_version
+        )
         self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
         self.heartbeats = CoalescedHeartbeats(
             self.host,

@@ -1,0 +1,18 @@
+"""Feature gates: the cluster version from which each feature may be used.
+
+A feature that an older server would misread compares ``Router.cluster_version()`` with its constant
+here, and falls back or refuses below it. ``catalog/cluster_version.py`` raises the version.
+"""
+
+from __future__ import annotations
+
+from cluster_core.errors import InvalidRequest
+
+
+def require_version(current: int, needed: int, feature: str) -> None:
+    """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""
+    if current < needed:
+        raise InvalidRequest(
+            f"{feature} needs cluster version {needed}, and this cluster has version {current}; "
+            "upgrade the servers that `kotoba status` names"
+        )
