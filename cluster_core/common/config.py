@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Final, Literal
 
 from cluster_core.common.types import VIRTUAL_NODES_MAX
 from cluster_core.errors import InvalidRequest
 
 __all__ = [
+    "CYPHER_LIMITS",
     "BackupConfig",
     "ClusterConfig",
     "KeyConfig",
@@ -128,6 +129,14 @@ class StorageConfig:
     it off. It pauses for ``consistency_check_interval_ms`` between passes."""
 
 
+CYPHER_LIMITS: Final = {
+    "cypher_timeout_ms": ("timeout_ms", 60_000),
+    "cypher_timeout_ms_max": ("timeout_ms_max", 3_600_000),
+}
+"""Limits that replace a general limit for Cypher, each with that limit and its own default. A
+configuration that sets only the general limit applies it to Cypher too."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitConfig:
     """Limits on requests. Each has its own error message."""
@@ -176,6 +185,9 @@ class LimitConfig:
     """
     timeout_ms: int = 5_000
     timeout_ms_max: int = 60_000
+    cypher_timeout_ms: int = 0
+    """0, here and in the next field, stands for the default in :data:`CYPHER_LIMITS`."""
+    cypher_timeout_ms_max: int = 0
     query_rows_max: int = 10_000
     query_depth_max: int = 50
     query_visited_max: int = 1_000_000
@@ -208,6 +220,21 @@ class LimitConfig:
     """
     event_queue_bytes_max: int = 16 << 20
     """``event_queue_max`` in bytes, because one change may have 50 kB of labels."""
+
+    def __post_init__(self) -> None:
+        for name, (general, default) in CYPHER_LIMITS.items():
+            if not getattr(self, name):
+                given = getattr(self, general)
+                is_set = given != self.__dataclass_fields__[general].default
+                object.__setattr__(self, name, given if is_set else default)
+        longest = min(self.cypher_timeout_ms, self.cypher_timeout_ms_max)
+        object.__setattr__(self, "cypher_timeout_ms", longest)
+
+    @property
+    def open_transaction_ms(self) -> int:
+        """The default timeout of an explicit transaction. A short ``cypher_timeout_ms`` limits only
+        its statements."""
+        return min(max(self.cypher_timeout_ms, self.timeout_ms_max), self.cypher_timeout_ms_max)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

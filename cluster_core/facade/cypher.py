@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING
 
+from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import (
     Consistency,
     Timestamp,
 )
 from cluster_core.coordinator.read.follower_reads import Freshness
-from cluster_core.facade.base import FacadeBase
+from cluster_core.facade.base import FacadeBase, invalid_argument
 from cluster_core.server.server import Server
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ class CypherApi(FacadeBase):
         With ``stream``, a large result of a read is not truncated but returned in parts; see
         ``CypherResult.rest``. The time between the parts does not count against the timeout.
         """
-        deadline = self._deadline(timeout_ms)
+        deadline = self._cypher_deadline(timeout_ms)
         prepared = await self.lifecycle.retry_read(
             deadline,
             lambda node: node.statements.prepare(statement, parameters, integer_ids=integer_ids),
@@ -86,12 +87,12 @@ class CypherApi(FacadeBase):
     ) -> CypherTransaction:
         """Begin an explicit transaction. ``consistency`` applies only if it is ``read_only``.
 
-        ``timeout_ms`` covers the whole transaction. Without it, the transaction has the maximum
-        request timeout and each statement the default one. With ``eager_constraints``, a duplicate
+        ``timeout_ms`` covers the whole transaction. Without it, ``LimitConfig`` gives the timeouts
+        of the transaction and of each statement. With ``eager_constraints``, a duplicate
         unique key fails the statement instead of the commit. ``integer_ids`` and ``stream`` are as
         in :meth:`execute_cypher`.
         """
-        self._deadline(timeout_ms)  # validates the timeout
+        self._cypher_deadline(timeout_ms)  # validates the timeout
         freshness = Freshness(consistency, session)
         return self.node.statements.begin(
             freshness,
@@ -101,3 +102,11 @@ class CypherApi(FacadeBase):
             integer_ids=integer_ids,
             stream=stream,
         )
+
+    def _cypher_deadline(self, timeout_ms: int | None) -> float:
+        limits = self.config.limits
+        wanted = limits.cypher_timeout_ms if timeout_ms is None else timeout_ms
+        if not 1 <= wanted <= limits.cypher_timeout_ms_max:
+            why = f"must be 1 to {limits.cypher_timeout_ms_max} (cypher_timeout_ms_max)"
+            raise invalid_argument("timeout_ms", why)
+        return in_ms(wanted)

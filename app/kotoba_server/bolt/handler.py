@@ -347,7 +347,7 @@ class BoltHandler:
         self._only_reads = options.mode == "r"
 
     def _timeout_of(self, options: Options) -> int | None:
-        longest = self._database.config.limits.timeout_ms_max
+        longest = self._database.config.limits.cypher_timeout_ms_max
         return None if options.tx_timeout is None else min(options.tx_timeout or longest, longest)
 
     @asynccontextmanager

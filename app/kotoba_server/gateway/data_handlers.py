@@ -272,10 +272,11 @@ def times_of(request: QueryRequest | CypherRequest, headers: Headers, limits: Li
     as_of, session = request.as_of, session_of(headers)
     if request.session is not None:
         session = max(session or 0, parse_timestamp(request.session, where="session"))
+    setting = "cypher_timeout_ms_max" if isinstance(request, CypherRequest) else "timeout_ms_max"
     return Times(
         None if as_of is None else parse_timestamp(as_of, where="as_of"),
         session,
-        timeout_of(request.timeout_ms, limits),
+        timeout_of(request.timeout_ms, limits, setting),
     )
 
 

@@ -74,7 +74,7 @@ class OpenTransaction:
     ) -> None:
         """Begin the transaction. Raises Overloaded.
 
-        Without ``timeout_ms``, the transaction has the maximum request timeout and each statement
+        Without ``timeout_ms``, the transaction has ``open_transaction_ms`` and each statement
         has the default one. Up to ``CLIENT_WAIT_S_MAX`` in which a streamed result is open do not
         count against the transaction's timeout.
         """
@@ -95,8 +95,8 @@ class OpenTransaction:
         self._history: list[tuple[Statement, bytes]] | None = None if read_only else []
         """Each statement with its encoded result, or None if a replay is not possible."""
         self._history_bytes = 0
-        self._whole_ms = timeout_ms or context.limits.timeout_ms_max
-        self._step_ms = timeout_ms or context.limits.timeout_ms
+        self._whole_ms = timeout_ms or context.limits.open_transaction_ms
+        self._step_ms = timeout_ms or context.limits.cypher_timeout_ms
         self._deadline = in_ms(self._whole_ms)
         self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
         self._has_expired = False

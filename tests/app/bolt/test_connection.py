@@ -229,7 +229,7 @@ async def test_bookmarks_map_to_sessions_and_timeouts_are_capped(
     assert database.calls[-1][1] == {
         "read_only": False,
         "session": TIMESTAMP,
-        "timeout_ms": 60_000,
+        "timeout_ms": 3_600_000,
         "eager_constraints": True,
         "integer_ids": True,
         "stream": True,

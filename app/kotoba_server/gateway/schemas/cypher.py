@@ -13,14 +13,16 @@ from cluster_core.common.types import Consistency
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.values import value_from_json
 from kotoba_server.gateway.problems import invalid
-from kotoba_server.gateway.schemas.operations import TimeoutMs
 from kotoba_server.gateway.schemas.queries import StalenessMs
 from kotoba_server.gateway.schemas.values import (
+    COUNT_MAX,
+    LIMITS,
     Omissible,
     PastTimeText,
     RequestModel,
     ResponseModel,
     TimestampText,
+    between,
 )
 
 __all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest"]
@@ -29,6 +31,17 @@ DEPTH_MAX: Final = 32
 """Nesting limit for lists and maps in a parameter."""
 
 _NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
+
+_TimeoutMs = Annotated[
+    int,
+    Field(ge=1, le=COUNT_MAX),
+    between(
+        1,
+        LIMITS.cypher_timeout_ms_max,
+        description="After this time the statement fails with `timeout`. Default: the server's "
+        "`cypher_timeout_ms`, one minute.",
+    ),
+]
 
 CypherValue = TypeAliasType(
     "CypherValue",
@@ -64,7 +77,7 @@ class CypherRequest(RequestModel):
     max_staleness_ms: Annotated[
         StalenessMs | None, Field(description="With `eventual`: the maximum age of the data.")
     ] = None
-    timeout_ms: TimeoutMs | None = None
+    timeout_ms: _TimeoutMs | None = None
 
     async def given(self, pace: TimeSlice) -> dict[str, Datum]:
         """Convert the parameters to Cypher values. Raises InvalidRequest."""
