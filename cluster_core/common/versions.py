@@ -6,7 +6,12 @@ here, and falls back or refuses below it. ``catalog/cluster_version.py`` raises 
 
 from __future__ import annotations
 
+from typing import Final
+
 from cluster_core.errors import InvalidRequest
+
+WRITE_SETS: Final = 8
+"""A statement commits as ``WriteSet`` parts."""
 
 
 def require_version(current: int, needed: int, feature: str) -> None:

@@ -55,6 +55,8 @@ __all__ = [
     "link_of",
     "linked_digest",
     "next_block",
+    "next_edge_block",
+    "next_node_block",
     "steer",
 ]
 
@@ -64,6 +66,8 @@ LINK_TAG: Final = 42
 """In DAG-CBOR, a link is this tag on a zero byte followed by the CID."""
 
 _LINK_HEAD: Final = dumps(CBORTag(LINK_TAG, b"\0" + PREFIX + bytes(32)))[:-32]
+_PREV_HEAD: Final = b"\x64prev" + _LINK_HEAD
+_ENTITY_HEAD: Final = b"\x66entity" + _LINK_HEAD
 _SOURCE_HEAD: Final = b"\x66source" + _LINK_HEAD
 _TARGET_HEAD: Final = b"\x66target" + _LINK_HEAD
 
@@ -195,6 +199,53 @@ def next_block(content: dict[str, Any], entity: Digest, prev: Digest) -> bytes:
     version["entity"] = link_of(entity)
     version["prev"] = link_of(prev)
     return encode_content(version)
+
+
+def next_node_block(
+    labels: Iterable[str], properties: dict[str, Value], entity: Digest, prev: Digest
+) -> bytes:
+    """Like :func:`next_block` for a vertex, concatenated from constant pieces."""
+    return b"".join(
+        (
+            b"\xa5\x64kind\x64node",
+            _PREV_HEAD,
+            prev,
+            _ENTITY_HEAD,
+            entity,
+            b"\x66labels",
+            encode_labels(labels),
+            b"\x6aproperties",
+            encode_properties(properties),
+        )
+    )
+
+
+def next_edge_block(
+    label: str,
+    source: Digest,
+    target: Digest,
+    properties: dict[str, Value],
+    entity: Digest,
+    prev: Digest,
+) -> bytes:
+    """Like :func:`next_block` for an edge, concatenated from constant pieces."""
+    return b"".join(
+        (
+            b"\xa7\x64kind\x64edge",
+            _PREV_HEAD,
+            prev,
+            b"\x65label",
+            encode_label(label),
+            _ENTITY_HEAD,
+            entity,
+            _SOURCE_HEAD,
+            source,
+            _TARGET_HEAD,
+            target,
+            b"\x6aproperties",
+            encode_properties(properties),
+        )
+    )
 
 
 def encode_content(content: Any) -> bytes:

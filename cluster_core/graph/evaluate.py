@@ -22,6 +22,7 @@ from cluster_core.common.types import Digest, Name, Timestamp, id_of
 from cluster_core.errors import (
     Conflict,
     HasEdges,
+    InternalError,
     NameTaken,
     NotFound,
     PreconditionFailed,
@@ -70,6 +71,7 @@ from cluster_core.graph.parts import (
     PutEdgeIn,
     PutVertex,
     View,
+    WriteSet,
     locks_of,
 )
 from cluster_core.graph.read_set import ReadSet
@@ -128,6 +130,8 @@ def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> O
             return Outcome(writes=[])
         case ChangeKey() | KeepKey() | KeepVertex():
             return evaluate_ownership(part, view)
+        case WriteSet():
+            raise InternalError("a write set cannot be evaluated together with operations")
 
 
 # Creations

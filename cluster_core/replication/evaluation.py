@@ -48,7 +48,13 @@ PASSED_MAX: Final = 1_000
 class Evaluation:
     """A leader's view of its partition for one term. Implements ``graph.evaluate.View``."""
 
-    def __init__(self, engine: Engine, group: GroupId, intents: list[Intent]) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        group: GroupId,
+        intents: list[Intent],
+        last_written: Timestamp = keys.TIMESTAMP_MAX,
+    ) -> None:
         self.group = group
         self.indexes: Indexes = {}
         self.unique_indexes: UniqueIndexes = {}
@@ -66,6 +72,8 @@ class Evaluation:
         self.awaited = False
         """Remote readers are waiting for ``read_floor`` to be committed."""
         self._engine = engine
+        self._last_written = last_written
+        """No version, applied or in flight, has a later timestamp."""
         self._versions: dict[bytes, tuple[Timestamp, bytes, int]] = {}
         self._adjacent: dict[bytes, dict[bytes, None]] = {}
         """The adjacency keys of ``_versions``, by vertex prefix. One turn may delete a thousand
@@ -95,6 +103,32 @@ class Evaluation:
         if found is not None and not found[1] and found[0] <= self.horizon:
             return None
         return found
+
+    def newest_each(self, user_keys: list[bytes]) -> dict[bytes, tuple[Timestamp, bytes]]:
+        """The result of :meth:`newest` for each key that has one, in one call to the engine."""
+        found: dict[bytes, tuple[Timestamp, bytes]] = {}
+        if not user_keys:
+            return found
+        for key, value in self._engine.firsts(user_keys, b""):
+            user_key, timestamp = keys.split_version(key)
+            if value or timestamp > self.horizon:
+                found[user_key] = (timestamp, value)
+        if versions := self._versions:
+            found.update((key, versions[key][:2]) for key in user_keys if key in versions)
+        return found
+
+    def is_written_after(self, timestamp: Timestamp) -> bool:
+        """False only if no version, applied or in flight, is above ``timestamp``.
+
+        A restore and a standby bypass the overlay, but write nothing after the gap that they leave.
+        """
+        mode = self.mode
+        if mode.name != "open" or (mode.gaps and timestamp < mode.gaps[-1][1]):
+            return True
+        return timestamp < self._last_written
+
+    def _note_written(self, timestamp: Timestamp) -> None:
+        self._last_written = max(self._last_written, timestamp)
 
     def record(self, user_key: bytes) -> bytes:
         """The value of :meth:`newest`, or empty if there is none."""
@@ -335,6 +369,8 @@ class Draft:
     def write(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
         """Write a version of ``user_key``. An empty value is a tombstone."""
         self._add_to_overlay(user_key, value, timestamp)
+        if timestamp > self._evaluation._last_written:
+            self._evaluation._note_written(timestamp)
         self._puts += (keys.versioned(user_key, timestamp), value)
 
     def _add_to_overlay(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
@@ -454,6 +490,8 @@ class Draft:
         """Commit the intent's writes. Its pointers and changes are never read by evaluation."""
         assert intent.transaction not in self._prepared, "it is not applied yet"
         self._carried_out.append((intent.transaction, commit))
+        if intent.writes:
+            self._evaluation._note_written(commit)
         for user_key, value in intent.writes:
             self._add_to_overlay(user_key, value, commit)
 

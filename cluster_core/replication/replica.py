@@ -252,7 +252,9 @@ class Replica:
                 self._leading_waiters.fail(lost)
         elif self.evaluation is None and raft.committed_in_term and self.applied == raft.last_index:
             self._fail_stale_proposals()
-            self.evaluation = Evaluation(self._engine, self.group, self.intents.all())
+            self.evaluation = Evaluation(
+                self._engine, self.group, self.intents.all(), self.applied_timestamp
+            )
             self._role_waiters.tell(None)
 
     def _fail_stale_proposals(self) -> None:

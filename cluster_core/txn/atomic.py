@@ -129,6 +129,8 @@ class AtomicExecutor:
         that begins the transaction. A large statement is decomposed in advance instead, and
         evaluation detects if its parts have become stale.
         """
+        if item.write_sets:
+            return lambda: [(0, partition, part) for partition, part in item.write_sets]
         count, home = self._partition_count, group_of(item.partition)
         is_large = len(item.operations) > PARTS_PER_TURN or any(one.detached for one in looks)
         if item.answer is not None and is_large:
@@ -202,7 +204,7 @@ class AtomicExecutor:
                 return _when_confirmed(replica, TransactionResult([], self._clock.now()))
             require_record_quota(replica, item.dedupe)
         replica.require_open()
-        if not item.operations:
+        if not (item.operations or item.write_sets):
             return self._remember(item, replica, draft, deadline)
         parts: Parts = [(0, partition, read_set) for partition, read_set in item.read_set]
         parts += decomposed()

@@ -33,6 +33,7 @@ from cluster_core.graph.parts import (
     DropVertex,
     HoldEdges,
     Part,
+    WriteSet,
     encode_change,
     guards_of,
     locks_of,
@@ -229,10 +230,11 @@ def _detached(parts: Sequence[Part]) -> EntityId:
 def _work_of(parts: Sequence[Part]) -> int:
     """Estimate the work in units of parts. Predicate reads get a fixed estimate."""
     read_set = read_set_among(parts)
+    work = sum(part.weight if type(part) is WriteSet else 1 for part in parts)
     if read_set is None:
-        return len(parts)
+        return work
     sifting = PARTS_PER_TURN // 4 if read_set.sieves else 0
-    return len(parts) + len(read_set.entries) + len(read_set.lists) + sifting
+    return work + len(read_set.entries) + len(read_set.lists) + sifting
 
 
 @dataclass

@@ -14,7 +14,7 @@ held, a write pays for a single check.
 
 Validation runs in one event-loop turn, so its work is bounded. The cost of a predicate read is the
 number of changes in the partition since the snapshot, regardless of how much it matched. The cost
-of an adjacency list is its length.
+of an adjacency list is its length. A partition without a write since the snapshot skips step 1.
 """
 
 from __future__ import annotations
@@ -53,6 +53,10 @@ def validate_read_set(evaluation: Evaluation, read_set: ReadSet) -> None:
     """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
     if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
         raise Outdated("the history since the statement's snapshot is no longer retained")
+    if _has_dropped_index(evaluation, read_set):
+        raise Outdated("a unique index that the statement read is no longer maintained")
+    if not evaluation.is_written_after(read_set.since):
+        return
     footprint = ReadSetMatcher(read_set)
     if (
         _has_newer_entry(evaluation, read_set)
@@ -63,16 +67,15 @@ def validate_read_set(evaluation: Evaluation, read_set: ReadSet) -> None:
         raise Outdated("data that the statement read has changed")
 
 
+def _has_dropped_index(evaluation: Evaluation, read_set: ReadSet) -> bool:
+    read = {index_of(key[3:]) for key in read_set.entries if key[2:3] == keys.UNIQUE}
+    indexes = map(evaluation.definition, read)
+    return any(one is not None and one.state >= IndexState.DROPPING for one in indexes)
+
+
 def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
-    for user_key in read_set.entries:
-        found = evaluation.newest(user_key)
-        if found is not None and found[0] > read_set.since:
-            return True
-        if not keys.is_entity(user_key):
-            index = evaluation.definition(index_of(user_key[3:]))
-            if index is not None and index.state >= IndexState.DROPPING:
-                return True  # the index is no longer maintained
-    return False
+    found = evaluation.newest_each(read_set.entries)
+    return any(timestamp > read_set.since for timestamp, _ in found.values())
 
 
 def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -23,7 +23,7 @@ from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.ids import integer_id_of
 from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
 from cluster_core.errors import TooLarge
-from cluster_core.graph.blocks import NONCE_BYTES, digest_of, link_of, next_block
+from cluster_core.graph.blocks import NONCE_BYTES, digest_of, next_edge_block, next_node_block
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.nonces import create, place_first
@@ -45,6 +45,10 @@ __all__ = ["CidAssigner", "Origin"]
 
 COLOCATED_MAX: Final = 256
 """New vertices co-located in one partition, at about 64 hashes each. Further ones are spread."""
+COLOCATING_CHANGES_MAX: Final = 512
+"""A larger transaction writes to most partitions anyway, so none of its vertices is co-located."""
+KEYED_CHANGES_MAX: Final = 32
+"""The same for vertices with unique keys, whose keys are spread over the partitions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,14 +75,22 @@ class CidAssigner:
     ) -> None:
         self.named: Final[dict[Digest, Element]] = {}
         """The new elements that have a CID, by digest."""
-        self.by_integer_id: Final[dict[int, list[Element]]] = {}
-        """The same elements by their integer ids."""
+        self._by_integer_id: dict[int, list[Element]] = {}
+        self._unnumbered: list[Element] = []
         self._changes = changes
         self._origin = origin
         self._limits = limits
         self._partition_count = partition_count
-        self._first: dict[bytes, tuple[Entity, PlacedOperation]] = {}
-        """The first version and the create operation of each, by element id."""
+        self._first: dict[bytes, tuple[Entity, PlacedOperation, bytes]] = {}
+        """The first version, the create operation and the block of each, by element id."""
+
+    @property
+    def by_integer_id(self) -> dict[int, list[Element]]:
+        """The new elements that have a CID, by their integer ids."""
+        for element in self._unnumbered:
+            self._by_integer_id.setdefault(integer_id_of(self._basis(element)), []).append(element)
+        self._unnumbered.clear()
+        return self._by_integer_id
 
     def digest_of(self, element: Element) -> Digest:
         """Raises NotLoaded if the element, or an endpoint of a new relationship, is not loaded."""
@@ -109,42 +121,48 @@ class CidAssigner:
         else:
             assert isinstance(element, Node)
             operation = CreateNode(element.labels or (), properties)
-            if len(self._first) < COLOCATED_MAX:
-                places = self._places(operation, origin)
+            if places := self._places(operation, origin):
                 made = place_first(operation, places, nonce, self._partition_count)
             else:
                 made = create(operation, nonce, self._partition_count)
             first = Vertex(made.digest, made.digest, operation.labels, properties, 0, 0)
         check_size(made.block, self._limits)
-        self._first[element.id] = (first, PlacedOperation(0, made.partition, operation, made.nonce))
+        placed = PlacedOperation(0, made.partition, operation, made.nonce)
+        self._first[element.id] = (first, placed, made.block)
         self.named[made.digest] = element
-        self.by_integer_id.setdefault(integer_id_of(first), []).append(element)
+        self._unnumbered.append(element)
 
     def _places(self, operation: CreateNode, origin: Origin) -> list[int]:
-        """Return all partitions in order of preference."""
-        count = self._partition_count
+        """Return all partitions in order of preference, or none if a nonce search would not pay."""
+        count, changes = self._partition_count, len(self._changes.touched)
+        if changes > COLOCATING_CHANGES_MAX or len(self._first) >= COLOCATED_MAX:
+            return []
         wanted = unique_keys(origin.unique_indexes, operation.labels, operation.properties)
+        if wanted and changes > KEYED_CHANGES_MAX:
+            return []
         best = partition_of_key(min(wanted), count) if wanted else origin.partition
         return [*range(best, count), *range(best)]
 
     def record_of(self, element: Element) -> Entity:
         """Return the element's final record, or its last if deleted. Unknown times are NOT_YET."""
-        basis = self._basis(element)
         if element.deleted or identity_of(element) not in self._changes.touched:
-            return basis
+            return self._basis(element)
+        return self.final_version(element)[0]
+
+    def final_version(self, element: Element) -> tuple[Entity, bytes]:
+        """Return a live element's final version, and its block unless it is stored already."""
+        basis = self._basis(element)
         if _update(element, basis) is None:
-            return basis
-        properties = element.properties or {}
-        content: dict[str, Any]
+            return basis, self._first[element.id][2] if element.record is None else b""
+        properties, links = element.properties or {}, (basis.digest, basis.version)
         if isinstance(basis, Vertex):
             assert isinstance(element, Node)
             basis = replace(basis, labels=element.labels)
-            content = {"kind": "node", "labels": list(basis.labels)}
+            block = next_node_block(basis.labels, properties, *links)
         else:
-            ends = {"source": link_of(basis.source), "target": link_of(basis.target)}
-            content = {"kind": "edge", "label": basis.label, **ends}
-        block = next_block(content | {"properties": properties}, basis.digest, basis.version)
-        return replace(basis, version=digest_of(block), properties=properties, updated_at=NOT_YET)
+            block = next_edge_block(basis.label, basis.source, basis.target, properties, *links)
+        final = replace(basis, version=digest_of(block), properties=properties, updated_at=NOT_YET)
+        return final, block
 
     def unread_ends(self) -> list[Node]:
         """Return the unloaded endpoints of new relationships, whose CIDs are needed."""
@@ -204,7 +222,8 @@ class CidAssigner:
 
 
 def _update(element: Element, basis: Entity) -> UpdateNode | UpdateEdge | None:
-    changed = differences(basis.properties, element.properties or {})
+    before, after = basis.properties, element.properties or {}
+    changed = differences(before, after) if before is not after and (before or after) else {}
     if isinstance(basis, Edge):
         return UpdateEdge(basis.digest, changed) if changed else None
     assert isinstance(element, Node)

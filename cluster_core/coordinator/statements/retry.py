@@ -19,6 +19,7 @@ from cluster_core.coordinator.statements.results import (
     stamp,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.write_sets import with_write_sets
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
@@ -251,15 +252,19 @@ class RetryLoop:
         item = keyed or TransactionItem(operations[0].partition, operations, answer=b"")
         read_tracker = store.snapshot_reader.read_tracker
         assert read_tracker is not None
+        general = replace(item, operations=operations)
+        item = await with_write_sets(self._context, store, general)
         while True:
             read_set = read_tracker.read_set(store.snapshot_reader.timestamp) if operations else []
-            item = replace(item, operations=operations, read_set=read_set)
+            item = replace(item, read_set=read_set)
             try:
                 return await self._context.writes.statement(item, self.deadline)
             except RequestError as error:
                 self._is_in_doubt |= error.extra.pop("unsure", False)
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
-                if not (error.extra.get("wide") and read_tracker.widen()):
+                if error.extra.get("other_indexes"):
+                    item = general
+                elif not (error.extra.get("wide") and read_tracker.widen()):
                     raise
 
 

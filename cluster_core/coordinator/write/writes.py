@@ -318,7 +318,7 @@ class Writes:
         """Commit a statement's transaction. Its admission cost is capped to leave room for
         others.
         """
-        count = min(len(item.operations), self._limits.transaction_operations_max)
+        count = min(item.operation_count(), self._limits.transaction_operations_max)
         self._enter(count)
         try:
             result = await self._delivery.transaction(item, deadline)
@@ -329,7 +329,7 @@ class Writes:
             raise
         finally:
             self._inflight -= count
-        self.processed += len(item.operations)
+        self.processed += item.operation_count()
         return result
 
     def partition_here(self) -> int | None:
