@@ -132,6 +132,7 @@ class StorageConfig:
 CYPHER_LIMITS: Final = {
     "cypher_timeout_ms": ("timeout_ms", 60_000),
     "cypher_timeout_ms_max": ("timeout_ms_max", 3_600_000),
+    "cypher_body_bytes_max": ("body_bytes_max", 128 << 20),
 }
 """Limits that replace a general limit for Cypher, each with that limit and its own default. A
 configuration that sets only the general limit applies it to Cypher too."""
@@ -142,6 +143,10 @@ class LimitConfig:
     """Limits on requests. Each has its own error message."""
 
     body_bytes_max: int = 16 << 20
+    cypher_body_bytes_max: int = 0
+    """0 stands for the default in :data:`CYPHER_LIMITS`: 4,000 embeddings of 1,536 floats."""
+    cypher_parameter_bytes_max: int = 512 << 20
+    """Memory for the large Cypher requests of this server, as received and as decoded."""
     entity_bytes_max: int = 1 << 20
     property_count_max: int = 1_000
     entity_items_max: int = 1 << 20
@@ -207,9 +212,9 @@ class LimitConfig:
     one API key on this server, and yield 429 rate_limited. The default is about what one core
     serves; lower it to share a server fairly.
     """
-    key_bytes_per_s_max: int = 64 << 20
-    """Bytes of request and response bodies: half of a 1 Gbit/s link, and several times what a bulk
-    import sends.
+    key_bytes_per_s_max: int = 128 << 20
+    """Bytes of request and response bodies: a 1 Gbit/s link. It is also the burst size, so a Bolt
+    message of ``cypher_body_bytes_max`` must fit.
     """
     key_reads_max: int = 256
     """Reads in flight. Each may hold a response of ``query_bytes_max``."""

@@ -17,7 +17,8 @@ bytes, so a link cannot be forged. A temporal value is a map from its type to it
 "1984-10-11"}``; no other value is a map.
 
 Every creation needs a first block, so these are concatenated from constant pieces. If the
-properties are only strings, integers and booleans, libipld produces the same bytes in 1.5 µs.
+properties are only strings, numbers, booleans and lists of floats, libipld produces the same bytes
+several times faster.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ import re
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
+from itertools import repeat
+from operator import add
 from struct import Struct
 from types import NoneType
 from typing import Any, Final
@@ -35,6 +38,7 @@ from libipld import decode_dag_cbor, encode_dag_cbor
 
 from cluster_core.common.types import Digest
 from cluster_core.graph.cid import PREFIX
+from cluster_core.graph.float_lists import is_float_list
 from cluster_core.graph.temporal import TEMPORAL_TYPES, Temporal, from_stored_text
 from cluster_core.graph.values import Link, Value
 
@@ -162,12 +166,20 @@ def encode_labels(labels: Iterable[str]) -> bytes:
 
 def encode_properties(properties: dict[str, Value]) -> bytes:
     """Encode properties as a first block stores them: without nulls."""
-    if _SIMPLE.issuperset(map(type, properties.values())):
+    values = properties.values()
+    if _SIMPLE.issuperset(map(type, values)) or all(map(_is_canonical, values)):
         try:
             return encode_dag_cbor(properties)
         except ValueError:
             pass  # validation reports invalid values
     return encode_content(present(properties))
+
+
+def _is_canonical(value: Any) -> bool:
+    """Return True if libipld encodes ``value`` as a block stores it. A zero may be -0.0."""
+    if type(value) is list:
+        return is_float_list(value) and all(value)
+    return type(value) in _SIMPLE or (type(value) is float and value != 0)
 
 
 def encode_columns(columns: Mapping[str, Sequence[Any]], count: int) -> list[bytes]:
@@ -266,6 +278,8 @@ def _ordered(content: Any) -> Any:
             ordered[name] = _ordered(item) if type(item) in _CHANGED else item
         return ordered
     if type(content) is list:
+        if is_float_list(content):
+            return content if all(content) else list(map(add, content, repeat(0.0)))
         # Long lists usually hold only numbers, so check the whole list at once.
         if 0.0 in content or not _NESTED.isdisjoint(map(type, content)):
             return [_ordered(item) if type(item) in _CHANGED else item for item in content]
@@ -334,7 +348,7 @@ def _read_temporals(properties: dict[str, Any]) -> None:
     for name, value in properties.items():
         if type(value) is dict:
             properties[name] = _temporal(value)
-        elif type(value) is list:
+        elif type(value) is list and not is_float_list(value):
             properties[name] = [_temporal(item) if type(item) is dict else item for item in value]
 
 

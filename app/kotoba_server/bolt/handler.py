@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
+from math import inf
 from secrets import token_hex
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
@@ -36,6 +37,7 @@ from kotoba_server.bolt.values import revive, structure_of
 from kotoba_server.gateway.access import READ
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.nested_json import write_nested
+from kotoba_server.gateway.parameter_memory import Claim
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
 from kotoba_server.gateway.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
@@ -44,10 +46,8 @@ if TYPE_CHECKING:
 
 __all__ = ["OUT_BYTES", "BoltHandler"]
 
-VALUES_MAX: Final = 200_000
-"""Values allowed in one message: ten thousand rows of twenty fields."""
 GREETING_VALUES_MAX: Final = 200
-"""The same limit before authentication."""
+"""Values allowed in one message before authentication."""
 OUT_BYTES: Final = 64 << 10
 """Responses are buffered until no request is left or the buffer has this size."""
 
@@ -78,6 +78,8 @@ class BoltHandler:
         self._access = gateway.access
         self._metrics = gateway.metrics
         self._pace = gateway.time_slice()
+        self._claim = Claim(gateway.parameter_memory)
+        """The memory of the current message. An open result takes over that of its RUN."""
         self._scope: dict[str, Any] = {
             "type": "bolt",
             "method": "BOLT",
@@ -121,6 +123,7 @@ class BoltHandler:
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
         if self.session.is_authenticated:
             self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
+        self._claim.close()
         if not self.session.holds:
             self._release()
 
@@ -146,12 +149,13 @@ class BoltHandler:
 
     def end(self) -> None:
         self.session.fail(fatal=True)
+        self._claim.close()
         self._release()
 
     async def _read(self, data: bytes) -> Request:
-        reading = unpack(
-            data, revive, VALUES_MAX if self.session.is_authenticated else GREETING_VALUES_MAX
-        )
+        self._claim.add(len(data))
+        values_max = inf if self.session.is_authenticated else GREETING_VALUES_MAX
+        reading = unpack(data, revive, self._claim.add, values_max)
         try:
             while True:
                 next(reading)
@@ -233,7 +237,7 @@ class BoltHandler:
         assert not result.truncated
         bookmark = bookmark_of(result.session) if self._transaction is None else None
         self._has_committed = self._commits and self._transaction is None
-        number = self.session.open(OpenResult(result, bookmark))
+        number = self.session.open(OpenResult(result, bookmark, self._claim.hand_over()))
         took_ms = round(result.elapsed_ms)
         return {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
 

@@ -7,6 +7,7 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 from __future__ import annotations
 
 import asyncio
+from contextlib import ExitStack, closing
 from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
@@ -31,6 +32,7 @@ from kotoba_server.gateway.batch import (
 )
 from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_after
 from kotoba_server.gateway.conditional import unless_cached
+from kotoba_server.gateway.cypher_requests import read_cypher_request
 from kotoba_server.gateway.cypher_results import StreamedResponse, cypher_response
 from kotoba_server.gateway.entity_reads import (
     await_strong,
@@ -39,6 +41,7 @@ from kotoba_server.gateway.entity_reads import (
     reject_standby,
     timeout_of,
 )
+from kotoba_server.gateway.parameter_memory import Claim
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
     HttpResponse,
@@ -62,7 +65,7 @@ from kotoba_server.gateway.requests import (
     session_of,
     while_connected,
 )
-from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
+from kotoba_server.gateway.schemas.cypher import CypherRequest
 from kotoba_server.gateway.schemas.operations import (
     OPERATION,
     BatchParameters,
@@ -84,10 +87,6 @@ _READ_DEFAULTS: Final = NodeParameters()
 
 QUERY_BYTES_MAX: Final = 2 << 20
 """10,000 CIDs take 0.6 MB."""
-CYPHER_BYTES_MAX: Final = 8 << 20
-"""Enough for parameters that hold the largest entity with every byte escaped (six times its
-size).
-"""
 CACHED_BYTES_MAX: Final = 100
 
 
@@ -212,11 +211,20 @@ class DataHandlers:
         )
 
     async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse | StreamedResponse:
+        with ExitStack() as held:
+            claim = held.enter_context(closing(Claim(self._bodies.parameter_memory)))
+            response = await self._cypher(scope, receive, claim)
+            if isinstance(response, StreamedResponse):
+                response.held = held.pop_all()
+            return response
+
+    async def _cypher(
+        self, scope: Scope, receive: Receive, claim: Claim
+    ) -> HttpResponse | StreamedResponse:
         headers = headers_of(scope)
-        request = await self._bodies.request(scope, receive, CYPHER_REQUEST, CYPHER_BYTES_MAX)
+        request, parameters = await read_cypher_request(self._bodies, scope, receive, claim)
         times = times_of(request, headers, self._limits)
         idempotency_key, time_slice = idempotency_key_of(headers), self._bodies.time_slice()
-        parameters = await request.given(time_slice)
         kind = await self._database.cypher_access(request.statement)
         if kind == "read":  # clients cannot tell, so they send a key with every statement
             idempotency_key = None

@@ -36,6 +36,7 @@ from kotoba_server.gateway.docs import add_docs
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.origin_checks import MemberCors, OriginChecks, has_origin
+from kotoba_server.gateway.parameter_memory import ParameterMemory
 from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
@@ -256,6 +257,7 @@ class Gateway:
         self.api = api
         self.database: Database = api.state.database
         self.time_slice: Callable[[], TimeSlice] = api.state.bodies.time_slice
+        self.parameter_memory: ParameterMemory = api.state.bodies.parameter_memory
         self.access = access
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node

@@ -162,9 +162,10 @@ async def while_connected(receive: Any, work: Coroutine[Any, Any, T]) -> T:
 
 def _too_large(bytes_max: int, name: str | None) -> TooLarge:
     detail = f"The body is longer than {bytes_max} bytes"
+    advice = "Send the data in several requests"
     if name is None:
-        return TooLarge(detail, limit=bytes_max)
-    return TooLarge.beyond(name, bytes_max, detail)
+        return TooLarge(f"{detail}. {advice}", limit=bytes_max)
+    return TooLarge(f"{detail} ({name}). {advice}", limit=bytes_max, name=name)
 
 
 def given_in(query_string: bytes) -> dict[str, str]:

@@ -33,7 +33,17 @@ LIMIT_SETTINGS: Final = {
         most=_DAY_MS,
     ),
     # Requests.
-    "body_bytes_max": Limit("Maximum size of a request body.", 1_024),
+    "body_bytes_max": Limit("Maximum size of a request body, other than Cypher.", 1_024),
+    "cypher_body_bytes_max": Limit(
+        "Maximum size of a Cypher request or Bolt message. If only --body-bytes-max is given, it "
+        "applies to these too.",
+        1_024,
+    ),
+    "cypher_parameter_bytes_max": Limit(
+        "Memory for the parameters of all large Cypher requests at this server. The default is "
+        "lowered to a quarter of physical memory or of the cgroup's limit.",
+        1 << 20,
+    ),
     "batch_operations_max": Limit("Maximum operations in one batch."),
     # Data.
     "entity_bytes_max": Limit(

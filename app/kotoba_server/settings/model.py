@@ -14,7 +14,7 @@ from cluster_core.common.config import CYPHER_LIMITS, ClusterConfig
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, key_in, variable_of
 from kotoba_server.settings.core import CORE_SETTINGS, DEFAULTS, CoreSettings, config_with
-from kotoba_server.settings.memory import default_column_cache_bytes
+from kotoba_server.settings.memory import default_column_cache_bytes, usable_memory_bytes
 from kotoba_server.settings.values import (
     check_address,
     check_addresses,
@@ -326,6 +326,10 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         for name, (general, _) in CYPHER_LIMITS.items():
             if general in self.model_fields_set and name not in self.model_fields_set:
                 values[f"limits.{name}"] = getattr(self, general)
+        if "cypher_parameter_bytes_max" not in self.model_fields_set:
+            values["limits.cypher_parameter_bytes_max"] = min(
+                DEFAULTS.limits.cypher_parameter_bytes_max, usable_memory_bytes() // 4
+            )
         values["storage.column_cache_bytes_max"] = self.column_cache_bytes
         values["replication.dedupe_retention_ms"] = min(
             DEFAULTS.replication.dedupe_retention_ms, self.history_retention_ms

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
@@ -107,6 +108,19 @@ class ExecutionContext:
     def batch_rows(self) -> int:
         """The length of the longest batch that an operator may build."""
         return min(self.limits.cypher_memory_bytes_max // _BYTES_PER_BATCH_ROW, VECTOR_ROWS)
+
+    @cached_property
+    def parameter_ids(self) -> frozenset[int]:
+        """The identities of the parameters, and of the values in those that are maps.
+
+        The request accounts for their memory. They may be larger than a value that the statement
+        builds, so they are passed on without being weighed.
+        """
+        given = list(islice(self.parameters.values(), BATCH))
+        for value in given:  # visits the appended values too
+            if type(value) is dict:
+                given += islice(value.values(), BATCH - len(given))
+        return frozenset(id(value) for value in given if type(value) in (list, dict))
 
     async def pause(self) -> None:
         self.work = 0

@@ -129,7 +129,7 @@ class Plain(Evaluator):
             except NotLoaded as missing:
                 value, unloaded[len(values)] = None, missing.element
             values.append(value)
-            if makes and type(value) in BULKY:
+            if makes and type(value) in BULKY and id(value) not in run.parameter_ids:
                 run.take(passing=run.handle(value))
             run.work += work
             if run.work > PAUSE_AFTER:

@@ -185,8 +185,10 @@ class BlockingStage(Stage):
         await self.run.spend(len(vector) // _VECTOR_ROWS_PER_WORK)
 
     def _size_of(self, values: Iterable[Datum]) -> int:
-        size, counted = 0, self._counted
+        size, counted, given = 0, self._counted, self.run.parameter_ids
         for value in values:
+            if id(value) in given:
+                continue
             if value is not None and id(value) not in counted.get(id(value) >> _ADDRESS_BITS, ()):
                 size += (own := self.run.held(value))
                 if own > 4 * ITEM_BYTES:
