@@ -8,7 +8,8 @@ starts empty in each term and is discarded with it.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -39,10 +40,13 @@ HISTORY: Final = b"history"
 
 _TIMED: Final = b"timed"
 
+_key_of: Final = itemgetter(0)
 _ADJACENCY: Final = keys.OUT + keys.IN
 
 PASSED_MAX: Final = 1_000
 """The number of vertices for which the position after their deleted edges is cached."""
+
+Writes = Sequence[tuple[bytes, bytes]]
 
 
 class Evaluation:
@@ -75,12 +79,16 @@ class Evaluation:
         self._last_written = last_written
         """No version, applied or in flight, has a later timestamp."""
         self._versions: dict[bytes, tuple[Timestamp, bytes, int]] = {}
-        self._adjacent: dict[bytes, dict[bytes, None]] = {}
+        self._last_writer = 0
+        """The index of the last entry that added to ``_versions``."""
+        self._adjacent: dict[bytes, dict[bytes, None]] | None = None
         """The adjacency keys of ``_versions``, by vertex prefix. One turn may delete a thousand
-        vertices, and each looks up its own.
+        vertices, and each looks up its own. Built on demand, since most writes look up none.
         """
         self._owners: dict[bytes, Digest | None] = {}
-        """The digest of the former entity, for each ENTITY tombstone in ``_versions``."""
+        """The digest of the former entity, for each ENTITY tombstone that has replaced another
+        version in ``_versions``.
+        """
         self._passed: dict[bytes, bytes] = {}
         """The start key for scans of a vertex. No live edge, stored or in flight, precedes it."""
         self._plain: dict[bytes, tuple[bytes | None, int]] = {}
@@ -158,9 +166,10 @@ class Evaluation:
     def owner(self, user_key: bytes) -> Digest | None:
         """The digest of the entity under the ENTITY key ``user_key``, even if it is deleted."""
         ahead = self._versions.get(user_key)
-        if ahead is not None and not ahead[1]:
+        record = b"" if ahead is None else ahead[1]
+        if not record and user_key in self._owners:
             return self._owners[user_key]
-        record = ahead[1] if ahead else mvcc.last_value(self._engine, user_key)
+        record = record or mvcc.last_value(self._engine, user_key)
         return record_entity(keys.entity_id(user_key), record) if record else None
 
     def definition(self, index: int) -> IndexDefinition | None:
@@ -169,7 +178,7 @@ class Evaluation:
 
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:
         """Up to ``limit`` live edges of a vertex, whose OUT or IN keys begin with ``prefix``."""
-        versions, ahead = self._versions, self._adjacent.get(prefix[: keys.ADJACENCY_PREFIX], {})
+        versions, ahead = self._versions, self._edges_in_flight(prefix)
         live = [one for one in sorted(ahead) if versions[one][1] and one.startswith(prefix)]
         for user_key, _, _ in self._scan_engine(prefix):
             if len(live) >= limit:
@@ -177,6 +186,14 @@ class Evaluation:
             if user_key not in ahead:
                 live.append(user_key)
         return live[:limit]
+
+    def _edges_in_flight(self, prefix: bytes) -> Collection[bytes]:
+        if not self._versions:
+            return ()
+        if self._adjacent is None:
+            self._adjacent = {}
+            _index_edges(self._adjacent, self._versions)
+        return self._adjacent.get(prefix[: keys.ADJACENCY_PREFIX], ())
 
     def _scan_engine(self, prefix: bytes) -> Iterator[tuple[bytes, Timestamp, bytes]]:
         begin = max(prefix, self._passed.get(prefix[: keys.ADJACENCY_PREFIX], b""))
@@ -195,7 +212,7 @@ class Evaluation:
                 break
             reached = user_key + keys.ALL_VERSIONS
             passed += 1
-        ahead = [key for key in self._adjacent.get(prefix, ()) if self._versions[key][1]]
+        ahead = [key for key in self._edges_in_flight(prefix) if self._versions[key][1]]
         if passed:
             self._passed[prefix] = min([reached, *ahead])
             if len(self._passed) > PASSED_MAX:
@@ -263,34 +280,43 @@ class Evaluation:
         while flight and flight[0].index <= index:
             draft = flight.popleft()
             at = draft.index
-            for user_key in draft.versions:
-                ahead = self._versions.get(user_key)
-                if ahead is not None and ahead[2] == at:
-                    self._remove_version(user_key)
+            if draft.versions:
+                self._remove_versions(draft.versions, at)
             for key in draft.plain:
                 entry = self._plain.get(key)
                 if entry is not None and entry[1] == at:
                     del self._plain[key]
 
-    def _add_version(self, user_key: bytes, timestamp: Timestamp, value: bytes, at: int) -> None:
-        if not value and keys.is_entity(user_key):
-            self._owners[user_key] = self.owner(user_key)
-        self._versions[user_key] = (timestamp, value, at)
-        if user_key[2] in _ADJACENCY:
-            prefix = user_key[: keys.ADJACENCY_PREFIX]
-            self._adjacent.setdefault(prefix, {})[user_key] = None
-            if value and user_key < self._passed.get(prefix, b""):
-                self._passed[prefix] = user_key
+    def _add_versions(self, writes: Writes, timestamp: Timestamp, at: int) -> None:
+        versions, self._last_writer = self._versions, at
+        for user_key, value in writes:
+            if not value and user_key in versions and keys.is_entity(user_key):
+                self._owners[user_key] = self.owner(user_key)
+            versions[user_key] = (timestamp, value, at)
+        if self._adjacent is not None:
+            _index_edges(self._adjacent, [user_key for user_key, _ in writes])
+        if self._passed:
+            for user_key, value in writes:
+                prefix = user_key[: keys.ADJACENCY_PREFIX]
+                if value and user_key < self._passed.get(prefix, b""):
+                    self._passed[prefix] = user_key
 
-    def _remove_version(self, user_key: bytes) -> None:
-        del self._versions[user_key]
-        self._owners.pop(user_key, None)
-        if user_key[2] in _ADJACENCY:
-            prefix = user_key[: keys.ADJACENCY_PREFIX]
-            of_vertex = self._adjacent[prefix]
-            del of_vertex[user_key]
-            if not of_vertex:
-                del self._adjacent[prefix]
+    def _remove_versions(self, writes: Writes, at: int) -> None:
+        versions, adjacent = self._versions, self._adjacent
+        if at == self._last_writer:
+            self._versions, self._owners, self._adjacent = {}, {}, None
+            return
+        for user_key, _ in writes:
+            ahead = versions.get(user_key)
+            if ahead is None or ahead[2] != at:
+                continue
+            del versions[user_key]
+            self._owners.pop(user_key, None)
+            if adjacent is not None and user_key[2] in _ADJACENCY:
+                prefix = user_key[: keys.ADJACENCY_PREFIX]
+                del adjacent[prefix][user_key]
+                if not adjacent[prefix]:
+                    del adjacent[prefix]
 
     def _define(self, definition: IndexDefinition) -> None:
         self.definitions[definition.id] = definition
@@ -345,7 +371,7 @@ class Draft:
         self.timestamp: Timestamp = 0
         self.oldest: Timestamp = keys.TIMESTAMP_MAX
         """The lowest timestamp of its versions."""
-        self.versions: list[bytes] = []
+        self.versions: list[tuple[bytes, bytes]] = []
         self.plain: list[bytes] = []
         self._evaluation = evaluation
         self._puts: list[bytes] = []
@@ -368,14 +394,14 @@ class Draft:
 
     def write(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
         """Write a version of ``user_key``. An empty value is a tombstone."""
-        self._add_to_overlay(user_key, value, timestamp)
+        self._add_to_overlay(((user_key, value),), timestamp)
         if timestamp > self._evaluation._last_written:
             self._evaluation._note_written(timestamp)
         self._puts += (keys.versioned(user_key, timestamp), value)
 
-    def _add_to_overlay(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
-        self._evaluation._add_version(user_key, timestamp, value, self.index)
-        self.versions.append(user_key)
+    def _add_to_overlay(self, writes: Writes, timestamp: Timestamp) -> None:
+        self._evaluation._add_versions(writes, timestamp, self.index)
+        self.versions += writes
         if timestamp < self.oldest:  # noqa: PLR1730 (no call for each write)
             self.oldest = timestamp
 
@@ -464,6 +490,8 @@ class Draft:
     def prepare(self, intent: Intent) -> None:
         """Add ``intent``, and hold its locks from now on."""
         key = keys.intent(self._evaluation.group, intent.transaction)
+        intent.writes.sort(key=_key_of)  # every replica's store inserts keys faster in order
+        intent.changes.sort(key=_key_of)
         self._puts += (key, encode_intent(intent))
         self._prepared.append(intent.transaction)
         self._evaluation._take(intent)
@@ -492,8 +520,7 @@ class Draft:
         self._carried_out.append((intent.transaction, commit))
         if intent.writes:
             self._evaluation._note_written(commit)
-        for user_key, value in intent.writes:
-            self._add_to_overlay(user_key, value, commit)
+            self._add_to_overlay(intent.writes, commit)
 
     def move_horizon(self, horizon: Timestamp) -> None:
         """Raise the GC threshold. Versions visible only below ``horizon`` may then be collected."""
@@ -516,6 +543,12 @@ class Draft:
                 self._table,
             )
         )
+
+
+def _index_edges(adjacent: dict[bytes, dict[bytes, None]], user_keys: Iterable[bytes]) -> None:
+    for user_key in user_keys:
+        if user_key[2] in _ADJACENCY:
+            adjacent.setdefault(user_key[: keys.ADJACENCY_PREFIX], {})[user_key] = None
 
 
 def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:

@@ -31,7 +31,7 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.intents import Intent
+from cluster_core.replication.intents import StoredIntent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
@@ -280,7 +280,9 @@ class Recovery:
         """Return True if this server is coordinating or finishing the transaction."""
         return transaction in self._coordinated or self._resolver.is_under_way(transaction)
 
-    async def _orphans(self, replica: Replica, silent: Sequence[Intent]) -> list[Intent]:
+    async def _orphans(
+        self, replica: Replica, silent: Sequence[StoredIntent]
+    ) -> list[StoredIntent]:
         """Return the intents whose home's leader is reachable and is not working on them.
 
         Intents that a remote leader is working on have their silence timer reset. Under load most
@@ -288,7 +290,7 @@ class Recovery:
         """
         homes = {intent.record_group for intent in silent}
         leaders = await find_leaders(self._router, homes, self._deadline())
-        by_node: dict[NodeId, list[Intent]] = {}
+        by_node: dict[NodeId, list[StoredIntent]] = {}
         for intent in silent:
             node = leaders[intent.record_group]
             if node is not None:
@@ -299,8 +301,8 @@ class Recovery:
         return [intent for intents in found for intent in intents]
 
     async def _orphans_at(
-        self, node: NodeId, intents: list[Intent], replica: Replica
-    ) -> list[Intent]:
+        self, node: NodeId, intents: list[StoredIntent], replica: Replica
+    ) -> list[StoredIntent]:
         if node == self._router.node_id:
             return intents
         body = msgspec.msgpack.encode([intent.transaction for intent in intents])
@@ -346,7 +348,7 @@ class Recovery:
 
         await asyncio.gather(*(work() for _ in range(min(RECOVER_AT_ONCE, len(waiting)))))
 
-    async def _recover_intent(self, replica: Replica, intent: Intent) -> None:
+    async def _recover_intent(self, replica: Replica, intent: StoredIntent) -> None:
         deadline = self._deadline()
         transaction, begin = intent.transaction, intent.begin
         try:
