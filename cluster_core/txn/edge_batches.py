@@ -46,8 +46,8 @@ __all__ = ["Bundled", "Bundles"]
 EDGES_MIN: Final = 8
 """A smaller bundle saves less than its extra round of consensus costs."""
 
-EDGES_MAX: Final = 2_500
-"""A server evaluates its share of this many edges in about 20 ms, and applies all in 50 ms."""
+EDGES_MAX: Final = 5_000
+"""If all have the same source, its partition evaluates them in one turn of about 50 ms."""
 
 BYTES_MAX: Final = 1 << 20
 """Total block size that ends a bundle, since all its blocks may land in one log entry."""

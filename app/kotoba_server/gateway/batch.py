@@ -31,12 +31,15 @@ from kotoba_server.gateway.schemas.operations import (
 )
 
 __all__ = [
+    "SHORT_BYTES",
     "Batch",
     "keys_of",
     "read_json_batch",
     "read_ndjson_batch",
     "refuse_repeated_keys",
     "refuse_very_many_values",
+    "runs_of",
+    "work_in",
 ]
 
 VALUES_PER_OPERATION: Final = 10
@@ -116,7 +119,7 @@ async def read_json_batch(
     for text in _texts(body, bytes_max):
         texts.append(text)
         _check_count(len(texts), operations_max, what)
-        await time_slice.spend(_work_in(text))
+        await time_slice.spend(work_in(text))
     return await _read_all(texts, _line, time_slice)
 
 
@@ -135,21 +138,13 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
 async def _in_runs(
     body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[Line] | None:
-    """Parse a long body as several short runs. Return None on an error or a long operation.
-
-    The boundaries between operations are guessed. That is safe because a wrong cut leaves a string
-    or a bracket open, so the run is not valid JSON.
-    """
+    """Parse a long body as several short runs. Return None on an error or a long operation."""
     lines: list[Line] = []
-    head, position = b"", 0
     await time_slice.yield_now()
-    while position < len(body):
-        cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
-        end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
-        if end - position > min(SHORT_BYTES, bytes_max):
+    for text in runs_of(body, bytes_max):
+        if text is None:
             return None
-        text = head + body[position:end] + tail
-        await time_slice.spend(_work_in(text) + text.count(b"{") + text.count(b"}"))
+        await time_slice.spend(work_in(text) + text.count(b"{") + text.count(b"}"))
         try:
             run = _all_at_once(text)
         except KotobaError:
@@ -157,8 +152,24 @@ async def _in_runs(
         if run is None or len(lines) + len(run) > operations_max:
             return None
         lines += run
-        head, position = b'{"operations":[', end if cut is None else cut.end() - 1
     return lines
+
+
+def runs_of(body: bytes, bytes_max: int) -> Iterator[bytes | None]:
+    """Cut a long body into short bodies. None stands for the rest, from a long operation on.
+
+    The boundaries between operations are guessed. That is safe because a wrong cut leaves a string
+    or a bracket open, so the run is not valid JSON.
+    """
+    head, position = b"", 0
+    while position < len(body):
+        cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
+        end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
+        if end - position > min(SHORT_BYTES, bytes_max):
+            yield None
+            return
+        yield head + body[position:end] + tail
+        head, position = b'{"operations":[', end if cut is None else cut.end() - 1
 
 
 def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
@@ -234,12 +245,12 @@ async def _read_all(
 ) -> Sequence[Line]:
     lines: list[Line] = []
     for text in texts:
-        await time_slice.spend(_work_in(text))
+        await time_slice.spend(work_in(text))
         lines.append(read(text))
     return lines
 
 
-def _work_in(text: bytes) -> int:
+def work_in(text: bytes) -> int:
     return 1 + len(text) // BYTES_PER_OPERATION + text.count(b",") // VALUES_PER_OPERATION
 
 
@@ -390,6 +401,11 @@ class Batch:
         for line in lines:
             await time_slice.spend(work_of(line))
             self._add(line)
+
+    def add_valid(self, operations: Sequence[CoreBatchOperation]) -> None:
+        """Add converted operations that neither define nor use a ref."""
+        self.operations += operations
+        self._results += [None] * len(operations)
 
     def results(
         self, tried: Sequence[OperationResult | KotobaError]

@@ -16,6 +16,7 @@ from starlette.types import Receive, Scope
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import ReadOnly
 from cluster_core.graph.cid import parse_cid
@@ -34,6 +35,7 @@ from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_afte
 from kotoba_server.gateway.conditional import unless_cached
 from kotoba_server.gateway.cypher_requests import read_cypher_request
 from kotoba_server.gateway.cypher_results import StreamedResponse, cypher_response
+from kotoba_server.gateway.edge_batch import read_edge_batch
 from kotoba_server.gateway.entity_reads import (
     await_strong,
     is_explicitly_strong,
@@ -147,12 +149,7 @@ class DataHandlers:
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
         time_slice = self._bodies.time_slice()
-        read = read_ndjson_batch if media_type == NDJSON else read_json_batch
-        lines = await read(
-            body, self._limits.batch_operations_max, self._operation_bytes_max, time_slice
-        )
-        batch = Batch(self._limits.entity_items_max)
-        await batch.add_all(lines, time_slice)
+        batch = await self._read_batch(body, time_slice, is_ndjson=media_type == NDJSON)
         if not batch.operations:
             return await batch_response(batch.results([]), session, time_slice)
         tried = await self._database.execute_batch(
@@ -164,6 +161,17 @@ class DataHandlers:
         )
         await asyncio.sleep(0)
         return await batch_response(batch.results(tried), session, time_slice)
+
+    async def _read_batch(self, body: bytes, time_slice: TimeSlice, *, is_ndjson: bool) -> Batch:
+        limits, bytes_max = self._limits, self._operation_bytes_max
+        batch = Batch(limits.entity_items_max)
+        if not is_ndjson and (edges := await read_edge_batch(body, limits, bytes_max, time_slice)):
+            batch.add_valid(edges)
+        else:
+            read = read_ndjson_batch if is_ndjson else read_json_batch
+            lines = await read(body, limits.batch_operations_max, bytes_max, time_slice)
+            await batch.add_all(lines, time_slice)
+        return batch
 
     async def transaction(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
