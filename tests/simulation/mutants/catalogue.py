@@ -28,6 +28,7 @@ from tests.simulation.mutants import (
     of_transactions,
     of_unique_keys,
     of_upgrades,
+    of_write_sets,
     of_writing,
 )
 from tests.simulation.mutants.hunt import Mutant, hunt
@@ -43,6 +44,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_edge_batches.MUTANTS,
     *of_unique_keys.MUTANTS,
     *of_statements.MUTANTS,
+    *of_write_sets.MUTANTS,
     *of_time.MUTANTS,
     *of_feed.MUTANTS,
     *of_strict_reads.MUTANTS,
