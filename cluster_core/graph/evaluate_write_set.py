@@ -97,13 +97,16 @@ def _delete_edges(part: WriteSet, view: LeaderView) -> tuple[Writes, list[Change
 
 
 def _change_keys(part: WriteSet, view: LeaderView) -> Writes:
-    """Take unused keys of ready indexes directly, and evaluate the other changes one by one."""
+    """Handle plain claims and releases in ready indexes here, and other changes one by one."""
     prefix = keys.unique(view.group, b"")
-    used = view.newest_each([prefix + one.key for one in part.key_changes if one.taker])
+    entries = [prefix + one.key for one in part.key_changes]
+    used = view.newest_each(entries)
+    indexes = map(view.definition, {index_of(one.key) for one in part.key_changes})
+    are_ready = all(index and index.state is IndexState.READY for index in indexes)
     writes: Writes = []
-    for one in part.key_changes:
-        entry, index = prefix + one.key, view.definition(index_of(one.key))
-        if one.taker and entry not in used and index and index.state is IndexState.READY:
+    for entry, one in zip(entries, part.key_changes, strict=True):
+        owner = used[entry][1] if entry in used else b""
+        if are_ready and (owner in one.givers if owner else one.taker):
             writes.append((entry, one.taker))
         else:
             writes += evaluate_ownership(one, view).writes

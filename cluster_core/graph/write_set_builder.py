@@ -8,7 +8,7 @@ and ``evaluate.py`` produce for the same operations.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -16,6 +16,7 @@ from cluster_core.common.types import (
     ID_BYTES,
     Digest,
     EntityId,
+    GroupId,
     Partition,
     Timestamp,
     group_of,
@@ -30,7 +31,6 @@ from cluster_core.graph.unique import (
     UniqueIndexes,
     UniqueKey,
     lock_of,
-    partition_of_key,
     unique_keys,
 )
 from cluster_core.graph.values import Value
@@ -42,6 +42,9 @@ ENTITIES_MAX: Final = 250
 """Entities, edge halves and unique keys in one write set. A leader never splits a write set."""
 
 _TOMBSTONE: Final = b""
+
+_Open = tuple[WriteSet, GroupId, bytes]
+"""A write set that has room, its group, and the prefix of that group's ENTITY keys."""
 
 
 def index_ids(label: str, indexes: Indexes, unique_indexes: UniqueIndexes) -> list[int]:
@@ -70,18 +73,17 @@ class WriteSetBuilder:
         self._indexes = indexes
         self._unique_indexes = unique_indexes
         self._partition_count = partition_count
-        self._open: dict[Partition, WriteSet] = {}
+        self._open: dict[Partition, _Open] = {}
         self._room = [0] * partition_count
         self._created: set[bytes] = set()
-        self._deleted_halves: Counter[EntityId] = Counter()
+        self._deleted_halves: defaultdict[EntityId, int] = defaultdict(int)
         self._givers: defaultdict[UniqueKey, list[Digest]] = defaultdict(list)
         self._takers: dict[UniqueKey, Digest] = {}
 
     def create_vertex(self, vertex: Vertex, record: bytes) -> None:
         """Raises NameTaken, or AlreadyExists if another vertex takes one of its unique keys."""
         digest, labels = vertex.digest, vertex.labels
-        partition = partition_of(digest, self._partition_count)
-        into = self._create(partition, VERTEX, vertex, labels, record)
+        into, _, _ = self._create(digest[:ID_BYTES], VERTEX, vertex, labels, record)
         into.changes.append(Change("create_node", digest, vertex.version, labels))
         for key in self._keys_of(vertex):
             self._take(key, digest)
@@ -90,33 +92,31 @@ class WriteSetBuilder:
         """Raises NameTaken."""
         label, name = edge.label, edge.digest[:ID_BYTES]
         source, target = edge.source[:ID_BYTES], edge.target[:ID_BYTES]
-        near = partition_of(source, self._partition_count)
-        into, group = self._create(near, EDGE, edge, (label,), record), group_of(near)
+        into, group, entities = self._create(source, EDGE, edge, (label,), record)
         into.changes.append(Change("create_edge", edge.digest, edge.version, (label,)))
         into.writes.append((keys.out_edge(group, source, label, target, name), PRESENT))
         into.shared_locks.extend((source, target, between_lock(label, edge.source, edge.target)))
-        if (key := keys.entity(group, source)) not in self._created:
+        if (key := entities + source) not in self._created:
             into.unchanged.append(key)
 
-        far = partition_of(target, self._partition_count)
-        into, group = self._write_set(far), group_of(far)
+        into, group, entities = self._beside(target)
         into.writes.append((keys.in_edge(group, target, label, source, name), PRESENT))
         into.exclusive_locks.append(name)
         into.shared_locks.extend((source, target))
-        if (key := keys.entity(group, target)) not in self._created:
+        if (key := entities + target) not in self._created:
             into.unchanged.append(key)
 
     def _create(
         self,
-        partition: Partition,
+        home: EntityId,
         kind: int,
         entity: Entity,
         labels: tuple[str, ...],
         record: bytes,
-    ) -> WriteSet:
-        into, group = self._write_set(partition), group_of(partition)
+    ) -> _Open:
+        into, group, entities = opened = self._beside(home)
         name = entity.digest[:ID_BYTES]
-        key = keys.entity(group, name)
+        key = entities + name
         if key in self._created:
             raise NameTaken("two new entities have the same id; try other nonces")
         self._created.add(key)
@@ -127,24 +127,21 @@ class WriteSetBuilder:
             into.writes.append((entry, PRESENT))
         if entity.version != entity.digest:
             into.pointers.append((keys.version(group, entity.version), name))
-        return into
+        return opened
 
     def update(self, before: Entity, after: Entity, record: bytes) -> None:
         """Raises AlreadyExists if another vertex takes one of the new unique keys."""
         digest, name = before.digest, before.digest[:ID_BYTES]
         if isinstance(before, Vertex):
             assert isinstance(after, Vertex)
-            kind, partition = VERTEX, partition_of(name, self._partition_count)
-            into = self._write_set(partition)
+            kind, (into, group, entities) = VERTEX, self._beside(name)
             change = Change("update_node", digest, after.version, after.labels, before.labels)
             self._move_keys(before, after)
         else:
-            kind, partition = EDGE, partition_of(before.source, self._partition_count)
-            into = self._write_set(partition)
+            kind, (into, group, entities) = EDGE, self._beside(before.source)
             change = Change("update_edge", digest, after.version, (before.label,), (before.label,))
             into.shared_locks.extend((before.source[:ID_BYTES], before.target[:ID_BYTES]))
-        group = group_of(partition)
-        key = keys.entity(group, name)
+        key = entities + name
         into.unchanged.append(key)
         into.write_locks.append(name)
         into.writes.append((key, record))
@@ -157,16 +154,14 @@ class WriteSetBuilder:
 
     def delete_edge(self, name: EntityId, label: str, source: EntityId, target: EntityId) -> None:
         """Delete an edge whose record need not have been read."""
-        near = partition_of(source, self._partition_count)
-        into, group = self._write_set(near), group_of(near)
-        into.deleted_edges.append(keys.entity(group, name))
+        into, group, entities = self._beside(source)
+        into.deleted_edges.append(entities + name)
         into.writes.append((keys.out_edge(group, source, label, target, name), _TOMBSTONE))
         into.exclusive_locks.append(name)
         into.shared_locks.extend((source, target))
 
-        far = partition_of(target, self._partition_count)
-        into = self._write_set(far)
-        into.writes.append((keys.in_edge(group_of(far), target, label, source, name), _TOMBSTONE))
+        into, group, _ = self._beside(target)
+        into.writes.append((keys.in_edge(group, target, label, source, name), _TOMBSTONE))
         into.exclusive_locks.append(name)
         into.shared_locks.append(target)
         self._deleted_halves[source] += 1
@@ -175,9 +170,8 @@ class WriteSetBuilder:
     def delete_vertex(self, vertex: Vertex) -> None:
         """Delete a vertex. All edges that it had in the snapshot must have been deleted."""
         name, labels = vertex.digest[:ID_BYTES], vertex.labels
-        partition = partition_of(name, self._partition_count)
-        into, group = self._write_set(partition), group_of(partition)
-        key = keys.entity(group, name)
+        into, group, entities = self._beside(name)
+        key = entities + name
         into.unchanged.append(key)
         into.degrees.append((name, self._deleted_halves.pop(name, 0)))
         into.exclusive_locks.append(name)
@@ -198,9 +192,9 @@ class WriteSetBuilder:
             yield
 
     def _change_key(self, change: ChangeKey) -> None:
-        into = self._write_set(partition_of_key(change.key, self._partition_count))
+        into, _, _ = self._beside(lock := lock_of(change.key))
         into.key_changes.append(change)
-        into.exclusive_locks.append(lock_of(change.key))
+        into.exclusive_locks.append(lock)
 
     def _keys_of(self, vertex: Vertex) -> list[UniqueKey]:
         if not self._unique_indexes:
@@ -230,7 +224,7 @@ class WriteSetBuilder:
     def _entries(
         self,
         into: WriteSet,
-        group: int,
+        group: GroupId,
         kind: int,
         name: EntityId,
         labels: tuple[str, ...],
@@ -242,11 +236,13 @@ class WriteSetBuilder:
                 into.indexes[label] = index_ids(label, self._indexes, self._unique_indexes)
         return entry_keys(group, kind, name, labels, properties, self._indexes)
 
-    def _write_set(self, partition: Partition) -> WriteSet:
-        """Return a write set of ``partition`` that has room for one more entity."""
+    def _beside(self, name: bytes) -> _Open:
+        """Make room for one more entity in the partition of a vertex, or of a unique key's lock."""
+        partition = partition_of(name, self._partition_count)
         if not self._room[partition]:
             self._room[partition] = ENTITIES_MAX
-            self._open[partition] = WriteSet(self._since)
-            self.write_sets.append((partition, self._open[partition]))
+            write_set, group = WriteSet(self._since), group_of(partition)
+            self._open[partition] = (write_set, group, keys.table_prefix(group, keys.ENTITY))
+            self.write_sets.append((partition, write_set))
         self._room[partition] -= 1
         return self._open[partition]

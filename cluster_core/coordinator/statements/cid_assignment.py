@@ -7,15 +7,14 @@ transaction become a second version that replaces the first.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from hashlib import sha256
 from typing import Final
 
 from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.statements.elements import identity_of, is_new
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer, differences
@@ -23,10 +22,17 @@ from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.ids import integer_id_of
 from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
 from cluster_core.errors import TooLarge
-from cluster_core.graph.blocks import NONCE_BYTES, digest_of, next_edge_block, next_node_block
+from cluster_core.graph.blocks import (
+    NONCE_BYTES,
+    digest_of,
+    first_edge_block,
+    first_node_block,
+    next_edge_block,
+    next_node_block,
+)
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.nonces import create, place_first
+from cluster_core.graph.nonces import place_first
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
@@ -49,6 +55,8 @@ COLOCATING_CHANGES_MAX: Final = 512
 """A larger transaction writes to most partitions anyway, so none of its vertices is co-located."""
 KEYED_CHANGES_MAX: Final = 32
 """The same for vertices with unique keys, whose keys are spread over the partitions."""
+OPERATIONS_PER_TURN: Final = 500
+"""Operations built between yields without a nonce search, at about 10 µs each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +64,7 @@ class Origin:
     """The inputs of CID assignment: the same changes and the same origin give the same CIDs."""
 
     seed: bytes
+    """Random bytes, as many as a nonce has."""
     partition: int
     """The preferred partition of new vertices. A vertex with a unique key goes to that key's
     partition instead, so that both fit in one log entry.
@@ -94,7 +103,7 @@ class CidAssigner:
 
     def digest_of(self, element: Element) -> Digest:
         """Raises NotLoaded if the element, or an endpoint of a new relationship, is not loaded."""
-        return self._basis(element).digest
+        return (element.record or self._basis(element)).digest
 
     def _basis(self, element: Element) -> Entity:
         """Return the version on which the element's changes are based."""
@@ -105,32 +114,37 @@ class CidAssigner:
                 if element.deleted and identity_of(element) not in self._changes.touched:
                     element.current_properties()  # raises: it was deleted before it was loaded
                 raise NotLoaded(element)
-            self._name(element)
+            return self._name(element)
         return self._first[element.id][0]
 
-    def _name(self, element: Element) -> None:
-        origin, properties = self._origin(), element.properties or {}
-        nonce = sha256(origin.seed + element.id).digest()[:NONCE_BYTES]
+    def _name(self, element: Element) -> Entity:
+        """Build and keep the first version of a new element."""
+        origin, properties, count = self._origin(), element.properties or {}, self._partition_count
+        nonce = (element.id + origin.seed)[:NONCE_BYTES]  # a nonce search varies only the end
         operation: CreateNode | CreateEdge
         first: Entity
         if isinstance(element, Relationship):
-            ends = self.digest_of(element.source), self.digest_of(element.target)
-            operation = CreateEdge(element.type, *ends, properties)
-            made = create(operation, nonce, self._partition_count)
-            first = Edge(made.digest, made.digest, element.type, *ends, properties, 0, 0)
+            home, target = self.digest_of(element.source), self.digest_of(element.target)
+            operation = CreateEdge(element.type, home, target, properties)
+            block = first_edge_block(element.type, home, target, properties, nonce)
+            digest = digest_of(block)
+            first = Edge(digest, digest, element.type, home, target, properties, 0, 0)
         else:
             assert isinstance(element, Node)
             operation = CreateNode(element.labels or (), properties)
             if places := self._places(operation, origin):
-                made = place_first(operation, places, nonce, self._partition_count)
+                made = place_first(operation, places, nonce, count)
+                nonce, block = made.nonce, made.block
             else:
-                made = create(operation, nonce, self._partition_count)
-            first = Vertex(made.digest, made.digest, operation.labels, properties, 0, 0)
-        check_size(made.block, self._limits)
-        placed = PlacedOperation(0, made.partition, operation, made.nonce)
-        self._first[element.id] = (first, placed, made.block)
-        self.named[made.digest] = element
+                block = first_node_block(operation.labels, properties, nonce)
+            home = digest = digest_of(block)
+            first = Vertex(digest, digest, operation.labels, properties, 0, 0)
+        check_size(block, self._limits)
+        placed = PlacedOperation(0, partition_of(home, count), operation, nonce)
+        self._first[element.id] = (first, placed, block)
+        self.named[digest] = element
         self._unnumbered.append(element)
+        return first
 
     def _places(self, operation: CreateNode, origin: Origin) -> list[int]:
         """Return all partitions in order of preference, or none if a nonce search would not pay."""
@@ -176,14 +190,33 @@ class CidAssigner:
         """Return the operations for the net effect of all changes. Raises TooLarge."""
         placed: list[PlacedOperation] = []
         values = size = 0
-        time_slice = TimeSlice(CREATIONS_PER_TURN)
-        for one in self._operations():
-            placed.append(replace(one, index=len(placed)))
-            values += values_in(one.operation)
-            size += len(encode_message(one.operation))
+        for turn, some in enumerate(self._in_turns()):
+            if turn:
+                await asyncio.sleep(0)
+            operations = [one.operation for one in some]
+            values += sum(
+                [values_in(one) for one in operations if getattr(one, "properties", None)]
+            )
+            size += len(encode_message(operations))
             self._require_small(values, size)
-            await time_slice.spend(work_of(one.operation))
+            placed += [replace(one, index=index) for index, one in enumerate(some, len(placed))]
         return placed
+
+    def _in_turns(self) -> Iterator[list[PlacedOperation]]:
+        """Yield the operations in lists that each take one turn of the event loop to build."""
+        may_search = len(self._changes.touched) <= COLOCATING_CHANGES_MAX
+        work, work_max = 0, CREATIONS_PER_TURN if may_search else OPERATIONS_PER_TURN
+        some: list[PlacedOperation] = []
+        for one in self._operations():
+            if one is None:
+                work += 1
+            else:
+                some.append(one)
+                work += work_of(one.operation) if getattr(one.operation, "properties", None) else 1
+            if work >= work_max:
+                yield some
+                work, some = 0, []
+        yield some
 
     def _require_small(self, values: int, size: int) -> None:
         for name in ("transaction_values_max", "statement_values_max"):
@@ -193,25 +226,37 @@ class CidAssigner:
         if size > (most := self._limits.body_bytes_max):
             raise TooLarge.beyond("body_bytes_max", most, f"a transaction may write {most} bytes")
 
-    def _operations(self) -> Iterator[PlacedOperation]:
-        """Yield operations in order: edges are deleted before their endpoints, and created
-        after.
+    def _operations(self) -> Iterator[PlacedOperation | None]:
+        """Yield operations in order: edges are deleted before their endpoints, and created after.
+
+        An element that needs no operation yields None, so that the caller can count the work.
         """
         touched, detached = self._changes.touched, self._changes.detached
         deleted = [one for one in touched.values() if one.deleted and not is_new(one)]
+        ends: set[bytes] = set()
         for one in deleted:
-            if isinstance(one, Relationship) and identity_of(one) not in detached:
+            if not isinstance(one, Relationship):
+                continue
+            if identity_of(one) in detached:
+                ends.update((one.source.id, one.target.id))
+                yield None
+            else:
                 yield self._placed(one, DeleteEdge(self.digest_of(one)))
-        ends = {end.id for one in detached.values() for end in (one.source, one.target)}
         for one in deleted:
             if isinstance(one, Node):
                 yield self._placed(one, DeleteNode(self.digest_of(one), detach=one.id in ends))
         for one in touched.values():
-            if not one.deleted:
+            if one.deleted:
+                continue
+            if not is_new(one):
                 update = _update(one, self._basis(one))
-                if is_new(one):
-                    yield self._first[one.id][1]
-                if update is not None:
+                yield None if update is None else self._placed(one, update)
+            elif (first := self._first.get(one.id)) is None:
+                self._name(one)
+                yield self._first[one.id][1]
+            else:
+                yield first[1]
+                if (update := _update(one, first[0])) is not None:
                     yield self._placed(one, update)
 
     def _placed(self, element: Element, operation: Operation) -> PlacedOperation:

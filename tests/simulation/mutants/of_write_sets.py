@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from itertools import count
 from typing import Any
 
 import pytest
 
-from cluster_core.graph import evaluate_write_set, write_set_builder
+from cluster_core.graph import evaluate_transaction, evaluate_write_set
 from cluster_core.graph.parts import ChangeKey, Outcome, View
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
@@ -58,9 +57,8 @@ def takes_used_keys(patch: pytest.MonkeyPatch) -> None:
 
 
 def locks_no_keys_of_write_sets(patch: pytest.MonkeyPatch) -> None:
-    """Write sets that take the same unique key lock different ids."""
-    numbers = count()
-    patch.setattr(write_set_builder, "lock_of", lambda _: next(numbers).to_bytes(8))
+    """A write set locks nothing."""
+    patch.setattr(evaluate_transaction, "locks_of_write_sets", lambda _: [])
 
 
 def tracks_no_last_write(patch: pytest.MonkeyPatch) -> None:

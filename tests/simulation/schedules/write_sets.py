@@ -87,7 +87,7 @@ async def commit_without_a_read_set(world: World) -> None:
 async def commit_with_taken_ids(world: World) -> None:
     """The first attempt of a batch chooses the CIDs of an earlier batch."""
     await at_home(world)
-    origin, seeds = StatementContext.origin, [b"same", b"same"]
+    origin, seeds = StatementContext.origin, [bytes(16)] * 2
 
     def repeating(context: StatementContext, partition: int | None = None) -> Any:
         fresh = origin(context, 0)
