@@ -12,6 +12,8 @@ from cluster_core.errors import InvalidRequest
 
 WRITE_SETS: Final = 8
 """A statement commits as ``WriteSet`` parts."""
+PAIR_LOOKUPS: Final = 8
+"""``ExpandTask.targets``, which an older server would ignore."""
 
 
 def require_version(current: int, needed: int, feature: str) -> None:

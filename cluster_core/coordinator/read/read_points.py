@@ -99,6 +99,7 @@ class Reads:
         self._closed = closed
         self.engine = engine
         self.record_cache = router.host.record_cache
+        self.cluster_version = router.cluster_version
         self.indexes = indexes
         self.steady_s = steady_s
         self.partition_count = partition_count

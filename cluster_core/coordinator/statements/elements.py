@@ -14,6 +14,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.coordinator.statements.results import load_record
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
@@ -24,7 +25,7 @@ from cluster_core.graph.validation import values_in
 from cluster_core.graph.values import Value
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
-__all__ = ["Elements", "identity_of", "is_new", "weight_of"]
+__all__ = ["Elements", "identity_of", "is_new", "weight_of", "weight_of_short"]
 
 _WEIGHT_OF_WORK: Final = 8
 """Ten values, or 4 kB of text, take about as much memory as this many empty elements."""
@@ -34,8 +35,15 @@ def weight_of(properties: dict[str, Value] | None) -> int:
     """Estimate the memory of ``properties``, in units of one empty element."""
     if not properties:
         return 0
+    if are_short(properties.values()):
+        return weight_of_short(properties)
     values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
     return _WEIGHT_OF_WORK * (values // 10 + text // 4096)
+
+
+def weight_of_short(properties: dict[str, Value]) -> int:
+    """Like :func:`weight_of`, but by the number of properties alone."""
+    return _WEIGHT_OF_WORK * (len(properties) // 10)
 
 
 def is_new(element: Element) -> bool:
@@ -71,12 +79,13 @@ class Elements:
         return known or self.keep_relationship(Relationship(id, type, source, target))
 
     def keep_node(self, node: Node) -> Node:
-        self.weigh(1 + weight_of(node.properties))
+        """Add a node to the map. The caller accounts for its properties."""
+        self.weigh(1)
         self._nodes[node.id] = node
         return node
 
     def keep_relationship(self, relationship: Relationship) -> Relationship:
-        self.weigh(1 + weight_of(relationship.properties))
+        self.weigh(1)
         self._relationships[identity_of(relationship)] = relationship
         return relationship
 

@@ -318,7 +318,7 @@ class SnapshotStore:
             await self.load(self.cids.unread_ends())
             if self._uniqueness is not None:
                 await self._uniqueness.check_statement(self._context.indexes.known())
-            effects.add(self.changes.take_effects())
+            effects.add(await self.changes.take_effects())
         return effects
 
     async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:

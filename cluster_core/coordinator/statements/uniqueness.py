@@ -50,7 +50,7 @@ class UniquenessCheck:
         """Raise AlreadyExists if the current statement left a duplicate under a ``known`` index."""
         nodes = self._changes.changed_nodes()
         constrained = {one.label for one in known if one.unique and one.state is IndexState.READY}
-        labels = [label for label in constrained if any(label in (it.labels or ()) for it in nodes)]
+        labels = sorted(constrained & {label for it in nodes for label in it.labels or ()})
         if not labels:
             return  # without taking a snapshot
         definitions = {one.id: one for one in await self._snapshot_reader.indexes_on(labels)}
