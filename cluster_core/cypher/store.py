@@ -162,8 +162,8 @@ class Store(Protocol):
         """For each tuple in ``wanted``, find the nodes with ``labels`` and those property values.
 
         Uses unique keys if possible, and otherwise one scan for many tuples. A statement that
-        writes caches the snapshot's results: ``MERGE`` prefetches for all rows, then seeks row by
-        row. The returned lists may be shared and must not be changed.
+        writes caches the snapshot's results, so that lookups row by row can be prefetched. The
+        returned lists may be shared and must not be changed.
         """
         ...
 
@@ -234,8 +234,11 @@ class Store(Protocol):
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
-    ) -> None:
-        """Set properties. With ``replace``, remove all others."""
+    ) -> bool:
+        """Set properties. With ``replace``, remove all others.
+
+        Returns True if the whole record was validated, which takes as long as it is large.
+        """
         ...
 
     def set_labels(

@@ -228,8 +228,8 @@ class SnapshotStore:
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
-    ) -> None:
-        self.changes.set_properties(element, properties, replace=replace)
+    ) -> bool:
+        return self.changes.set_properties(element, properties, replace=replace)
 
     def set_labels(
         self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()

@@ -111,9 +111,9 @@ class WriteBuffer:
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
-    ) -> None:
+    ) -> bool:
         current = element.current_properties()
-        if (
+        if is_routine := (
             not replace
             and self._are_routine(properties, len(current))
             and are_short(map(current.get, properties))
@@ -125,6 +125,7 @@ class WriteBuffer:
             updated = self._admitted(properties if replace else {**current, **properties})
         self._touch(element)
         element.properties = updated
+        return not is_routine
 
     def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:
         labels = self._checked_labels(tuple({*node.current_labels(), *add}.difference(remove)))

@@ -20,7 +20,6 @@ from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BatchStage,
-    BlockingStage,
     Pipeline,
     Stage,
     Subplan,
@@ -29,6 +28,7 @@ from cluster_core.cypher.runtime.pipeline import (
     prefetch,
 )
 from cluster_core.cypher.runtime.rows import Amount
+from cluster_core.cypher.runtime.updates import OrderedStage
 from cluster_core.cypher.runtime.vectors import Numbers, integers
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
@@ -119,10 +119,11 @@ class Apply(BatchStage):
 
 
 @dataclass
-class ApplyWrites(BlockingStage):
+class ApplyWrites(OrderedStage):
     application: Application
 
     async def finish(self) -> Batches:
+        self.restore_order()
         results: Rows = []
         for rows in batched(self.rows):
             results += await self.applied(rows)

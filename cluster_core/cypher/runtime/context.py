@@ -92,6 +92,8 @@ class ExecutionContext:
         """The work done since the last yield."""
         self.kept_bytes = 0
         self.passing_bytes = 0
+        self.peak_bytes = 0
+        """The most memory held since an operator last reset this."""
         self._governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None
@@ -170,6 +172,7 @@ class ExecutionContext:
         self.kept_bytes += kept
         self.passing_bytes += passing
         held = self.kept_bytes + self.passing_bytes
+        self.peak_bytes = max(self.peak_bytes, held)
         if held > self.limits.cypher_memory_bytes_max:
             raise TooLarge.beyond(
                 "cypher_memory_bytes_max",
@@ -206,6 +209,12 @@ class ExecutionContext:
         """Return the size in bytes of a value that is about to be retained."""
         if type(value) not in WITH_ELEMENTS:
             return weight(value)
+        if isinstance(value, Element):
+            value.is_retained = True
+            self.work += 3
+            return ITEM_BYTES + size_of(value)
+        if type(value) is dict and WITH_ELEMENTS.isdisjoint(map(type, value.values())):
+            return self.handle(value)
         size = self.handle(value)
         sample = list(islice(elements_in(value), BATCH))
         for element in sample:
