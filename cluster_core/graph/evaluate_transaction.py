@@ -45,7 +45,7 @@ from cluster_core.graph.records import (
 )
 from cluster_core.storage import keys
 
-__all__ = ["Evaluated", "evaluate_independent", "evaluate_transaction", "locks_of_parts"]
+__all__ = ["Evaluated", "evaluate_transaction", "locks_of_parts"]
 
 
 def locks_of_parts(parts: Iterable[Part]) -> list[Lock]:
@@ -199,28 +199,6 @@ def _evaluate_write_sets(parts: Sequence[Part], view: LeaderView, limits: LimitC
     if sum(map(len, chain.from_iterable(evaluated.writes))) > limits.transaction_bytes_max:
         raise _writes_too_much(limits)
     return evaluated
-
-
-def evaluate_independent(
-    parts: Sequence[Part], view: View, limits: LimitConfig
-) -> tuple[Evaluated, list[int]]:
-    """Evaluate independent ``parts``, none of which reads or writes another's writes.
-
-    Returns their combined effect and the positions of those that failed.
-    """
-    evaluated, failed = Evaluated(), []
-    for position, part in enumerate(parts):
-        try:
-            outcome = evaluate(part, view, limits)
-        except KotobaError:
-            failed.append(position)
-            continue
-        evaluated.writes += outcome.writes
-        evaluated.pointers += outcome.pointers
-        if outcome.change is not None:
-            evaluated.changes.append(outcome.change)
-    evaluated.writes.sort()  # the store inserts keys faster in order
-    return evaluated, failed
 
 
 def _with_all_duplicates(found: dict[int, AlreadyExists]) -> AlreadyExists:

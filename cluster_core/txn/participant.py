@@ -23,8 +23,8 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
 from cluster_core.graph.decompose_transaction import FetchedState, StateRequest, show
+from cluster_core.graph.evaluate_bundle import evaluate_independent, locks_of_bundle
 from cluster_core.graph.evaluate_transaction import (
-    evaluate_independent,
     evaluate_transaction,
     locks_of_parts,
 )
@@ -152,7 +152,11 @@ def make_intent(
     if read_set is not None:
         validate_read_set(evaluation, read_set)
         wait_or_die_for(conflicting_writer(evaluation, read_set), priority)
-    locks = locks_of_parts(parts) + guards_of(parts, evaluation)
+    locks = (
+        locks_of_bundle(parts, evaluation)
+        if bundle
+        else locks_of_parts(parts) + guards_of(parts, evaluation)
+    )
     conflict = evaluation.locks.conflict(locks, transaction)
     if bundle:
         evaluated, failed = evaluate_independent(parts, evaluation, limits)
