@@ -474,10 +474,10 @@ class ReplicationHost:
             budget -= self._take(replica, ready, batch)
             if not applies and replica.raft.has_ready():
                 self.mark(replica)  # ahead of those that have had their turn
-            if covered:
-                self._route(replica, ready.messages, outbox)
-            else:
+            if not covered:
                 unsynced.messages += [(replica, message) for message in ready.messages]
+            elif ready.messages:
+                self._route(replica, ready.messages, outbox)
             for message in ready.messages_after_persist:
                 unsynced.messages.append((replica, message))
         ceiling = self._clock.wanted_ceiling()
@@ -513,7 +513,8 @@ class ReplicationHost:
 
     def _finish(self, replica: Replica, ready: Ready) -> None:
         """After the write, wake the replica's waiters and schedule its next work."""
-        replica.written()
+        if ready.committed:
+            replica.written()
         if replica.differs:
             self.on_difference(replica)
         if replica.checkpoint:
@@ -545,8 +546,18 @@ class ReplicationHost:
 
     def _tell_commits(self) -> None:
         untold, self._untold = self._untold, {}
+        if self._closed or self.storage_error is not None:
+            return
+        covered = self._clock.is_covered(self._clock.latest)
+        outbox: dict[NodeId, list[Message]] = {}
         for replica in untold.values():
-            self.tell_commit(replica)
+            replica.raft.tell_commit()
+            if covered and not replica.dirty and (notices := replica.raft.take_replies()):
+                self._route(replica, notices, outbox)  # with nothing else due, no flush is needed
+            elif replica.raft.has_ready():
+                self.mark(replica)
+        for peer, messages in outbox.items():
+            self._send(peer, messages)
 
     def tell_commit(self, replica: Replica) -> None:
         """Send the commit index to the followers of ``replica`` now."""

@@ -24,7 +24,7 @@ __all__ = [
 ]
 
 
-class Item(msgspec.Struct, array_like=True, frozen=True):
+class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """One operation, routed to its home partition.
 
     ``nonce`` is set for a creation. ``digest`` and ``block`` are set if the sender has already
