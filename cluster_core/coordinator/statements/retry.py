@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import wall_of
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.results import (
@@ -205,6 +206,7 @@ class RetryLoop:
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
     ) -> tuple[T, list[PlacedOperation]] | None:
         store.snapshot_reader.begin(self.deadline)
+        snapshot_due = in_ms(self._context.limits.timeout_ms)
         try:
             async with in_time(self.deadline):
                 outcome = await work(store)
@@ -214,7 +216,9 @@ class RetryLoop:
         except (NoLeader, HistoryCollected) as error:
             # A replica has moved, or the snapshot has fallen below the GC threshold.
             is_final = isinstance(error, HistoryCollected) and not is_present
-            if is_final or not self._context.router.may_try_again(self.deadline):
+            # Without any snapshot the cluster is unavailable, which must not take long to report.
+            until = self.deadline if store.snapshot_reader.timestamp else snapshot_due
+            if is_final or not self._context.router.may_try_again(min(until, self.deadline)):
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Sequence
+from math import inf
 from typing import Any
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
+from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
 from cluster_core.common.types import GroupId, NodeId, group_of
 from cluster_core.errors import (
     AlreadyExists,
@@ -102,23 +103,31 @@ class Delivery:
             raise outcome
         return outcome
 
-    async def transaction(self, item: TransactionItem, deadline: float) -> TransactionResult:
+    async def transaction(
+        self, item: TransactionItem, deadline: float, outage_s: float = inf
+    ) -> TransactionResult:
         """Execute a transaction at its home's leader, retrying if it cannot run twice.
 
         If an earlier attempt may still execute once its obstacle is gone, AlreadyExists carries
-        ``unsure``. So does any RequestError of a statement.
+        ``unsure``. So does any RequestError of a statement. It waits for a leader no longer than
+        ``outage_s``, so that a late deadline does not delay the report of an outage.
         """
         group, unsure = group_of(item.partition), False
         while True:
+            node = None
             try:
-                node = await self._router.find_leader(group, deadline)
+                node = await self._router.find_leader(group, min(deadline, within(outage_s)))
                 return await self._transact_at(node, item, deadline)
             except (NoLeader, OutcomeUnknown, Unavailable) as error:
                 unsure = unsure or isinstance(error, OutcomeUnknown)
                 self._router.forget(group)
                 if unsure and not item.dedupe:
                     raise
-                if "mode" in error.extra or not self._router.may_try_again(deadline):
+                if (
+                    node is None
+                    or "mode" in error.extra
+                    or not self._router.may_try_again(deadline)
+                ):
                     raise (unknown() if unsure else error) from error
             except RetryError as error:
                 raise (unknown() if unsure else error) from error

@@ -324,7 +324,9 @@ class Writes:
         count = min(item.operation_count(), self._limits.transaction_operations_max)
         self._enter(count)
         try:
-            result = await self._delivery.transaction(item, deadline)
+            result = await self._delivery.transaction(
+                item, deadline, self._limits.timeout_ms / 1000
+            )
         except (Outdated, NameTaken):
             raise  # the statement is retried
         except KotobaError as error:
