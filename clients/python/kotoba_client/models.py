@@ -267,6 +267,10 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     follow: Follow | None
     """The standby state, as in ``GET /v1/follow``."""
     upgrade: Upgrade | None = None
+    cypher_timeout_ms: int | None = None
+    """This server's default timeout of a Cypher statement."""
+    cypher_timeout_ms_max: int | None = None
+    """The longest timeout that a Cypher statement may ask for."""
     cautions: list[str]
     """Warnings for this server's operator, such as an insecure setup, an expiring certificate or an
     unusable new one."""

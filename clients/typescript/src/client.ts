@@ -70,7 +70,10 @@ export interface Settings {
   readonly asOf?: Date | string;
   /** The maximum staleness of an `eventual` read. */
   readonly maxStalenessMs?: number;
-  /** How long a call is retried. The default is 30,000. */
+  /**
+   * How long a call is retried. The default is 30,000. If given, it is also the timeout of a Cypher
+   * statement, which otherwise has the server's default of a minute.
+   */
   readonly timeoutMs?: number;
   /** Aborts calls, which throw its reason. A write in flight may still be applied. */
   readonly signal?: AbortSignal;
@@ -185,7 +188,11 @@ export class Client {
     options: WriteOptions = {},
   ): Promise<Table<Row>> {
     const body = { statement, parameters: parameterOf({ ...parameters }), ...this.#reading };
-    const request: Request = { ...writing("/v1/cypher", body, options), timeoutIn: "body" };
+    const request: Request = {
+      ...writing("/v1/cypher", body, options),
+      timeoutIn: "body",
+      statementTimeout: this.#options.timeoutMs === undefined ? "server" : "client",
+    };
     return tableOf((await this.#ask(request)) as CypherAnswer);
   }
 

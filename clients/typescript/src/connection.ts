@@ -8,6 +8,8 @@ import type { ClusterStatus, Problem } from "./schema.js";
 
 /** Added to the server-side timeout so that the server's own timeout response can arrive. */
 const ON_THE_WAY_MS = 1_000;
+/** A busy server parses a body at this rate, before the server-side timeout starts. */
+const PARSED_BYTES_PER_MS = 2_000;
 /** Timeout for probing an advertised address, which may be unreachable. */
 const CONNECT_MS = 2_000;
 const SESSION = "Kotoba-Session";
@@ -128,8 +130,9 @@ export class Connection {
     signal?: AbortSignal,
   ): Promise<Failure | { readonly document: unknown }> {
     const init = { ...this.#init(request, place), redirect: "manual" } as const;
+    const parsingMs = Math.floor((init.body?.length ?? 0) / PARSED_BYTES_PER_MS);
     try {
-      return await within(place.answerMs + ON_THE_WAY_MS, signal, async (signal) =>
+      return await within(place.answerMs + ON_THE_WAY_MS + parsingMs, signal, async (signal) =>
         this.#read(await this.#fetch(urlAt(request, place), { ...init, signal })),
       );
     } catch (cause) {

@@ -1625,6 +1625,16 @@ export interface components {
             follow: components["schemas"]["Follow"] | null;
             upgrade?: components["schemas"]["Upgrade"] | null;
             /**
+             * Cypher Timeout Ms
+             * @description This server's default timeout of a Cypher statement.
+             */
+            cypher_timeout_ms?: number | null;
+            /**
+             * Cypher Timeout Ms Max
+             * @description The longest timeout that a Cypher statement may ask for.
+             */
+            cypher_timeout_ms_max?: number | null;
+            /**
              * Cautions
              * @description Warnings for this server's operator, such as an insecure setup, an expiring certificate or an unusable new one.
              */
