@@ -182,6 +182,12 @@ class LimitConfig:
     """
     open_transactions_max: int = 1_024
     """Explicit Cypher transactions open on this server; more are refused as overloaded."""
+    concurrent_batches_max: int = 3
+    """Batches that one ``IN CONCURRENT TRANSACTIONS`` runs at a time. They share one core, so more
+    only overlap further waits for commits.
+    """
+    slow_statement_ms: int = 5_000
+    """A Cypher statement that runs this long is logged, without its parameters. 0 logs none."""
     inflight_requests_max: int = 4_096
     """Writes in flight on this server; more are refused with 503 overloaded."""
     inflight_reads_max: int = 256

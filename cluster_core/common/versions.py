@@ -15,6 +15,9 @@ WRITE_SETS: Final = 8
 PAIR_LOOKUPS: Final = 8
 """``ExpandTask.targets``, which an older server would ignore."""
 
+TERMINATED_ERROR: Final = 8
+"""An idempotency record may hold the error code ``terminated``."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

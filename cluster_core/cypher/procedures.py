@@ -16,7 +16,7 @@ from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
 from cluster_core.cypher.store import Index, Of, Search, Store
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["PROCEDURES", "SHOWN", "Procedure", "name_of", "register", "unregister"]
+__all__ = ["PROCEDURES", "SHOWN", "Procedure", "Records", "name_of", "register", "unregister"]
 
 Records = Iterable[Sequence[Datum]]
 

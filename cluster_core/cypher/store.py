@@ -11,20 +11,31 @@ In a statement that writes, each element has one object, which is changed in pla
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Literal, NamedTuple, Protocol, TypeVar
+from typing import Literal, NamedTuple, Protocol
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
+from cluster_core.common.activity import RunningTransaction, Termination
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import KotobaError
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
 
-__all__ = ["Cardinality", "GraphStatistics", "Index", "Links", "Of", "Search", "Store"]
-
-T = TypeVar("T")
+__all__ = [
+    "BatchOutcome",
+    "BatchWork",
+    "Cardinality",
+    "GraphStatistics",
+    "Index",
+    "Links",
+    "Of",
+    "Search",
+    "Store",
+]
 
 Of = Literal["nodes", "edges"]
 
@@ -99,6 +110,20 @@ class GraphStatistics(NamedTuple):
     """The indexes that are ready."""
     cached: CacheStatistics | None = None
     """Known only for a plan that reads the column cache."""
+
+
+class BatchOutcome(NamedTuple):
+    """How a batch of ``IN TRANSACTIONS`` ended. The default is a batch that never started."""
+
+    id: str | None = None
+    rows: list[list[Datum]] | None = None
+    """Its output, if it has committed."""
+    error: KotobaError | None = None
+    is_recoverable: bool = False
+    """The batch is certainly rolled back, and ``error`` need not affect other batches."""
+
+
+BatchWork = Callable[["Store"], Awaitable[list[list[Datum]]]]
 
 
 class Store(Protocol):
@@ -255,8 +280,8 @@ class Store(Protocol):
 
     # CALL { … } IN TRANSACTIONS.
 
-    async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
-        """Run ``work`` with a new store and commit it, retrying on conflict.
+    def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+        """Start ``work`` on ``rows`` input rows in a transaction that is retried on conflict.
 
         This store keeps its snapshot, and must have no changes.
         """
@@ -272,6 +297,12 @@ class Store(Protocol):
         They may be unloaded, and may turn out to be deleted.
         """
         ...
+
+    # The cluster's transactions, as far as this one's client may see them.
+
+    async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]: ...
+
+    async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]: ...
 
     # Indexes and constraints; they take effect at once.
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING
 
+from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import (
     Consistency,
@@ -48,6 +49,7 @@ class CypherApi(FacadeBase):
         timeout_ms: int | None = None,
         integer_ids: bool = False,
         stream: bool = False,
+        client: ClientInfo | None = None,
     ) -> CypherResult:
         """Run one statement. A read sees one snapshot, chosen as in :meth:`execute_query`.
 
@@ -58,6 +60,8 @@ class CypherApi(FacadeBase):
 
         With ``stream``, a large result of a read is not truncated but returned in parts; see
         ``CypherResult.rest``. The time between the parts does not count against the timeout.
+
+        ``client`` identifies the caller in :meth:`running_transactions`.
         """
         deadline = self._cypher_deadline(timeout_ms)
         prepared = await self.lifecycle.retry_read(
@@ -68,7 +72,14 @@ class CypherApi(FacadeBase):
 
         def run(node: Server) -> Awaitable[CypherResult]:
             return node.statements.run(
-                prepared, freshness, as_of, idempotency_key, principal, deadline, stream=stream
+                prepared,
+                freshness,
+                as_of,
+                idempotency_key,
+                principal,
+                deadline,
+                stream=stream,
+                client=client,
             )
 
         is_read = prepared.program.access == "read"
@@ -84,6 +95,7 @@ class CypherApi(FacadeBase):
         eager_constraints: bool = False,
         integer_ids: bool = False,
         stream: bool = False,
+        client: ClientInfo | None = None,
     ) -> CypherTransaction:
         """Begin an explicit transaction. ``consistency`` applies only if it is ``read_only``.
 
@@ -101,6 +113,7 @@ class CypherApi(FacadeBase):
             eager_constraints=eager_constraints,
             integer_ids=integer_ids,
             stream=stream,
+            client=client or ClientInfo(),
         )
 
     def _cypher_deadline(self, timeout_ms: int | None) -> float:
@@ -110,3 +123,15 @@ class CypherApi(FacadeBase):
             why = f"must be 1 to {limits.cypher_timeout_ms_max} (cypher_timeout_ms_max)"
             raise invalid_argument("timeout_ms", why)
         return in_ms(wanted)
+
+    async def running_transactions(
+        self, *, client: ClientInfo | None = None
+    ) -> RunningTransactions:
+        """List the Cypher transactions on all servers, as far as ``client`` may see them."""
+        return await self.node.activity.running(client or ClientInfo())
+
+    async def terminate_transaction(
+        self, id: str, *, client: ClientInfo | None = None
+    ) -> Termination:
+        """Stop a Cypher transaction on any server. A commit that has begun is not interrupted."""
+        return (await self.node.activity.terminate(client or ClientInfo(), [id]))[0]

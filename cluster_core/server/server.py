@@ -31,6 +31,8 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.statements.activity import ActivityRegistry
+from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
 from cluster_core.coordinator.statements.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
@@ -158,6 +160,7 @@ class Server:
         owners = self._wire_indexes(meta, transactions)
         self._wire_reads(meta)
         self._wire_writes(delivery, owners)
+        self._wire_activity(first_number)
         self._wire_failure_detection()
         self._wire_rebalancing(meta, storage_was_full=storage_was_full)
         self._wire_change_feed()
@@ -393,6 +396,15 @@ class Server:
         )
         self.clearing = BulkDelete(self.queries, self.writes)
 
+    def _wire_activity(self, incarnation: int) -> None:
+        """Create the registry of running Cypher transactions."""
+        slow_ms = self.config.limits.slow_statement_ms
+        self.activity = ClusterActivity(
+            ActivityRegistry(self.node_id, incarnation, self._wall, slow_ms),
+            self.rpc,
+            lambda: self.member_directory.members.present,
+        )
+
     def _wire_failure_detection(self) -> None:
         """Create the liveness and clock skew monitors, and the join that waits for them."""
         config = self.config
@@ -552,6 +564,7 @@ class Server:
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
             ),
+            self.activity,
         )
         return Statements(context)
 

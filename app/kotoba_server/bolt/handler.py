@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.common.activity import ClientInfo
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
@@ -34,7 +35,7 @@ from kotoba_server.bolt.summaries import (
     summary_of,
 )
 from kotoba_server.bolt.values import revive, structure_of
-from kotoba_server.gateway.access import READ
+from kotoba_server.gateway.access import READ, client_of
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.nested_json import write_nested
 from kotoba_server.gateway.parameter_memory import Claim
@@ -98,6 +99,8 @@ class BoltHandler:
         self._has_committed = False
         """True if the streaming statement has committed. No later error may suggest otherwise."""
         self._cancel_scope: asyncio.Timeout | None = None
+        self._connection_id = f"bolt-{token_hex(4)}"
+        self._client: ClientInfo | None = None
 
     async def answer(self, data: bytes) -> None:
         """Execute the message in ``data`` and buffer its response."""
@@ -136,8 +139,10 @@ class BoltHandler:
         self._access.charge_bytes(self._scope, size)
 
     def interrupt(self) -> None:
-        """Cancel the running statement, unless it commits, because the client stopped waiting."""
+        """Stop the running statement, because the client stopped waiting. A commit goes on."""
         self.session.interrupt()
+        if self._commits and self._client is not None:
+            self._client.leave()
         if self._cancel_scope is not None and not self._cancel_scope.expired():
             self._cancel_scope.reschedule(0)
 
@@ -179,7 +184,7 @@ class BoltHandler:
             case messages.Hello(token):
                 if not self.session.has_logon:
                     self._log_on(token)
-                return greeting(f"bolt-{token_hex(4)}")
+                return greeting(self._connection_id)
             case messages.Logon(token):
                 self._log_on(token)
         return {}
@@ -227,7 +232,13 @@ class BoltHandler:
             eager_constraints=True,
             integer_ids=True,
             stream=True,
+            client=self._new_client(options),
         )
+
+    def _new_client(self, options: Options) -> ClientInfo:
+        client = self._client = client_of(self._scope)
+        client.connection_id, client.metadata = self._connection_id, options.tx_metadata
+        return client
 
     async def _run(self, run: messages.Run) -> dict[str, Any]:
         self._admit()
@@ -262,6 +273,7 @@ class BoltHandler:
                     timeout_ms=self._timeout_of(run.options),
                     integer_ids=True,
                     stream=True,
+                    client=self._new_client(run.options),
                 )
 
     async def _commit(self) -> dict[str, Any]:
@@ -356,7 +368,7 @@ class BoltHandler:
 
     @asynccontextmanager
     async def _interruptible(self) -> AsyncIterator[None]:
-        """Raise Interrupted after :meth:`interrupt`. A statement that commits runs to its end."""
+        """Raise Interrupted after :meth:`interrupt`. A statement that commits stops itself."""
         if self.session.ignores:
             raise Interrupted("The client cancelled the statement before it started")
         patience = asyncio.timeout(None)

@@ -23,7 +23,7 @@ from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
 from cluster_core.graph.operations import CreateEdge, CreateNode, Operation
-from kotoba_server.gateway.access import Access, identity_of
+from kotoba_server.gateway.access import Access, client_of, identity_of
 from kotoba_server.gateway.batch import (
     Batch,
     keys_of,
@@ -239,6 +239,7 @@ class DataHandlers:
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
         as_lines = NDJSON in headers.get(b"accept", b"")
+        client = client_of(scope)
         with self._access.authorizing_statement(scope, kind):
             running = self._database.execute_cypher(
                 request.statement,
@@ -251,8 +252,11 @@ class DataHandlers:
                 principal=self._access.principal(scope, idempotency_key),
                 timeout_ms=times.timeout_ms,
                 stream=as_lines,
+                client=client,
             )
-            result = await (while_connected(receive, running) if kind == "read" else running)
+            result = await while_connected(
+                receive, running, None if kind == "read" else client.leave
+            )
         if is_explicitly_strong(request):
             try:
                 reject_standby(result.consistency)

@@ -50,6 +50,7 @@ from kotoba_server.gateway.problems import (
 from kotoba_server.gateway.proxies import ReverseProxy, public_prefix
 from kotoba_server.gateway.rendering import NO_STORE, json_response, to_fastapi
 from kotoba_server.gateway.routes import (
+    activity,
     backups,
     cypher,
     delete_all,
@@ -194,6 +195,7 @@ def create_api() -> FastAPI:
         restore.router,
         standby.router,
         keys.router,
+        activity.router,
         entities.fast_router,
         entities.router,
         status.router,

@@ -100,6 +100,10 @@ LIMIT_SETTINGS: Final = {
         "node do not count."
     ),
     "open_transactions_max": Limit("Maximum open Cypher transactions at this server."),
+    "concurrent_batches_max": Limit("Batches that one IN CONCURRENT TRANSACTIONS runs at a time."),
+    "slow_statement_ms": Limit(
+        "A Cypher statement that runs this long is logged, without its parameters. 0 logs none.", 0
+    ),
     "event_queue_max": Limit("Messages queued for an event reader before it is disconnected."),
     "event_queue_bytes_max": Limit("Like event_queue_max, in bytes.", 1_024),
     # API keys.

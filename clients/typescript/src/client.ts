@@ -42,6 +42,8 @@ import type {
   OrderBy,
   PathRow,
   Restore,
+  RunningTransactions,
+  Termination,
   TransactionAnswer,
   Version,
   Where,
@@ -194,6 +196,17 @@ export class Client {
       statementTimeout: this.#options.timeoutMs === undefined ? "server" : "client",
     };
     return tableOf((await this.#ask(request)) as CypherAnswer);
+  }
+
+  /** Lists the running Cypher transactions: all for an admin, else those of this API key. */
+  async runningTransactions(): Promise<RunningTransactions> {
+    return (await this.request("GET", "/v1/cypher/transactions")) as RunningTransactions;
+  }
+
+  /** Rolls back a running Cypher transaction. Throws `NotFound` if it has ended. */
+  async terminateTransaction(id: string): Promise<Termination> {
+    const path = `/v1/cypher/transactions/${encodeURIComponent(id)}`;
+    return (await this.request("DELETE", path)) as Termination;
   }
 
   // Writes

@@ -15,6 +15,7 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.cid_assignment import Origin
+from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
 from cluster_core.coordinator.statements.column_cache import ColumnCache
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
@@ -39,6 +40,7 @@ class StatementContext:
     random: Random
     limits: LimitConfig
     columns: ColumnCache
+    activity: ClusterActivity
     governor: ResourceGovernor = field(default_factory=ResourceGovernor)
 
     def snapshot_reader(

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
 from typing import Final, NamedTuple, TypeVar
 
@@ -12,6 +11,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import wall_of
+from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.results import (
     decode_stored_result,
@@ -37,6 +37,7 @@ from cluster_core.errors import (
     Outdated,
     RequestError,
     RetryError,
+    Terminated,
 )
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.operations import TransactionResult
@@ -51,7 +52,6 @@ __all__ = [
     "committed",
     "conflict",
     "execute",
-    "in_time",
     "prepare_statement",
     "result_of",
     "run_once",
@@ -75,16 +75,6 @@ class Statement(NamedTuple):
     parameters: Mapping[str, Datum]
     now_ms: int
     integer_ids: bool = False
-
-
-@asynccontextmanager
-async def in_time(deadline: float) -> AsyncIterator[None]:
-    try:
-        async with asyncio.timeout_at(deadline):
-            yield
-    except TimeoutError:
-        detail = "the statement did not finish within its timeout_ms"
-        raise OutcomeUnknown(detail, bound="timeout_ms") from None
 
 
 def conflict() -> Conflict:
@@ -161,8 +151,9 @@ async def result_of(
 class RetryLoop:
     """The attempts of one transaction, with backoff, until ``deadline``."""
 
-    def __init__(self, context: StatementContext, deadline: float) -> None:
+    def __init__(self, context: StatementContext, deadline: float, activity: Activity) -> None:
         self._context = context
+        self.activity: Final = activity
         self.deadline = deadline
         self._pause_s = PAUSE_S
         self._had_conflict = False
@@ -207,8 +198,9 @@ class RetryLoop:
     ) -> tuple[T, list[PlacedOperation]] | None:
         store.snapshot_reader.begin(self.deadline)
         snapshot_due = in_ms(self._context.limits.timeout_ms)
+        self.activity.attach(store)
         try:
-            async with in_time(self.deadline):
+            async with self.activity.in_time(self.deadline):
                 outcome = await work(store)
                 operations = await store.cids.operations()
         except ReadAgain as again:
@@ -228,6 +220,8 @@ class RetryLoop:
             if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
+        except Terminated:
+            raise
         except KotobaError:
             if await store.snapshot_reader.stands():
                 raise
@@ -251,7 +245,7 @@ class RetryLoop:
         keyed: TransactionItem | None = None,
     ) -> TransactionResult:
         """Commit ``operations``. ``keyed`` gives the home partition and the response to store
-        there. Raises Outdated.
+        there. Raises Outdated or Terminated.
         """
         item = keyed or TransactionItem(operations[0].partition, operations, answer=b"")
         read_tracker = store.snapshot_reader.read_tracker
@@ -261,10 +255,15 @@ class RetryLoop:
         while True:
             read_set = read_tracker.read_set(store.snapshot_reader.timestamp) if operations else []
             item = replace(item, read_set=read_set)
+            self.activity.begin_commit()
             try:
                 return await self._context.writes.statement(item, self.deadline)
+            except RetryError:
+                self.activity.is_committing = self._is_in_doubt
+                raise
             except RequestError as error:
                 self._is_in_doubt |= error.extra.pop("unsure", False)
+                self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
                 if error.extra.get("other_indexes"):
                     item = general

@@ -79,6 +79,9 @@ class _StatementGather(ScatterGather):
     view: GraphView | None = None
     """The column cache, if the statement reads it. That counts toward no scan limit."""
 
+    scanned_earlier = 0
+    """What was scanned under earlier budgets."""
+
     def extend(self, deadline: float) -> None:
         self._deadline = deadline
 
@@ -129,6 +132,14 @@ class SnapshotReader:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
 
+    def prolong(self, deadline: float) -> None:
+        """Give the current statement, and its open scans, a new deadline and scan budget."""
+        self.deadline = deadline
+        if (gather := self._gather) is not None and not gather.exhausted:
+            gather.extend(deadline)
+            gather.scanned_earlier += gather.scanned
+            gather.scanned = 0
+
     @property
     def timestamp(self) -> Timestamp:
         """The snapshot's timestamp, or 0 before the first read."""
@@ -138,7 +149,8 @@ class SnapshotReader:
     def scanned(self) -> int:
         if (gather := self._gather) is None:
             return 0
-        return gather.scanned + (0 if gather.view is None else gather.view.scanned)
+        cached = 0 if gather.view is None else gather.view.scanned
+        return gather.scanned_earlier + gather.scanned + cached
 
     async def point(self) -> ReadPoint:
         return (await self._reading()).point

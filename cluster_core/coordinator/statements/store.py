@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import (
     AsyncGenerator,
-    Awaitable,
     Callable,
     Iterable,
     Iterator,
@@ -13,13 +12,15 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import aclosing, contextmanager
-from typing import Any, Final, TypeVar, cast
+from typing import Final
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
+from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.types import Digest, EntityId, id_of
+from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import Elements, is_new
@@ -37,7 +38,15 @@ from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.errors import NeedsImplicitTransaction, StillConnected
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import GraphStatistics, Index, Links, Of, Search, Store
+from cluster_core.cypher.store import (
+    BatchOutcome,
+    BatchWork,
+    GraphStatistics,
+    Index,
+    Links,
+    Of,
+    Search,
+)
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.records import EDGE, VERTEX
@@ -48,10 +57,8 @@ from cluster_core.scan.task_context import PAUSE_AFTER
 
 __all__ = ["InnerTransaction", "SnapshotStore"]
 
-T = TypeVar("T")
-
-InnerTransaction = Callable[[Callable[[Store], Awaitable[Any]]], Awaitable[Any]]
-"""Runs work in a separate transaction."""
+InnerTransaction = Callable[[BatchWork, int], asyncio.Future[BatchOutcome]]
+"""Starts work in a separate transaction."""
 
 CACHED_COST_MIN: Final = 60
 """A cheaper statement, such as one lookup by key, reads the store. It then waits only for the
@@ -75,6 +82,7 @@ class SnapshotStore:
         *,
         eager_constraints: bool = False,
     ) -> None:
+        self.activity: Activity | None = None
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
@@ -255,12 +263,12 @@ class SnapshotStore:
 
     # CALL { … } IN TRANSACTIONS.
 
-    async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
+    def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
         if self._run_inner is None:
             raise NeedsImplicitTransaction
         if self.changes.touched:
             raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
-        return cast("T", await self._run_inner(work))
+        return self._run_inner(work, rows)
 
     def renew(self) -> None:
         assert not self.changes.touched
@@ -285,6 +293,19 @@ class SnapshotStore:
         """Add the counters of an inner transaction."""
         self._effects.add(effects)
         self._scanned_before += scanned
+
+    # Transaction commands.
+
+    async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]:
+        return (await self._context.activity.running(self._client(), ids)).transactions
+
+    async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]:
+        return await self._context.activity.terminate(self._client(), ids)
+
+    def _client(self) -> ClientInfo:
+        if self.activity is None:
+            raise InvalidRequest("a transaction command cannot be replayed")
+        return self.activity.client
 
     # Indexes and constraints.
 

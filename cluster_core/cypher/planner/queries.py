@@ -30,6 +30,7 @@ from cluster_core.cypher.runtime import calls, evaluators, rows, scans, updates,
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.in_transactions import InTransactions
 from cluster_core.cypher.runtime.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.store import GraphStatistics
@@ -249,15 +250,18 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder) -> None:
     batched = call.query.writes and builder.statement.dependencies.is_batchable(call.query)
     _query(call.query, inner := builder.branch(batched=batched))
     returns = bool(call.query.columns)
-    size = amount_of(call.rows_per_transaction, "IN TRANSACTIONS", builder)
-    if size is None and not call.query.writes:
+    if call.batching is None and not call.query.writes:
         _apply("Apply", inner, builder, optional=call.optional, returns=returns)
         return
     application = _writing(inner, returns=returns, optional=call.optional)
-    if size is None:
+    if (batching := call.batching) is None:
         builder.add("Apply", "", partial(calls.ApplyWrites, application))
     else:
-        builder.add("InTransactions", "", partial(calls.InTransactions, application, size))
+        size = amount_of(batching.rows, "IN TRANSACTIONS", builder)
+        assert size is not None
+        concurrency = optional_evaluator(batching.concurrency, builder)
+        stage = partial(InTransactions, application, batching, size, concurrency)
+        builder.add("InTransactions", "", stage)
 
 
 def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:

@@ -8,7 +8,7 @@ flight (*passing*).
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 from typing import Any, Final, TypeAlias
@@ -100,6 +100,13 @@ class ExecutionContext:
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
+
+    def fork(self, store: Store) -> ExecutionContext:
+        """Return a context for an inner transaction on ``store``. The caller must close it."""
+        functions = replace(self.function_context, digest_of=store.digest_of)
+        inner = ExecutionContext(store, self.parameters, functions, self._governor, self.limits)
+        inner.profile = self.profile
+        return inner
 
     @property
     def graph(self) -> GraphView:

@@ -33,6 +33,8 @@ from kotoba_client.models import (
     PathRow,
     Problem,
     Restore,
+    RunningTransactions,
+    Termination,
     TraversedNode,
     Version,
     entity_from_json,
@@ -529,6 +531,15 @@ class AsyncClient:
     async def status(self) -> ClusterStatus:
         """Return the cluster status as seen by one server."""
         return await self._answer(_plain("GET", "/v1/status"), ClusterStatus)
+
+    async def running_transactions(self) -> RunningTransactions:
+        """List the running Cypher transactions: all for an admin, else those of this API key."""
+        return await self._answer(_plain("GET", "/v1/cypher/transactions"), RunningTransactions)
+
+    async def terminate_transaction(self, id: str) -> Termination:
+        """Roll back a running Cypher transaction. Raises NotFound if it has ended."""
+        path = f"/v1/cypher/transactions/{quote(id, safe='')}"
+        return await self._answer(_plain("DELETE", path), Termination)
 
     async def indexes(self) -> list[Index]:
         return (await self._answer(_plain("GET", "/v1/indexes"), _Indexes)).indexes

@@ -35,6 +35,8 @@ from kotoba_client.models import (
     PathRow,
     Problem,
     Restore,
+    RunningTransactions,
+    Termination,
     TraversedNode,
     Version,
     entity_from_json,
@@ -527,6 +529,15 @@ class Client:
     def status(self) -> ClusterStatus:
         """Return the cluster status as seen by one server."""
         return self._answer(_plain("GET", "/v1/status"), ClusterStatus)
+
+    def running_transactions(self) -> RunningTransactions:
+        """List the running Cypher transactions: all for an admin, else those of this API key."""
+        return self._answer(_plain("GET", "/v1/cypher/transactions"), RunningTransactions)
+
+    def terminate_transaction(self, id: str) -> Termination:
+        """Roll back a running Cypher transaction. Raises NotFound if it has ended."""
+        path = f"/v1/cypher/transactions/{quote(id, safe='')}"
+        return self._answer(_plain("DELETE", path), Termination)
 
     def indexes(self) -> list[Index]:
         return (self._answer(_plain("GET", "/v1/indexes"), _Indexes)).indexes
