@@ -211,6 +211,11 @@ class LimitConfig:
     """Memory of one statement for sorting, grouping, searching and writing: about a million
     rows.
     """
+    cypher_characters_max: int = 1 << 20
+    cypher_tokens_max: int = 50_000
+    """Enough to create about 4,000 entities from literals. More data belongs in parameters."""
+    open_results_max: int = 8
+    """Unfinished results of a Bolt transaction. Each holds its rows, or a suspended statement."""
     event_queue_max: int = 10_000
     """Messages queued for one WebSocket subscriber; beyond this it is closed with code 1013."""
     key_requests_per_s_max: int = 10_000

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import (
+    META_GROUP,
     Consistency,
     Timestamp,
 )
@@ -68,6 +69,8 @@ class CypherApi(FacadeBase):
             deadline,
             lambda node: node.statements.prepare(statement, parameters, integer_ids=integer_ids),
         )
+        if prepared.program.access == "schema":  # report an outage before the long timeout
+            await self.node.router.find_leader(META_GROUP, min(deadline, self._deadline(None)))
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
         def run(node: Server) -> Awaitable[CypherResult]:

@@ -248,7 +248,7 @@ def _change_vertex(part: ChangeVertex, view: View, limits: LimitConfig) -> Outco
     labels = content["labels"] if part.labels is None else part.labels
     labels = sorted({*labels, *part.added})
     if part.added and len(labels) > limits.label_count_max:
-        why = f"would be {len(labels)}, at most {limits.label_count_max} are allowed"
+        why = f"would be {len(labels)}, at most {limits.label_count_max} (label_count_max)"
         raise invalid([{"where": "labels", "why": why}])
     if labels == content["labels"] and _changes_nothing(content["properties"], part.properties):
         check_moves(part, set())
@@ -310,7 +310,9 @@ def _merge(properties: dict[str, Value], changes: dict[str, Value], limits: Limi
         else:
             properties[name] = value
     if len(properties) > limits.property_count_max:
-        why = f"would be {len(properties)}, at most {limits.property_count_max} are allowed"
+        why = (
+            f"would be {len(properties)}, at most {limits.property_count_max} (property_count_max)"
+        )
         raise invalid([{"where": "properties", "why": why}])
     check_items(properties, limits.entity_items_max)
 

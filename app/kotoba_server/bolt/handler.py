@@ -70,7 +70,7 @@ class BoltHandler:
         client: tuple[str, int],
         flush: Callable[[], Awaitable[None]],
     ) -> None:
-        self.session: Final = Session(version)
+        self.session: Final = Session(version, gateway.database.config.limits.open_results_max)
         self.out: Final = bytearray()
         self._flush = flush
         self._response_start = 0

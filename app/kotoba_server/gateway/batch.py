@@ -308,7 +308,7 @@ def _ref_of(text: bytes) -> str | None:
 
 def _check_count(count: int, operations_max: int, what: str = "batch") -> None:
     if count > operations_max:
-        detail = f"The {what} has more than {operations_max} operations"
+        detail = f"The {what} has more than {operations_max} operations. Split it"
         raise TooLarge.beyond(f"{what}_operations_max", operations_max, detail)
 
 
@@ -321,7 +321,9 @@ def refuse_very_many_values(text: bytes) -> None:
         return
     if _has_many_values(_without_property_lists(text)):
         detail = f"An operation or query may have at most {VALUES_MAX} JSON values"
-        raise TooLarge(detail, limit=VALUES_MAX)
+        raise TooLarge(
+            f"{detail}. Split it, or send the data as Cypher parameters", limit=VALUES_MAX
+        )
     if _MANY_CONTAINERS.match(_without_escapes(text)):
         detail = f"An operation may have at most {CONTAINERS_MAX} JSON objects and arrays"
         raise TooLarge(detail, limit=CONTAINERS_MAX)

@@ -44,6 +44,8 @@ LIMIT_SETTINGS: Final = {
         "lowered to a quarter of physical memory or of the cgroup's limit.",
         1 << 20,
     ),
+    "cypher_characters_max": Limit("Maximum length of a statement's text.", most=16 << 20),
+    "cypher_tokens_max": Limit("Maximum tokens in a statement's text.", most=1_000_000),
     "batch_operations_max": Limit("Maximum operations in one batch."),
     # Data.
     "entity_bytes_max": Limit(
@@ -87,7 +89,7 @@ LIMIT_SETTINGS: Final = {
     "query_visited_max": Limit("Maximum nodes that a query visits."),
     "query_scanned_max": Limit("Maximum stored entries that a query or statement scans."),
     "query_held_max": Limit("Maximum items that a weighted path search or a join holds in memory."),
-    "query_bytes_max": Limit("Maximum size of a result that is not streamed.", 1_024),
+    "query_bytes_max": Limit("Maximum size of a result that is not streamed.", 1_024, 48 << 20),
     "cypher_memory_bytes_max": Limit(
         "Memory of one Cypher statement for sorting, grouping, searching and writing. All "
         "statements of a server together may use four times as much.",
@@ -104,6 +106,7 @@ LIMIT_SETTINGS: Final = {
     "slow_statement_ms": Limit(
         "A Cypher statement that runs this long is logged, without its parameters. 0 logs none.", 0
     ),
+    "open_results_max": Limit("Maximum unconsumed results of a Bolt transaction."),
     "event_queue_max": Limit("Messages queued for an event reader before it is disconnected."),
     "event_queue_bytes_max": Limit("Like event_queue_max, in bytes.", 1_024),
     # API keys.

@@ -19,6 +19,7 @@ from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
+from cluster_core.graph.float_lists import is_float_list
 from cluster_core.graph.operations import CreateNode
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.validation import values_in
@@ -28,7 +29,7 @@ from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 __all__ = ["Elements", "identity_of", "is_new", "weight_of", "weight_of_short"]
 
 _WEIGHT_OF_WORK: Final = 8
-"""Ten values, or 4 kB of text, take about as much memory as this many empty elements."""
+"""Ten values, 40 floats or 4 kB of text, take about as much memory as this many empty elements."""
 
 
 def weight_of(properties: dict[str, Value] | None) -> int:
@@ -37,8 +38,9 @@ def weight_of(properties: dict[str, Value] | None) -> int:
         return 0
     if are_short(properties.values()):
         return weight_of_short(properties)
+    floats = sum(len(it) for it in properties.values() if type(it) is list and is_float_list(it))
     values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
-    return _WEIGHT_OF_WORK * (values // 10 + text // 4096)
+    return _WEIGHT_OF_WORK * ((values - floats) // 10 + floats // 40 + text // 4096)
 
 
 def weight_of_short(properties: dict[str, Value]) -> int:

@@ -22,7 +22,7 @@ from cluster_core.cypher.parser.expressions import (
     Subscript,
     Variable,
 )
-from cluster_core.cypher.parser.lexer import END, NUMBER
+from cluster_core.cypher.parser.lexer import END, NUMBER, TOKENS_MAX
 from cluster_core.cypher.parser.schema_parser import schema_command, shown
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 
@@ -37,9 +37,9 @@ _UNSUPPORTED: Final = {
 }
 
 
-def parse(text: str) -> Statement:
+def parse(text: str, tokens_max: int = TOKENS_MAX) -> Statement:
     """Parse a statement. Raises a CypherError with its offset, or TooLarge."""
-    return _Parser(text).statement()
+    return _Parser(text, tokens_max).statement()
 
 
 class _Parser(ExpressionParser):
