@@ -132,6 +132,7 @@ class StorageConfig:
 CYPHER_LIMITS: Final = {
     "cypher_timeout_ms": ("timeout_ms", 60_000),
     "cypher_timeout_ms_max": ("timeout_ms_max", 3_600_000),
+    "statement_bytes_max": ("body_bytes_max", 256 << 20),
     "cypher_body_bytes_max": ("body_bytes_max", 128 << 20),
 }
 """Limits that replace a general limit for Cypher, each with that limit and its own default. A
@@ -164,22 +165,30 @@ class LimitConfig:
     """
     transaction_bytes_max: int = 8 << 20
     """Bytes that a transaction may write in one partition, where they form one log entry."""
-    detach_edges_max: int = 1_000_000
+    detach_edges_max: int = 2_000_000
     """The most edges that a detach delete removes with one vertex."""
     detach_step_edges_max: int = 1_000
     """A detach delete of up to this many edges takes one step; more are deleted in chunks."""
     detach_chunk_keys_max: int = 1_000
     """Keys in one log entry of such a chunk."""
     transaction_detach_edges_max: int = 10_000
-    """The limit for a detach delete inside a transaction, which deletes all edges at once."""
-    statement_changes_max: int = 10_000
-    """Nodes and relationships that a Cypher transaction creates, changes or deletes."""
-    statement_values_max: int = 200_000
-    """Properties and list items that a Cypher transaction writes."""
-    statement_detach_edges_max: int = 20_000
-    """Further relationships that it deletes by detaching nodes. Its home partition lists them all
-    in one turn of the event loop.
+    """The limit for a detach delete inside a JSON transaction, which deletes all edges at once.
+    Cypher deletes the edges of a larger vertex in chunks.
     """
+    statement_changes_max: int = 500_000
+    """Nodes and relationships that a Cypher transaction creates, changes or deletes."""
+    statement_values_max: int = 8 << 20
+    """Properties and list items that a Cypher transaction writes."""
+    statement_bytes_max: int = 0
+    """Bytes that it writes. 0 stands for the default in :data:`CYPHER_LIMITS`."""
+    statement_detach_edges_max: int = 500_000
+    """Further relationships that it deletes by detaching nodes, unless in chunks."""
+    transaction_memory_bytes_max: int = 2 << 30
+    """Estimated memory of all Cypher write transactions that this server runs."""
+    segment_parts_max: int = 1_000
+    """Changes that a partition prepares in one step of a large Cypher transaction."""
+    segment_bytes_max: int = 1 << 20
+    """Bytes of changes after which such a step ends."""
     open_transactions_max: int = 1_024
     """Explicit Cypher transactions open on this server; more are refused as overloaded."""
     concurrent_batches_max: int = 3

@@ -10,6 +10,9 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+SEGMENTS: Final = 8
+"""A large transaction is prepared in segments, and may delete hubs in chunks."""
+
 WRITE_SETS: Final = 8
 """A statement commits as ``WriteSet`` parts."""
 PAIR_LOOKUPS: Final = 8

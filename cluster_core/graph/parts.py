@@ -262,7 +262,7 @@ class HoldEdges(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=9):
     deletion. They are deleted with the vertex if the transaction commits.
     """
 
-    digest: Digest
+    digest: Name
 
 
 class ChangeKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=10):

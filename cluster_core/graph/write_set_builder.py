@@ -21,6 +21,7 @@ from cluster_core.common.types import (
     Timestamp,
     group_of,
     partition_of,
+    partition_of_group,
 )
 from cluster_core.errors import AlreadyExists, NameTaken
 from cluster_core.graph.entities import Edge, Entity, Vertex
@@ -40,6 +41,9 @@ __all__ = ["WriteSetBuilder", "index_ids"]
 
 ENTITIES_MAX: Final = 250
 """Entities, edge halves and unique keys in one write set. A leader never splits a write set."""
+
+BYTES_PER_ENTITY: Final = 2_048
+"""A record takes the room of one more entity for each so many bytes."""
 
 _TOMBSTONE: Final = b""
 
@@ -66,6 +70,7 @@ class WriteSetBuilder:
         indexes: Indexes,
         unique_indexes: UniqueIndexes,
         partition_count: int,
+        entities_max: int = ENTITIES_MAX,
     ) -> None:
         self.write_sets: Final[list[tuple[Partition, WriteSet]]] = []
         """Complete once :meth:`finish` is exhausted."""
@@ -73,6 +78,7 @@ class WriteSetBuilder:
         self._indexes = indexes
         self._unique_indexes = unique_indexes
         self._partition_count = partition_count
+        self._entities_max = min(entities_max, ENTITIES_MAX)
         self._open: dict[Partition, _Open] = {}
         self._room = [0] * partition_count
         self._created: set[bytes] = set()
@@ -120,6 +126,7 @@ class WriteSetBuilder:
         if key in self._created:
             raise NameTaken("two new entities have the same id; try other nonces")
         self._created.add(key)
+        self._room[partition_of_group(group)] -= len(record) // BYTES_PER_ENTITY
         into.free.append(key)
         into.exclusive_locks.append(name)
         into.writes.append((key, record))
@@ -143,6 +150,7 @@ class WriteSetBuilder:
             into.shared_locks.extend((before.source[:ID_BYTES], before.target[:ID_BYTES]))
         key = entities + name
         into.unchanged.append(key)
+        self._room[partition_of_group(group)] -= len(record) // BYTES_PER_ENTITY
         into.write_locks.append(name)
         into.writes.append((key, record))
         into.pointers.append((keys.version(group, after.version), name))
@@ -239,8 +247,8 @@ class WriteSetBuilder:
     def _beside(self, name: bytes) -> _Open:
         """Make room for one more entity in the partition of a vertex, or of a unique key's lock."""
         partition = partition_of(name, self._partition_count)
-        if not self._room[partition]:
-            self._room[partition] = ENTITIES_MAX
+        if self._room[partition] <= 0:
+            self._room[partition] = self._entities_max
             write_set, group = WriteSet(self._since), group_of(partition)
             self._open[partition] = (write_set, group, keys.table_prefix(group, keys.ENTITY))
             self.write_sets.append((partition, write_set))

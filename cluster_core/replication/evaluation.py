@@ -31,6 +31,7 @@ from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable
 from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
+from cluster_core.replication.segments import SegmentIndex, is_segment
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["HISTORY", "Draft", "Evaluation", "timed_since"]
@@ -69,6 +70,7 @@ class Evaluation:
         self.is_timed = timed_since(engine, group) is not None
         """True if idempotency records are also indexed by time."""
         self.locks = LockTable()
+        self.segments = SegmentIndex()
         self.held: dict[bytes, tuple[Intent, ReadSetMatcher]] = {}
         """The undecided intents that have a read set, by transaction."""
         self.read_floor = 0
@@ -332,6 +334,8 @@ class Evaluation:
 
     def _take(self, intent: Intent) -> None:
         self._intents[intent.transaction] = intent
+        if is_segment(intent.transaction):
+            self.segments.add(intent)
         self.locks.acquire(intent.locks, (intent.begin, intent.transaction))
         if intent.read_set is not None:
             self.held[intent.transaction] = (intent, ReadSetMatcher(intent.read_set))
@@ -339,6 +343,8 @@ class Evaluation:
     def _drop(self, intent: Intent) -> None:
         self._intents.pop(intent.transaction, None)
         self.held.pop(intent.transaction, None)
+        if is_segment(intent.transaction):
+            self.segments.remove(intent)
         self.locks.release(intent.locks, intent.transaction)
 
 

@@ -14,6 +14,7 @@ from typing import Any, Final
 from cluster_core.common.types import EntityId
 from cluster_core.graph.parts import LockKind
 from cluster_core.replication.intents import WIDE_HOLDERS_MAX, WIDE_LOCKS_MIN
+from cluster_core.replication.segments import transaction_of
 from cluster_core.replication.waiters import Waiters, ignore_outcome
 
 __all__ = ["LockTable", "Priority"]
@@ -107,7 +108,7 @@ class LockTable:
         return [
             holder
             for kind, holder in held
-            if holder[1] != transaction
+            if transaction_of(holder[1]) != transaction
             and (_EXCLUSIVE in (kind, wanted) or _SHARED not in (kind, wanted))
         ]
 

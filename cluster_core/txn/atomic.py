@@ -30,7 +30,7 @@ from cluster_core.graph.decompose_transaction import (
 )
 from cluster_core.graph.evaluate_transaction import Evaluated, evaluate_transaction, locks_of_parts
 from cluster_core.graph.operations import TransactionResult
-from cluster_core.graph.parts import Part, encode_change, guards_of
+from cluster_core.graph.parts import HoldEdges, Part, encode_change, guards_of
 from cluster_core.graph.unique import UniqueIndexes
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
@@ -208,13 +208,17 @@ class AtomicExecutor:
             return self._remember(item, replica, draft, deadline)
         parts: Parts = [(0, partition, read_set) for partition, read_set in item.read_set]
         parts += decomposed()
-        if any(partition != item.partition for _, partition, _ in parts):
+        for hub in item.hubs:
+            parts += [(0, partition, HoldEdges(hub)) for partition in range(self._partition_count)]
+        if item.segmented or any(partition != item.partition for _, partition, _ in parts):
             request = Request(
                 item.partition,
                 item.places(),
                 item.dedupe,
                 item.fingerprint,
                 indexed=True,
+                detach=b"".join(item.hubs),
+                segmented=item.segmented,
                 answer=item.answer or b"",
             )
             return self._transactions.begin(request, parts, begin or self._clock.now())

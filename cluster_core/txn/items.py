@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.common.types import Digest, Partition, Timestamp
+from cluster_core.common.types import Digest, EntityId, Partition, Timestamp
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.operations import Operation, OperationResult, TransactionResult
 from cluster_core.graph.parts import Answer, Outcome, WriteSet
@@ -73,9 +73,13 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     read_set: list[tuple[Partition, ReadSet]] = []
     answer: bytes | None = None
     write_sets: list[tuple[Partition, WriteSet]] = []
+    segmented: bool = False
+    """The write sets are prepared in segments (``segmented_prepare.py``)."""
+    hubs: list[EntityId] = []
+    """Vertices that the write sets delete, and whose remaining edges are deleted in chunks."""
 
     def __post_init__(self) -> None:
-        if not (self.operations or self.write_sets or self.dedupe):
+        if not (self.operations or self.write_sets or self.segmented or self.dedupe):
             raise ValueError("the transaction has no operations")
 
     def operation_count(self) -> int:

@@ -34,6 +34,7 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import StoredIntent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.segments import is_segment, transaction_of
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import forget
 from cluster_core.txn.participant import Participant, begin_floor, find_leaders
@@ -274,10 +275,12 @@ class Recovery:
         ]
         if silent:
             orphans = await self._orphans(replica, silent)
-            await self._in_turn(partial(self._recover_intent, replica), orphans)
+            one_each = {transaction_of(intent.transaction): intent for intent in orphans}
+            await self._in_turn(partial(self._recover_intent, replica), list(one_each.values()))
 
-    def _is_active(self, transaction: bytes) -> bool:
-        """Return True if this server is coordinating or finishing the transaction."""
+    def _is_active(self, intent_id: bytes) -> bool:
+        """Return True if this server is coordinating or finishing the intent's transaction."""
+        transaction = transaction_of(intent_id)
         return transaction in self._coordinated or self._resolver.is_under_way(transaction)
 
     async def _orphans(
@@ -350,15 +353,16 @@ class Recovery:
 
     async def _recover_intent(self, replica: Replica, intent: StoredIntent) -> None:
         deadline = self._deadline()
-        transaction, begin = intent.transaction, intent.begin
+        transaction, begin = transaction_of(intent.transaction), intent.begin
         try:
             commit = await self.decide(intent.record_group, transaction, begin, deadline)
-            if commit and intent.detach:
+            holding = bool(commit) and is_segment(intent.transaction)
+            if commit and intent.detach and not holding:
                 # Only the home knows when all edges are deleted, so it resolves this intent.
                 replica.intents.heard_of(transaction, asyncio.get_running_loop().time())
                 return
             item = (replica.group, transaction, begin, commit)
-            await self._participant.resolve([item], deadline)
+            await self._participant.resolve([item], deadline, holding=holding)
         except KotobaError as error:
             log.debug(
                 "intent recovery in group %d failed, will retry: %s", replica.group, error.detail

@@ -15,7 +15,7 @@ consensus:
    transaction is committed either way.
 
 An uncertain outcome is decided by the same procedure as after a coordinator failure
-(``recovery.py``).
+(``recovery.py``). A large transaction takes more rounds (``segmented_prepare.py``).
 """
 
 from __future__ import annotations
@@ -66,6 +66,7 @@ from cluster_core.txn.records import (
 )
 from cluster_core.txn.recovery import Recovery
 from cluster_core.txn.resolution import IntentResolver
+from cluster_core.txn.segmented_prepare import SegmentedPrepare
 
 __all__ = ["TwoPhaseCommit"]
 
@@ -99,6 +100,7 @@ class TwoPhaseCommit:
         self._clock = clock
         self._config = config
         self._random = random
+        self._segmented = SegmentedPrepare(router, participant, config.limits)
 
     # Begin and run.
 
@@ -134,7 +136,8 @@ class TwoPhaseCommit:
         """Run one attempt of each transaction."""
         fresh = [transaction for transaction in transactions if not transaction.resumed]
         resumed = [self._resume(one, deadline) for one in transactions if one.resumed]
-        await asyncio.gather(*(self._check_edge_count(one) for one in fresh if one.request.detach))
+        uncounted = [one for one in fresh if one.request.detach and not one.request.segmented]
+        await asyncio.gather(*map(self._check_edge_count, uncounted))
         fresh = [one for one in fresh if one.open]
         await asyncio.gather(self._run_fresh(fresh, deadline), *resumed)
         finishing = [one.finishing for one in fresh if one.finishing is not None]
@@ -187,7 +190,9 @@ class TwoPhaseCommit:
             staged = self._stage([one for one in transactions if one.open], deadline)
             for transaction in transactions:
                 if not transaction.open:
-                    self._abandon(transaction)
+                    released = self._abandon(transaction)
+                    if transaction.request.segmented:  # a retry would run into its locks
+                        transaction.finishing = released
             refused = [one for one in transactions if one.error and one.request.indexed]
             await asyncio.gather(*staged, *(self._look_for_earlier(one) for one in refused))
             unsure = [one for one in transactions if one.open and not _prepared(one)]
@@ -199,6 +204,10 @@ class TwoPhaseCommit:
     # 1. Prepare.
 
     async def _prepare(self, transactions: Sequence[Transaction], deadline: float) -> None:
+        if any(one.request.segmented for one in transactions):
+            (large,) = transactions
+            await self._segmented.prepare(large, deadline)
+            return
         groups = {group for transaction in transactions for group in transaction.remote}
         leaders = await find_leaders(self._router, groups, deadline)
         by_node: dict[NodeId, list[tuple[Transaction, PrepareItem]]] = {}
@@ -319,8 +328,11 @@ class TwoPhaseCommit:
         transaction.commit = commit
         transaction.result = transaction.answer()
         draft.advance(commit)
-        draft.prepare(intent)
-        draft.put(key, transaction.record(RecordState.STAGING))
+        if request.segmented:  # its only intents are its segments, which are all applied
+            draft.put(key, transaction.record(RecordState.COMMITTED))
+        else:
+            draft.prepare(intent)
+            draft.put(key, transaction.record(RecordState.STAGING))
         if request.dedupe:
             results = transaction.result.results
             entry = IdempotencyRecord(
@@ -422,7 +434,7 @@ class TwoPhaseCommit:
     def _finish_later(self, transaction: Transaction) -> None:
         record = transaction.record(RecordState.COMMITTED)
         committed = (transaction.home, transaction.id, record)
-        if transaction.request.detach:
+        if transaction.request.detach or transaction.request.segmented:
             transaction.finishing = self._resolver.finish_alone(committed)
         else:
             self._resolver.finish_later(committed)

@@ -73,11 +73,27 @@ LIMIT_SETTINGS: Final = {
     "statement_detach_edges_max": Limit(
         "Maximum further relationships that a Cypher transaction removes with DETACH DELETE."
     ),
+    "statement_bytes_max": Limit(
+        "Maximum bytes that a Cypher transaction writes. If only --body-bytes-max is given, it "
+        "applies here too.",
+        1_024,
+    ),
+    "transaction_memory_bytes_max": Limit(
+        "Memory of all Cypher write transactions at this server. The default is lowered to half "
+        "of the usable memory.",
+        1 << 20,
+    ),
+    "segment_parts_max": Limit(
+        "Changes that a partition prepares in one step of a large Cypher transaction.", most=10_000
+    ),
+    "segment_bytes_max": Limit("Bytes of changes after which such a step ends.", 1_024, 4 << 20),
     "detach_edges_max": Limit(
         "Maximum edges that are deleted together with a node (detach).", most=100_000_000
     ),
     "transaction_detach_edges_max": Limit(
-        "Like detach_edges_max, for a deletion inside a multi-operation transaction.", most=10_000
+        "Like detach_edges_max, for a deletion inside a JSON transaction. Cypher deletes the "
+        "edges of a larger node in chunks.",
+        most=10_000,
     ),
     "detach_step_edges_max": Limit(
         "A node with more edges than this is deleted in chunks.", most=10_000

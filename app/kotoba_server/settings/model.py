@@ -14,7 +14,10 @@ from cluster_core.common.config import CYPHER_LIMITS, ClusterConfig
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, key_in, variable_of
 from kotoba_server.settings.core import CORE_SETTINGS, DEFAULTS, CoreSettings, config_with
-from kotoba_server.settings.memory import default_column_cache_bytes, usable_memory_bytes
+from kotoba_server.settings.memory import (
+    default_column_cache_bytes,
+    usable_memory_bytes,
+)
 from kotoba_server.settings.values import (
     check_address,
     check_addresses,
@@ -330,6 +333,9 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             values["limits.cypher_parameter_bytes_max"] = min(
                 DEFAULTS.limits.cypher_parameter_bytes_max, usable_memory_bytes() // 4
             )
+        if "transaction_memory_bytes_max" not in self.model_fields_set:
+            path = "limits.transaction_memory_bytes_max"
+            values[path] = min(values[path], usable_memory_bytes() // 2 // (self.processes or 1))
         values["storage.column_cache_bytes_max"] = self.column_cache_bytes
         values["replication.dedupe_retention_ms"] = min(
             DEFAULTS.replication.dedupe_retention_ms, self.history_retention_ms

@@ -17,11 +17,11 @@ from msgspec.structs import replace
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.statements.elements import identity_of, is_new
+from cluster_core.coordinator.statements.size_advice import too_large
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer, differences
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.ids import integer_id_of
 from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
-from cluster_core.errors import TooLarge
 from cluster_core.graph.blocks import (
     NONCE_BYTES,
     digest_of,
@@ -58,6 +58,12 @@ KEYED_CHANGES_MAX: Final = 32
 OPERATIONS_PER_TURN: Final = 500
 """Operations built between yields without a nonce search, at about 10 µs each."""
 
+# Operations travel in one request, and a partition evaluates its share in one event-loop turn.
+OPERATIONS_MAX: Final = 10_000
+DETACHED_MAX: Final = 20_000
+OPERATION_VALUES_MAX: Final = 200_000
+OPERATION_BYTES_MAX: Final = 16 << 20
+
 
 @dataclass(frozen=True, slots=True)
 class Origin:
@@ -86,6 +92,8 @@ class CidAssigner:
         """The new elements that have a CID, by digest."""
         self._by_integer_id: dict[int, list[Element]] = {}
         self._unnumbered: list[Element] = []
+        self.is_large = False
+        """True if :meth:`operations` returned too much to be sent in that form."""
         self._changes = changes
         self._origin = origin
         self._limits = limits
@@ -200,6 +208,14 @@ class CidAssigner:
             size += len(encode_message(operations))
             self._require_small(values, size)
             placed += [replace(one, index=index) for index, one in enumerate(some, len(placed))]
+        detached = len(self._changes.detached)
+        self.is_large = bool(placed) and (
+            len(self._changes.touched) - detached > OPERATIONS_MAX
+            or detached > DETACHED_MAX
+            or values > OPERATION_VALUES_MAX
+            or size > OPERATION_BYTES_MAX
+            or bool(self._changes.deleted_hubs)
+        )
         return placed
 
     def _in_turns(self) -> Iterator[list[PlacedOperation]]:
@@ -221,10 +237,9 @@ class CidAssigner:
     def _require_small(self, values: int, size: int) -> None:
         for name in ("transaction_values_max", "statement_values_max"):
             if values > (most := getattr(self._limits, name)):
-                detail = f"a transaction may write {most} properties and items of lists"
-                raise TooLarge.beyond(name, most, detail)
-        if size > (most := self._limits.body_bytes_max):
-            raise TooLarge.beyond("body_bytes_max", most, f"a transaction may write {most} bytes")
+                raise too_large(name, most, "writes more than {:,} properties and items of lists")
+        if size > (most := self._limits.statement_bytes_max):
+            raise too_large("statement_bytes_max", most, "writes more than {:,} bytes")
 
     def _operations(self) -> Iterator[PlacedOperation | None]:
         """Yield operations in order: edges are deleted before their endpoints, and created after.

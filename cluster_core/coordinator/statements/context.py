@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from weakref import WeakSet
 
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.config import LimitConfig
@@ -19,6 +20,7 @@ from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
 from cluster_core.coordinator.statements.column_cache import ColumnCache
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
+from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.graph.unique import unique_indexes
@@ -42,6 +44,8 @@ class StatementContext:
     columns: ColumnCache
     activity: ClusterActivity
     governor: ResourceGovernor = field(default_factory=ResourceGovernor)
+    accounts: WeakSet[MemoryAccount] = field(default_factory=WeakSet)
+    """The memory accounts of the large write transactions."""
 
     def snapshot_reader(
         self,

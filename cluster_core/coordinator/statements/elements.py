@@ -14,6 +14,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.coordinator.statements.results import load_record
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.write_memory import ELEMENT_BYTES, MemoryAccount
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
@@ -27,6 +28,9 @@ from cluster_core.graph.values import Value
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
 __all__ = ["Elements", "identity_of", "is_new", "weight_of", "weight_of_short"]
+
+_DEFAULT_HELD_MAX: Final = LimitConfig().query_held_max
+"""``query_held_max`` applies to write transactions only if it is configured."""
 
 _WEIGHT_OF_WORK: Final = 8
 """Ten values, 40 floats or 4 kB of text, take about as much memory as this many empty elements."""
@@ -59,12 +63,22 @@ def identity_of(element: Element) -> bytes:
 
 
 class Elements:
-    """Creates and loads elements. With ``kept`` it holds them, up to ``query_held_max``."""
+    """Creates and loads elements. With ``kept`` it holds them, and charges ``account``."""
 
-    def __init__(self, snapshot_reader: SnapshotReader, limits: LimitConfig, *, kept: bool) -> None:
+    def __init__(
+        self,
+        snapshot_reader: SnapshotReader,
+        limits: LimitConfig,
+        account: MemoryAccount,
+        *,
+        kept: bool,
+    ) -> None:
         self._snapshot_reader = snapshot_reader
         self._limits = limits
         self.keeps = kept
+        self.account: Final = account
+        self.deleted_hubs: Final[set[EntityId]] = set()
+        """Deleted nodes whose relationships count as deleted too (``deletion.py``)."""
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
         self._weight = 0
@@ -76,9 +90,15 @@ class Elements:
 
     def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
         known = self._relationships.get(id + source.id) if self._relationships else None
+        if self.deleted_hubs and not known and self.deleted_hubs & {source.id, target.id}:
+            known = Relationship(id, type, source, target)
+            known.deleted = True
         if not self.keeps:
             return known or Relationship(id, type, source, target)
         return known or self.keep_relationship(Relationship(id, type, source, target))
+
+    def relationships(self) -> list[Relationship]:
+        return list(self._relationships.values())
 
     def keep_node(self, node: Node) -> Node:
         """Add a node to the map. The caller accounts for its properties."""
@@ -92,9 +112,10 @@ class Elements:
         return relationship
 
     def weigh(self, weight: int) -> None:
-        """Account for more retained memory. Raises TooLarge."""
+        """Account for more retained memory. Raises TooLarge or Overloaded."""
+        self.account.add(weight * ELEMENT_BYTES)
         self._weight += weight
-        if self._weight > (most := self._limits.query_held_max):
+        if self._weight > (most := self._limits.query_held_max) and most != _DEFAULT_HELD_MAX:
             detail = (
                 f"a write transaction can hold at most {most} nodes and relationships, "
                 "or fewer large ones; read less, or use a read-only transaction"

@@ -45,6 +45,7 @@ from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 from cluster_core.txn.items import StoredResponse, TransactionItem
+from cluster_core.txn.segmentation import needs_segments, segmented
 
 __all__ = [
     "RetryLoop",
@@ -177,13 +178,14 @@ class RetryLoop:
         try:
             while True:
                 store = make_store()
-                done = await self._try(store, work, is_present)
-                if done is None:
-                    continue
-                try:
-                    return await end(store, *done)
-                except (Outdated, NameTaken):
-                    await self.pause()
+                with store.account:
+                    done = await self._try(store, work, is_present)
+                    if done is None:
+                        continue
+                    try:
+                        return await end(store, *done)
+                    except (Outdated, NameTaken):
+                        await self.pause()
         except RetryError as error:
             raise self.client_error(error) from None
 
@@ -252,12 +254,18 @@ class RetryLoop:
         assert read_tracker is not None
         general = replace(item, operations=operations)
         item = await with_write_sets(self._context, store, general)
+        limits, since = self._context.limits, store.snapshot_reader.timestamp
+        has_long_lists = False
         while True:
-            read_set = read_tracker.read_set(store.snapshot_reader.timestamp) if operations else []
-            item = replace(item, read_set=read_set)
+            changes = len(store.changes.touched) if item.write_sets else 0
+            sent = replace(
+                item, read_set=read_tracker.read_set(since, changes) if operations else []
+            )
+            if item.write_sets and (has_long_lists or needs_segments(sent, limits)):
+                sent = segmented(sent, limits)
             self.activity.begin_commit()
             try:
-                return await self._context.writes.statement(item, self.deadline)
+                return await self._context.writes.statement(sent, self.deadline)
             except RetryError:
                 self.activity.is_committing = self._is_in_doubt
                 raise
@@ -265,9 +273,10 @@ class RetryLoop:
                 self._is_in_doubt |= error.extra.pop("unsure", False)
                 self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
-                if error.extra.get("other_indexes"):
+                has_long_lists = error.extra.get("wide", False)
+                if error.extra.get("other_indexes") and not store.cids.is_large:
                     item = general
-                elif not (error.extra.get("wide") and read_tracker.widen()):
+                elif not (has_long_lists and (item.write_sets or read_tracker.widen())):
                     raise
 
 

@@ -35,6 +35,7 @@ from cluster_core.coordinator.statements.retry import (
     run_once,
     writable,
 )
+from cluster_core.coordinator.statements.size_advice import advising
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.coordinator.statements.streaming import SuspendedStatement, run_streaming
 from cluster_core.coordinator.statements.transactions import OpenTransaction
@@ -175,13 +176,15 @@ class Statements:
     async def _write(
         self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
     ) -> CypherResult:
-        if statement.program.in_transactions:
-            return await Batches(self._context, left_ms(attempts.deadline), attempts.activity).run(
-                statement
-            )
-        make_store = partial(writable, self._context, None if keyed is None else keyed.partition)
-        work = partial(run_once, self._context, statement)
-        return await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
+        is_batched = statement.program.in_transactions
+        with advising(statement.text, is_batched=is_batched):
+            if is_batched:
+                batches = Batches(self._context, left_ms(attempts.deadline), attempts.activity)
+                return await batches.run(statement)
+            home = None if keyed is None else keyed.partition
+            make_store = partial(writable, self._context, home)
+            work = partial(run_once, self._context, statement)
+            return await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
 
     async def _write_once(
         self, statement: Statement, key: str, principal: str, attempts: RetryLoop

@@ -11,7 +11,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import aclosing, contextmanager
+from contextlib import contextmanager
 from typing import Final
 
 from cluster_core.columns.arrays import Spend
@@ -23,6 +23,7 @@ from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.context import StatementContext
+from cluster_core.coordinator.statements.deletion import Deletion
 from cluster_core.coordinator.statements.elements import Elements, is_new
 from cluster_core.coordinator.statements.results import (
     are_scalars,
@@ -34,9 +35,10 @@ from cluster_core.coordinator.statements.schema import Schema
 from cluster_core.coordinator.statements.snapshot_reader import KINDS, PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.uniqueness import UniquenessCheck
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer
+from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
-from cluster_core.cypher.errors import NeedsImplicitTransaction, StillConnected
+from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import (
     BatchOutcome,
@@ -53,7 +55,6 @@ from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction, OrderBy
 from cluster_core.scan.scatter_gather import in_chunks
-from cluster_core.scan.task_context import PAUSE_AFTER
 
 __all__ = ["InnerTransaction", "SnapshotStore"]
 
@@ -90,7 +91,6 @@ class SnapshotStore:
         self._effects = Effects()
         """Effects of the current statement other than those in the write buffer."""
         self._scanned_before = 0
-        self._undetached: list[EntityId] = []
         self._attach(snapshot_reader)
         self._uniqueness = (
             UniquenessCheck(snapshot_reader, self.changes, self.digest_of)
@@ -101,7 +101,8 @@ class SnapshotStore:
     def _attach(self, snapshot_reader: SnapshotReader) -> None:
         limits, writes = self._context.limits, snapshot_reader.read_tracker is not None
         self.snapshot_reader = snapshot_reader
-        self._elements = Elements(snapshot_reader, limits, kept=writes)
+        self.account = MemoryAccount(self._context.accounts, limits.transaction_memory_bytes_max)
+        self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
         self.changes = WriteBuffer(self._elements, limits, allowed=writes)
         self.cids = CidAssigner(
             self.changes, self._origin, limits, self._context.reads.partition_count
@@ -109,6 +110,7 @@ class SnapshotStore:
         self._overlay = WriteOverlay(
             snapshot_reader, self._elements, self.changes, self._context.sampler, limits
         )
+        self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
 
     @property
     def scanned(self) -> int:
@@ -245,21 +247,7 @@ class SnapshotStore:
         self.changes.set_labels(node, add, remove)
 
     async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
-        given = list(elements)
-        await self.load(one for one in given if not one.deleted)
-        for some in in_chunks(given, PAUSE_AFTER):
-            for element in some:
-                self.changes.delete(element)
-            await asyncio.sleep(0)
-        touched = self.changes.touched
-        nodes = list({one.id: None for one in given if type(one) is Node and one.id in touched})
-        if not detach:
-            self._undetached += nodes
-            return
-        for some_nodes in in_chunks(nodes, PAGE_MAX):
-            async for links in self.expand(some_nodes, "both", None, typed=True, first=PAGE_MAX):
-                for relationship in self._overlay.relationships_in(links):
-                    self.changes.delete(relationship, detached=True)
+        await self._deletion.delete(elements, detach=detach)
 
     # CALL { … } IN TRANSACTIONS.
 
@@ -329,11 +317,7 @@ class SnapshotStore:
 
     async def finish(self) -> Effects:
         """End a statement and return its effects. Raises StillConnected or AlreadyExists."""
-        deleted, self._undetached = list(dict.fromkeys(self._undetached)), []
-        if deleted:
-            async with aclosing(self.expand(deleted, "both", None, first=1)) as pieces:
-                if await anext(pieces, None) is not None:
-                    raise StillConnected
+        self._effects.relationships_deleted += await self._deletion.finish()
         effects, self._effects = self._effects, Effects()
         if self.changes.touched:
             await self.load(self.cids.unread_ends())

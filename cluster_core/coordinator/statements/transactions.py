@@ -173,7 +173,8 @@ class OpenTransaction:
 
         with self._admission.statement():
             try:
-                return await end(store, None, await store.cids.operations())
+                with store.account:
+                    return await end(store, None, await store.cids.operations())
             except (Outdated, NameTaken) as error:
                 if history is None or isinstance(error, NameTaken):
                     raise conflict() from None
@@ -184,6 +185,7 @@ class OpenTransaction:
 
     def rollback(self) -> None:
         if self._store is not None:
+            self._store.account.close()
             self._close()
             self._activity.end()
 

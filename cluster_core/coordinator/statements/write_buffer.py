@@ -16,6 +16,8 @@ from cluster_core.coordinator.statements.elements import (
     weight_of,
     weight_of_short,
 )
+from cluster_core.coordinator.statements.size_advice import too_large
+from cluster_core.coordinator.statements.write_memory import CHANGE_BYTES
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Links
@@ -73,6 +75,7 @@ class WriteBuffer:
         self.superseded: Final[dict[bytes, int]] = {}
         """The snapshot's elements among ``touched``, numbered in order of their first change."""
         self.indexes: Final = ChangeIndexes(self.touched)
+        self.deleted_hubs: Final = elements.deleted_hubs
         self._elements = elements
         self._limits = limits
         self._is_allowed = allowed
@@ -180,8 +183,10 @@ class WriteBuffer:
         identity = identity_of(element)
         if identity not in self._before:
             self._before[identity] = None if is_created else _state_of(element)
-            if not is_created and identity not in self.touched:
-                self.superseded[identity] = len(self.superseded)
+            if identity not in self.touched:
+                self._elements.account.add(CHANGE_BYTES)
+                if not is_created:
+                    self.superseded[identity] = len(self.superseded)
             self.touched[identity] = element
             if len(self.touched) - len(self.detached) > self._limits.statement_changes_max:
                 what = "changes more than {:,} nodes and relationships"
@@ -195,9 +200,7 @@ class WriteBuffer:
             raise self._too_many("statement_detach_edges_max", what)
 
     def _too_many(self, name: str, what: str) -> TooLarge:
-        most = getattr(self._limits, name)
-        detail = f"This transaction {what.format(most)}. Use CALL {{ … }} IN TRANSACTIONS."
-        return TooLarge.beyond(name, most, detail)
+        return too_large(name, getattr(self._limits, name), what)
 
     # Reading own writes.
 
@@ -236,7 +239,8 @@ class WriteBuffer:
 
     def without_deleted(self, links: Links) -> Links:
         """Remove deleted relationships from a batch of the snapshot's links."""
-        if not self._gone:
+        hubs = self.deleted_hubs
+        if not (self._gone or hubs):
             return links
         counts: list[int] = []
         kept: list[int] = []
@@ -247,6 +251,7 @@ class WriteBuffer:
                 for place in range(at, at + count)
                 if links.edges[place] + (node if links.outward else links.fars[place])
                 not in self._gone
+                and not (hubs and (node in hubs or links.fars[place] in hubs))
             ]
             counts.append(len(places))
             kept += places

@@ -19,7 +19,7 @@ from math import prod
 from typing import Final, NamedTuple, cast
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import ID_BYTES, Digest, EntityId
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.change_index import labels_of
 from cluster_core.coordinator.statements.elements import Elements, identity_of, is_new, weight_of
 from cluster_core.coordinator.statements.snapshot_reader import PAGE_MAX, SnapshotReader
@@ -148,7 +148,7 @@ class WriteOverlay:
         self, search: Search, first: int, order: OrderBy | None
     ) -> AsyncGenerator[list[Element], None]:
         key = search.of, search.labels, encode_where(search.where), order
-        if key in self._scanned:
+        if key in self._scanned and not self._changes.deleted_hubs:
             yield self._scanned[key]
             return
         found: list[Element] = []
@@ -168,7 +168,7 @@ class WriteOverlay:
         lookup = await self._unique_lookup(search)
         if lookup is None or (order is not None and lookup.size > 1):
             async for page in self._snapshot_reader.pages(search, first, order):
-                yield self._elements.of_page(page)
+                yield self._elements.of_page(self._outside_hubs(page))
             return
         fits, seen = _fitting(search), set[Digest]()
         for some in in_chunks(map(list, product(*lookup.values)), KEYS_PER_PAGE):
@@ -177,6 +177,16 @@ class WriteOverlay:
             new = {one.digest: one for one in owners if one.digest not in seen}
             seen.update(new)
             yield [self._elements.of(it) for it in new.values() if fits(it.labels, it.properties)]
+
+    def _outside_hubs(self, page: list[Entity]) -> list[Entity]:
+        """Leave out the edges of deleted hubs."""
+        if not (hubs := self._changes.deleted_hubs):
+            return page
+        return [
+            one
+            for one in page
+            if isinstance(one, Vertex) or hubs.isdisjoint((id_of(one.source), id_of(one.target)))
+        ]
 
     async def _unique_lookup(self, search: Search) -> _UniqueLookup | None:
         """Return the lookup with the fewest keys, among the unique indexes that serve a search."""
@@ -222,7 +232,8 @@ class WriteOverlay:
     async def count(self, search: Search) -> int:
         if not self._is_possible(search):
             return 0
-        if await self._unique_lookup(search) is not None:
+        has_unlisted = search.of == "edges" and self._changes.deleted_hubs
+        if has_unlisted or await self._unique_lookup(search) is not None:
             return sum([len(page) async for page in self.scan(search, 1, None)])
         (row,) = await self._snapshot_reader.counts(search)
         if not self._changes.touched:
@@ -233,6 +244,11 @@ class WriteOverlay:
         return row.count - gone + len(await self._changed(search))
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
+        if of == "edges" and self._changes.deleted_hubs:
+            types: Counter[str] = Counter()
+            async for page in self.scan(Search(of), PAGE_MAX, None):
+                types.update(one.type for one in cast("Sequence[Relationship]", page))
+            return dict(types)
         rows = await self._snapshot_reader.counts(Search(of), GROUP_BY_LABEL)
         counts = Counter({row.group: row.count for row in rows if isinstance(row.group, str)})
         async for replaced in self._replaced(of):

@@ -16,6 +16,7 @@ import msgspec
 
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
 from cluster_core.common.types import GroupId, NodeId, group_of
+from cluster_core.coordinator.write.paged_items import PagedItems
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
@@ -51,6 +52,8 @@ class _ExecuteRequest(msgspec.Struct, array_like=True, frozen=True):
 class _TransactRequest(msgspec.Struct, array_like=True, frozen=True):
     item: TransactionItem
     timeout_ms: Milliseconds
+    offer: int = 0
+    """Set if the item's sets must be fetched (``paged_items.py``)."""
 
 
 class _Executed(msgspec.Struct, array_like=True, frozen=True):
@@ -83,6 +86,7 @@ class Delivery:
         self._atomic = atomic
         self._bundles = bundles
         self._partition_count = partition_count
+        self._paged = PagedItems(router.rpc)
         router.rpc.handle("execute", self._serve_execute)
         router.rpc.handle("transact", self._serve_transact)
 
@@ -142,13 +146,16 @@ class Delivery:
     ) -> TransactionResult:
         if node == self._router.node_id:
             return await self._atomic.execute(item, deadline)
-        body = encode_message(_TransactRequest(item, left_ms(deadline)))
-        answer = await self._router.rpc.request(node, "transact", body, deadline=deadline)
+        with self._paged.offering(item) as (sent, offer):
+            body = encode_message(_TransactRequest(sent, left_ms(deadline), offer))
+            answer = await self._router.rpc.request(node, "transact", body, deadline=deadline)
         return decoded(answer, decode_outcome)
 
     async def _serve_transact(self, peer: NodeId, body: bytes) -> bytes:
         request = _decode_transact(body)
         deadline = in_ms(request.timeout_ms)
+        if request.offer:
+            await self._paged.complete(request.item, peer, request.offer, deadline)
         return encode_message(await self._atomic.execute(request.item, deadline))
 
     async def each(
