@@ -10,6 +10,7 @@ from cluster_core.errors import InvalidRequest
 
 __all__ = [
     "CYPHER_LIMITS",
+    "INDEXES_CEILING",
     "BackupConfig",
     "ClusterConfig",
     "KeyConfig",
@@ -19,6 +20,9 @@ __all__ = [
     "ReplicationConfig",
     "StorageConfig",
 ]
+
+INDEXES_CEILING: Final = 20_000
+"""The highest ``indexes_max``. A new leader loads its partition's definitions in one turn."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -156,6 +160,8 @@ class LimitConfig:
     property_name_bytes_max: int = 256
     label_count_max: int = 100
     label_bytes_max: int = 256
+    indexes_max: int = 10_000
+    """Indexes and constraints in the cluster. The meta leader's value applies."""
     batch_operations_max: int = 10_000
     transaction_operations_max: int = 1_000
     transaction_values_max: int = 8 << 20

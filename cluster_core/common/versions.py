@@ -21,6 +21,12 @@ PAIR_LOOKUPS: Final = 8
 TERMINATED_ERROR: Final = 8
 """An idempotency record may hold the error code ``terminated``."""
 
+BULK_KEY_CLAIMS: Final = 8
+"""A unique index is backfilled without a transaction for each vertex."""
+
+MANY_INDEXES: Final = 8
+"""More than 64 indexes, and the requests that report on them and build them on a standby."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

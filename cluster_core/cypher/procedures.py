@@ -125,6 +125,7 @@ async def _indexes(store: Store) -> Records:
             [index.label],
             list(index.properties),
             name_of(index) if index.unique else None,
+            index.population_percent,
         ]
         for index in sorted(await store.indexes(), key=name_of)
     ]
@@ -198,7 +199,17 @@ for _built_in in (
 SHOWN: Final = {
     name: Procedure(f"SHOW {name.upper()}", {}, gives, body)
     for name, gives, body in (
-        ("indexes", {"name": _TEXT, "state": _TEXT, **_ON, "owningConstraint": _TEXT}, _indexes),
+        (
+            "indexes",
+            {
+                "name": _TEXT,
+                "state": _TEXT,
+                **_ON,
+                "owningConstraint": _TEXT,
+                "populationPercent": Kind.FLOAT,
+            },
+            _indexes,
+        ),
         ("constraints", {"name": _TEXT, **_ON}, _constraints),
         (
             "procedures",

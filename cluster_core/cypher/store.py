@@ -12,7 +12,15 @@ In a statement that writes, each element has one object, which is changed in pla
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from typing import Literal, NamedTuple, Protocol
 
 from cluster_core.columns.arrays import Spend
@@ -81,6 +89,7 @@ class Index(NamedTuple):
     """As in :class:`~cluster_core.common.status.IndexStatus`."""
     for_relationships: bool = False
     """It was declared for a relationship type. It serves nodes and relationships either way."""
+    population_percent: float = 100.0
 
 
 class Cardinality(Protocol):
@@ -107,7 +116,7 @@ class GraphStatistics(NamedTuple):
     nodes: Mapping[str | None, Cardinality]
     edges: Mapping[str | None, Cardinality]
     indexes: Sequence[Index]
-    """The indexes that are ready."""
+    """The ready indexes on the statement's labels and types."""
     cached: CacheStatistics | None = None
     """Known only for a plan that reads the column cache."""
 
@@ -134,7 +143,7 @@ class Store(Protocol):
         """The number of stored entries that this statement has read so far."""
         ...
 
-    async def graph_stats(self, labels: Iterable[str], types: Iterable[str]) -> GraphStatistics:
+    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
         """Return statistics for these labels and types, and for all elements.
 
         They are usually cached; sampling takes some milliseconds for each.

@@ -15,18 +15,18 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.types import Digest, GroupId, Name, Timestamp
+from cluster_core.common.types import META_GROUP, Digest, GroupId, Name, Timestamp
 from cluster_core.graph.indexes import (
     IndexDefinition,
     Indexes,
+    IndexState,
     decode_definition,
     encode_definition,
-    maintained,
 )
 from cluster_core.graph.parts import LARGE_DETACH
 from cluster_core.graph.read_set import ReadSetMatcher
 from cluster_core.graph.records import record_entity
-from cluster_core.graph.unique import UniqueIndexes, unique_indexes
+from cluster_core.graph.unique import UniqueIndexes, with_labels
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable
@@ -63,7 +63,9 @@ class Evaluation:
         self.group = group
         self.indexes: Indexes = {}
         self.unique_indexes: UniqueIndexes = {}
-        self.definitions = _definitions(engine, group)
+        self.index_names: dict[str, int] = {}
+        """In the meta group, the ids of the named indexes that are not being dropped."""
+        self.definitions: dict[int, IndexDefinition] = {}
         """Index definitions by id, including those in flight."""
         self.mode: Mode = read_mode(engine, group)
         """The group's mode, applied or in flight."""
@@ -98,7 +100,7 @@ class Evaluation:
         self._flight: deque[Draft] = deque()
         for intent in intents:
             self._take(intent)
-        self._maintain()
+        self._define(_definitions(engine, group))
 
     def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
         """The newest version of ``user_key``, with an empty value for a tombstone.
@@ -177,6 +179,12 @@ class Evaluation:
     def definition(self, index: int) -> IndexDefinition | None:
         """The definition of an index in this partition, even of a dropped one."""
         return self.definitions.get(index)
+
+    def maintained_on(self, label: str) -> list[IndexDefinition]:
+        """The indexes on ``label`` that are BUILDING or READY."""
+        ids = [index for _, index in self.indexes.get(label, ())]
+        ids += [index for index, _ in self.unique_indexes.get(label, ())]
+        return [self.definitions[index] for index in ids]
 
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:
         """Up to ``limit`` live edges of a vertex, whose OUT or IN keys begin with ``prefix``."""
@@ -320,17 +328,20 @@ class Evaluation:
                 if not adjacent[prefix]:
                     del adjacent[prefix]
 
-    def _define(self, definition: IndexDefinition) -> None:
-        self.definitions[definition.id] = definition
-        self._maintain()
-
-    def _undefine(self, index: int) -> None:
-        self.definitions.pop(index, None)
-        self._maintain()
-
-    def _maintain(self) -> None:
-        self.indexes = maintained(self.definitions.values())
-        self.unique_indexes = unique_indexes(self.definitions.values())
+    def _define(self, changed: Collection[IndexDefinition]) -> None:
+        """Update the affected labels, in new mappings: others may still hold the old ones."""
+        labels = dict.fromkeys(one.label for one in changed)
+        affected = {one.id: one for label in labels for one in self.maintained_on(label)}
+        affected |= {one.id: one for one in changed}
+        self.definitions |= affected
+        self.indexes, self.unique_indexes = with_labels(
+            self.indexes, self.unique_indexes, labels, affected.values()
+        )
+        for one in changed if self.group == META_GROUP else ():
+            if one.name and one.state < IndexState.DROPPING:
+                self.index_names[one.name] = one.id
+            elif self.index_names.get(one.name) == one.id:
+                del self.index_names[one.name]
 
     def _take(self, intent: Intent) -> None:
         self._intents[intent.transaction] = intent
@@ -451,18 +462,18 @@ class Draft:
             since = 0 if evaluation.mode.name == "following" else self.timestamp
             self.put(key, since.to_bytes(8, "big") if is_timed else b"")
 
-    def define(self, definition: IndexDefinition) -> None:
-        """Set the state of an index. The next evaluation already obeys it."""
-        before = self._evaluation.definitions.get(definition.id)
-        assert before is None or before.state < definition.state, "a state only moves forward"
-        key = keys.index_definition(self._evaluation.group, definition.id)
-        self.put(key, encode_definition(definition))
-        self._evaluation._define(definition)
+    def define(self, *definitions: IndexDefinition) -> None:
+        """Set the state of indexes. The next evaluation already obeys it."""
+        for one in definitions:
+            before = self._evaluation.definitions.get(one.id)
+            assert before is None or before.state < one.state, "a state only moves forward"
+            self.put(keys.index_definition(self._evaluation.group, one.id), encode_definition(one))
+        self._evaluation._define(definitions)
 
     def undefine(self, index: int) -> None:
         """Remove an index from the meta group, once it is GONE in every partition."""
         self.delete(keys.index_definition(self._evaluation.group, index))
-        self._evaluation._undefine(index)
+        del self._evaluation.definitions[index]
 
     def enter(self, mode: Mode) -> None:
         """Change the mode. The next evaluation already obeys it.
@@ -563,7 +574,6 @@ def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:
     return int.from_bytes(value, "big") if value else None
 
 
-def _definitions(engine: Engine, group: GroupId) -> dict[int, IndexDefinition]:
+def _definitions(engine: Engine, group: GroupId) -> list[IndexDefinition]:
     prefix = keys.table_prefix(group, keys.INDEX)
-    found = [decode_definition(value) for _, value in engine.scan(DATA, prefix, keys.after(prefix))]
-    return {definition.id: definition for definition in found}
+    return [decode_definition(value) for _, value in engine.scan(DATA, prefix, keys.after(prefix))]

@@ -16,7 +16,7 @@ from typing import Final, Literal
 from cluster_core.common.config import RaftConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine, Random, Scan
-from cluster_core.common.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Overloaded, StorageFull
 from cluster_core.raft import (
     Change,
@@ -104,6 +104,9 @@ class Replica:
     bytes_applied: int = 0
     """The size of the applied commands, and of the intents that they committed."""
 
+    changed_indexes: set[int]
+    """In the meta group, the applied index changes that the catalog's cache has yet to read."""
+
     mode: Mode
     """The applied mode. A leader obeys the mode of its evaluation instead."""
 
@@ -178,6 +181,7 @@ class Replica:
 
     def _read_state(self) -> None:
         """Load the mode, the GC threshold and the highest replica id."""
+        self.changed_indexes = set()
         self._mode_key = mode_key(self.group)
         self.mode = read_mode(self._engine, self.group)
         value = self._engine.get(DATA, keys.state(self.group, HISTORY))
@@ -508,6 +512,8 @@ class Replica:
                 if command.table:
                     self._ingest(batch, command.table)
                 self._apply_command(batch, command)
+                if self.group == META_GROUP:
+                    self._note_index_changes(command)
                 self.applied_timestamp = max(self.applied_timestamp, command.timestamp)
             self._settle_proposal(entry)
         batch.put(DATA, self._applied_key, _APPLIED.pack(self.applied, self.applied_timestamp))
@@ -560,6 +566,12 @@ class Replica:
                 self.records[key] = values[at]
         if written[0] == self._mode_key:
             self._enter(batch, decode_mode(values[0]))
+
+    def _note_index_changes(self, command: Command) -> None:
+        prefix = keys.table_prefix(META_GROUP, keys.INDEX)
+        for key in (*command.puts[::2], *command.deletes):
+            if key.startswith(prefix):
+                self.changed_indexes.add(int.from_bytes(key[len(prefix) :], "big"))
 
     def _enter(self, batch: Batch, mode: Mode) -> None:
         if self.mode.name == "restoring":

@@ -13,6 +13,7 @@ from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.catalog.key_claims import KeyClaims
 from cluster_core.catalog.member_directory import Endpoints, MemberDirectory
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
@@ -332,15 +333,23 @@ class Server:
         """Create the index catalog and index backfill."""
         clock, config = self.clock, self.config
         count = self.initial_cluster.partition_count
-        self.indexes = IndexTable(meta, self.router, config, count)
-        owners = KeyOwners(self.router, count)
+        self.indexes = IndexTable(meta, self.router, self.engine, config, count)
+        owners, timeout_s = KeyOwners(self.router, count), config.limits.timeout_ms / 1000
         self._index_builder = IndexBackfill(
             self.indexes,
             self.router,
             self.engine,
             clock,
             config,
-            UniqueBackfill(owners, transactions, clock, count),
+            UniqueBackfill(
+                KeyClaims(self.router, clock, timeout_s),
+                owners,
+                transactions,
+                engine=self.engine,
+                clock=clock,
+                partition_count=count,
+                timeout_s=timeout_s,
+            ),
         )
         return owners
 
@@ -355,7 +364,7 @@ class Server:
             clock,
             config,
             count,
-            self.indexes.ready,
+            self.indexes.scannable_on,
             self._wall.steady_s,
             self.closed,
         )
@@ -588,6 +597,7 @@ class Server:
             "change feed": self.feed.run,
             "index table": self.indexes.run,
             "API keys": self.api_keys.run,
+            "index starter": self._index_builder.run_starts,
             "index builder": self._index_builder.run,
             "replica placement": self._local_replicas.run,
             "replica mover": self._replica_mover.run,

@@ -319,6 +319,7 @@ class FakeDatabase:
             property=names[0],
             state="building",
             partitions_done=3,
+            population_percent=5.5,
             partition_count=64,
             unique=unique,
             properties=names if unique else (),

@@ -45,7 +45,7 @@ from tests.simulation.schedules.steps import (
     transact,
     write,
 )
-from tests.simulation.schedules.unique_keys import until_index_is
+from tests.simulation.schedules.unique_keys import person, until_index_is
 
 __all__ = ["LIFE", "be_restored_and_followed", "live"]
 
@@ -99,6 +99,8 @@ async def be_restored_and_followed(world: World) -> World:
     await world.nodes[0].ask(lambda cluster: cluster.declare_index("Thing", "n"))
     for node in world.nodes:
         await create(node, n=0)
+        await create(node, key=node.name)
+    await world.nodes[0].ask(lambda cluster: cluster.declare_index("Thing", "key", unique=True))
     await asyncio.sleep(3)
     await caught_up(world, pair.second)
     await other.ask(KotobaCluster.switch)
@@ -216,6 +218,9 @@ async def _administer(node: SimNode) -> None:
 async def _use_unique_keys(world: World) -> None:
     """Build a unique index, which asks all servers about duplicates, and merge by its key."""
     first = world.nodes[0]
+    for node in world.nodes:
+        for number in range(3):
+            await execute(node, person(f"{number}@{node.name}"))
     await first.ask(lambda cluster: cluster.declare_index("Person", "email", unique=True))
     await until_index_is(first, "ready")
     for node in world.nodes:

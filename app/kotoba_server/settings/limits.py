@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from cluster_core.common.config import INDEXES_CEILING
+
 __all__ = ["LIMIT_SETTINGS", "Limit"]
 
 _DAY_MS: Final = 86_400_000
@@ -54,6 +56,7 @@ LIMIT_SETTINGS: Final = {
     "entity_items_max": Limit("Maximum items in all lists of a node or edge."),
     "property_count_max": Limit("Maximum properties of a node or edge."),
     "property_name_bytes_max": Limit("Maximum length of a property name.", most=4_096),
+    "indexes_max": Limit("Maximum indexes and constraints in the cluster.", most=INDEXES_CEILING),
     "label_count_max": Limit("Maximum labels of a node or query.", most=10_000),
     "label_bytes_max": Limit("Maximum length of a label or relationship type.", most=4_096),
     # Transactions.

@@ -391,6 +391,8 @@ class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
     partitions_done: int
     """Partitions that have finished building or dropping the index."""
     partition_count: int
+    population_percent: float | None = None
+    """Estimated progress of the build; 100 when the index is ``ready``."""
     since: str | None
     """When ``ready``: queries ``as_of`` this time or later use it."""
     unique: bool

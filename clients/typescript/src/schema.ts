@@ -2391,6 +2391,13 @@ export interface components {
              */
             partition_count: number;
             /**
+             * Population Percent
+             * Format: double
+             * @description Estimated progress of the build; 100 when the index is `ready`.
+             * @default 0
+             */
+            population_percent?: number;
+            /**
              * Since
              * @description When `ready`: queries `as_of` this time or later use it.
              */

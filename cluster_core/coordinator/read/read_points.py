@@ -92,7 +92,7 @@ class Reads:
         clock: HybridClock,
         config: ClusterConfig,
         partition_count: int,
-        indexes: Callable[[], Sequence[IndexDefinition]],
+        indexes: Callable[[Sequence[str]], Sequence[IndexDefinition]],
         steady_s: Callable[[], float],
         closed: ClosedTimestamps,
     ) -> None:

@@ -23,7 +23,6 @@ from cluster_core.coordinator.statements.statistics import Sampler
 from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.graph.unique import unique_indexes
 from cluster_core.replication.router import Router
 from cluster_core.scan.results import ServedConsistency
 
@@ -73,4 +72,5 @@ class StatementContext:
             partition = self.writes.partition_here()
         if partition is None:
             partition = self.random.randrange(0, self.reads.partition_count)
-        return Origin(self.random.randbytes(16), partition, unique_indexes(self.indexes.known()))
+        _, unique = self.indexes.cache().maintained()
+        return Origin(self.random.randbytes(16), partition, unique)

@@ -26,7 +26,7 @@ from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.records import EDGE, VERTEX, record_entity, record_kind
 from cluster_core.graph.unique import UniqueKey, unique_key
 from cluster_core.graph.values import Value
@@ -253,11 +253,7 @@ class SnapshotReader:
     async def indexes_on(self, labels: Sequence[str]) -> list[IndexDefinition]:
         """Return the indexes on ``labels`` that were ready at the snapshot."""
         timestamp = (await self._reading()).point.timestamp
-        return [
-            one
-            for one in self._indexes.known()
-            if one.label in labels and one.state is IndexState.READY and one.since <= timestamp
-        ]
+        return [one for one in self._indexes.ready_on(labels) if one.since <= timestamp]
 
     async def owners(
         self, index: IndexDefinition, wanted: Sequence[Sequence[Value]]

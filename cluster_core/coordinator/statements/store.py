@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import (
     AsyncGenerator,
     Callable,
+    Collection,
     Iterable,
     Iterator,
     Mapping,
@@ -116,10 +117,10 @@ class SnapshotStore:
     def scanned(self) -> int:
         return self._scanned_before + self.snapshot_reader.scanned
 
-    async def graph_stats(self, labels: Iterable[str], types: Iterable[str]) -> GraphStatistics:
+    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
         sampler = self._context.sampler
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
-        return GraphStatistics(nodes, edges, self._schema.ready())
+        return GraphStatistics(nodes, edges, self._schema.ready([*labels, *types]))
 
     def steady_s(self) -> float:
         return self._context.reads.steady_s()
@@ -322,7 +323,7 @@ class SnapshotStore:
         if self.changes.touched:
             await self.load(self.cids.unread_ends())
             if self._uniqueness is not None:
-                await self._uniqueness.check_statement(self._context.indexes.known())
+                await self._uniqueness.check_statement(self._context.indexes)
             effects.add(await self.changes.take_effects())
         return effects
 

@@ -21,10 +21,8 @@ from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.values import Relationship
 from cluster_core.errors import AlreadyExists, Outdated
 from cluster_core.graph.entities import Entity, Vertex
-from cluster_core.graph.indexes import maintained
 from cluster_core.graph.parts import WriteSet
 from cluster_core.graph.records import EDGE, VERTEX, first_record, next_record
-from cluster_core.graph.unique import unique_indexes
 from cluster_core.graph.validation import check_size
 from cluster_core.graph.write_set_builder import WriteSetBuilder
 from cluster_core.scan.scatter_gather import in_chunks
@@ -77,11 +75,10 @@ async def _build(
     context: StatementContext, store: SnapshotStore
 ) -> list[tuple[Partition, WriteSet]]:
     """Return the write sets of ``store``. Raises TooLarge."""
-    known, cids, limits = context.indexes.known(), store.cids, context.limits
+    cids, limits = store.cids, context.limits
     builder = WriteSetBuilder(
         store.snapshot_reader.timestamp,
-        maintained(known),
-        unique_indexes(known),
+        *context.indexes.cache().maintained(),
         context.reads.partition_count,
         limits.segment_parts_max,
     )
