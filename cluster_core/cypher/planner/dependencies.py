@@ -14,7 +14,7 @@ from typing import Final, Literal, TypeAlias
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
-from cluster_core.cypher.binder.expressions import is_random
+from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Expression, Slot
@@ -88,27 +88,39 @@ class Dependencies:
     def is_batchable(self, query: bound_tree.Query) -> bool:
         """Like :meth:`commute`, for a subquery."""
         deduplicates = len(query.branches) > 1 and query.distinct and query.columns
-        return not deduplicates and self.commute(_clauses_of(query))
+        return not deduplicates and (self.commute(_clauses_of(query)) or self._only_deletes(query))
+
+    def _only_deletes(self, query: bound_tree.Query) -> bool:
+        """Recognize ``MATCH (n {…}) DELETE n``, where deleting a node again changes nothing."""
+        match [it for it in _clauses_of(query) if self._of_clause(it) != Footprint()]:
+            case [bound_tree.Match(graph), bound_tree.Delete([Slot(slot)])] if not query.columns:
+                others = set().union(*map(slots_of, graph.conditions)) - {slot}
+                is_alone = graph.nodes == [slot] and not graph.links
+                is_local = all(map(self._is_data.get, others))
+                return is_alone and is_local and not self._of_graph(graph).is_serial
+        return False
 
     def has_stable_list(self, foreach: bound_tree.Foreach) -> bool:
         """Return True if the lists of all rows may be evaluated before the first write."""
         return _commute([self._of_values([foreach.source]), self._of_clauses(foreach.clauses)])
 
     def is_keyed(self, merge: bound_tree.Merge) -> bool:
-        """Return True if it merges one element, and only rows with equal keys affect each other.
+        """Return True if only rows with equal values and ends affect each other.
 
-        The exception is a change to the key of the merged element, which the operator detects.
+        The exception is a change to those values in a merged element, which the operator detects.
         """
-        if len(merge.create.elements) != 1:
-            return False
-        (new,) = merge.create.elements
-        key = new.properties or tree.MapOf([], [])
-        if not isinstance(key, tree.MapOf) or len({*key.keys}) < len(key.keys) or is_random(key):
-            return False
-        values, pattern = self._of_values([key]), self._of_graph(merge.graph)
+        elements, links = merge.create.elements, merge.graph.links
+        if len(links) > 1 or (len(elements) == 3 and links[0].direction == "both"):
+            return False  # what one row creates could match another in a different position
+        maps = [it.properties for it in elements if it.properties is not None]
+        for it in maps:
+            if not isinstance(it, tree.MapOf) or len({*it.keys}) < len(it.keys) or is_random(it):
+                return False
+        values, pattern = self._of_values(maps), self._of_graph(merge.graph)
+        merged = [Slot(it.slot) for it in elements]
         for change in (*merge.on_create, *merge.on_match):
             footprint = self._of_change(change)
-            is_detected = change.subject == Slot(new.slot) and not isinstance(change, SetLabels)
+            is_detected = change.subject in merged and not isinstance(change, SetLabels)
             if footprint.affects(values if is_detected else pattern):
                 return False
         return not values.is_serial

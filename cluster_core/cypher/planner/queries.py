@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
@@ -211,12 +211,14 @@ def _merge(merge: bound_tree.Merge, builder: PlanBuilder) -> None:
         _settings(merge.on_create, builder),
         _settings(merge.on_match, builder),
     )
-    stage = partial(Merge, *common)
+    stage: partial[Any] = partial(Merge, *common)
     if statement.dependencies.is_keyed(merge):
-        key = merge.create.elements[0].properties
-        names = tuple(key.keys) if isinstance(key, MapOf) else ()
+        maps = (it.properties for it in merge.create.elements)
+        names = [tuple(it.keys) if isinstance(it, MapOf) else () for it in maps]
+        ends = [end for link in merge.graph.links for end in (link.left, link.right)]
+        bound = [end for end in ends if end not in merge.graph.declares]
         is_undirected = any(link.direction == "both" for link in merge.graph.links)
-        stage = partial(KeyedMerge, *common, names, is_undirected, statement.slot())
+        stage = partial(KeyedMerge, *common, names, bound, is_undirected, statement.slot())
     made = [element.slot for element in merge.create.elements]
     builder.add("Merge", ", ".join(map(statement.formatter.name, made)), stage, binds=made)
 

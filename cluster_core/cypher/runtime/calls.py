@@ -123,8 +123,9 @@ class ApplyWrites(OrderedStage):
     async def finish(self) -> Batches:
         self.restore_order()
         results: Rows = []
-        for rows in batched(self.rows):
-            results += await self.applied(rows)
+        with self.lending():
+            for rows in batched(self.rows):
+                results += await self.applied(rows)
         for batch in batched(results):
             yield batch
 

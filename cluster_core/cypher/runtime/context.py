@@ -94,6 +94,8 @@ class ExecutionContext:
         self.passing_bytes = 0
         self.peak_bytes = 0
         """The most memory held since an operator last reset this."""
+        self.holders: list[Callable[[Datum], bool]] = []
+        """For each operator that is running a subplan, tests whether it has counted a value."""
         self._governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None

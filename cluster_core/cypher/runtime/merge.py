@@ -5,17 +5,23 @@ from __future__ import annotations
 from collections.abc import Hashable
 from contextlib import aclosing
 from dataclasses import dataclass
-from itertools import repeat
+from itertools import chain
 
-from cluster_core.cypher.binder.bound_tree import NewNode, NewRelationship
-from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.property_values import values_key
+from cluster_core.cypher.property_values import lookup_key, values_key
 from cluster_core.cypher.runtime.batches import RowBatch
 from cluster_core.cypher.runtime.context import PAUSE_AFTER, Row, Rows
 from cluster_core.cypher.runtime.expand import make_paths
 from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, batched, flow_batches, prefetch
-from cluster_core.cypher.runtime.updates import Creation, OrderedStage, Settings, create, located
-from cluster_core.cypher.values import Datum, Element
+from cluster_core.cypher.runtime.updates import (
+    Creation,
+    OrderedStage,
+    Settings,
+    create,
+    end_node,
+    maps_of,
+)
+from cluster_core.cypher.values import Datum
+from cluster_core.graph.values import Value
 
 __all__ = ["KeyedMerge", "Merge"]
 
@@ -62,14 +68,18 @@ class Merge(OrderedStage):
 
 @dataclass
 class KeyedMerge(Merge):
-    """Merges one node, or one relationship between bound nodes, with one search per batch.
+    """Merges a node, or one relationship with its ends, with one search per batch.
 
-    The *key* of a row is the pattern's property values and ends. Of the rows without a match, the
-    first with each key creates the element, and the others match it. If ``ON CREATE`` or
-    ``ON MATCH`` changes a key, the search is outdated, and the rest of the batch runs row by row.
+    The *key* of a row is the pattern's property values and bound nodes. Of the rows without a
+    match, the first with each key creates the pattern, and the others match it.
+
+    If ``ON CREATE`` or ``ON MATCH`` changes a key, the search is outdated, and the rest of the
+    batch runs row by row.
     """
 
-    names: tuple[str, ...]
+    names: list[tuple[str, ...]]
+    """The property names of each element of ``creation``."""
+    bound: list[int]
     is_undirected: bool
     tag: int
     """The slot in which a match holds the index of its row."""
@@ -82,22 +92,23 @@ class KeyedMerge(Merge):
 
     async def _merge_leading(self, rows: Rows) -> int:
         """Merge rows until one changes a key, and return their number."""
-        run, ((new, evaluator),) = self.run, self.creation.elements
+        run = self.run
         found = await self._matches_by_row(rows)
         unmatched = [row for index, row in enumerate(rows) if index not in found]
         await self.on_create.load(run, unmatched)
-        maps = repeat({}) if evaluator is None else iter(await evaluator.column(run, unmatched))
-        created: dict[Hashable, Element] = {}
+        columns = [await maps_of(it, run, unmatched) for _, it in self.creation.elements]
+        maps = zip(*columns, strict=True)
+        created: dict[Hashable, Row] = {}
         for index, row in enumerate(rows):
             settings = self.on_match
             if (matches := found.get(index)) is None:
                 matches = [row]
-                if self._create_once(new, row, next(maps), created):
+                if self._create_once(row, next(maps), created):
                     settings = self.on_create
                 if self.creation.paths:
                     await make_paths(self.creation.paths, run, matches)
             self.rows += matches
-            if settings.groups and not await self._set(settings, new.slot, matches):
+            if settings.groups and not await self._set(settings, matches):
                 return index + 1
             if run.work > PAUSE_AFTER:
                 await run.pause()
@@ -114,35 +125,39 @@ class KeyedMerge(Merge):
             await self.run.spend(len(matches) // 4)
         return found
 
-    def _create_once(
-        self,
-        new: NewNode | NewRelationship,
-        row: Row,
-        given: Datum,
-        created: dict[Hashable, Element],
-    ) -> bool:
-        """Bind the element with the row's key. Return True if this row has created it."""
-        try:
-            properties = self.creation.checked(self.run, new, row, given)
-            key = values_key(properties, self.names)
-            if isinstance(new, NewRelationship):
-                ends = row[new.source].id, row[new.target].id
-                key = key, frozenset(ends) if self.is_undirected else ends
-            if is_first := key not in created:
-                created[key] = create(self.run, new, row, properties)
-        except CypherError as error:
-            raise located(error, new) from None
-        row[new.slot] = created[key]
-        return is_first
+    def _create_once(self, row: Row, maps: tuple[Datum, ...], created: dict[Hashable, Row]) -> bool:
+        """Bind the elements with the row's key. Return True if this row has created them."""
+        run, creation = self.run, self.creation
+        for index, (new, _) in enumerate(creation.elements):
+            creation.checked(run, new, maps[index])
+        ends = [end_node(row[slot]).id for slot in self.bound]
+        if self.is_undirected:
+            ends.sort()
+        first = created.setdefault((*map(values_key, maps, self.names), *ends), row)
+        for index, (new, _) in enumerate(creation.elements):
+            if first is row:
+                create(run, new, row, maps[index])
+            else:
+                row[new.slot] = first[new.slot]
+        return first is row
 
-    async def _set(self, settings: Settings, slot: int, matches: Rows) -> bool:
-        """Apply ``settings``. Return True if all merged elements keep their keys."""
+    async def _set(self, settings: Settings, matches: Rows) -> bool:
+        """Apply ``settings``. Return True if no merged element has changed a value of any key."""
         is_kept = True
         for match in matches:
-            before = match[slot].properties
+            # The search leaves a relationship unbound if nothing refers to it.
+            elements = [match[new.slot] for new, _ in self.creation.elements]
+            merged = [(it, it.properties) for it in elements if it is not None]
             await settings.apply_to(self.run, match)
-            after = match[slot].properties
-            for name in self.names:
-                if before[name] is not after.get(name):
-                    is_kept &= values_key(before, (name,)) == values_key(after, (name,))
+            for element, before in merged:
+                if (after := element.properties) is not before:
+                    is_kept &= before is not None and self._agree(before, after)
         return is_kept
+
+    def _agree(self, before: dict[str, Value], after: dict[str, Value]) -> bool:
+        """All names count, because a node may be at the other end for another row."""
+        for name in chain.from_iterable(self.names):
+            old, new = before.get(name), after.get(name)
+            if old is not new and lookup_key((old,)) != lookup_key((new,)):
+                return False
+        return True

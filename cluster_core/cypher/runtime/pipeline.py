@@ -16,7 +16,7 @@ from __future__ import annotations
 import weakref
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import ClassVar, Final, Protocol, TypeAlias, TypeVar
@@ -191,12 +191,24 @@ class BlockingStage(Stage):
                 await self.run.spend(2)
         await self.run.spend(len(vector) // _VECTOR_ROWS_PER_WORK)
 
+    @contextmanager
+    def lending(self) -> Iterator[None]:
+        """Spare a subplan from measuring again, for each row, the values that this stage holds."""
+        counted = self._counted
+        self.run.holders.append(lambda it: id(it) in counted.get(id(it) >> _ADDRESS_BITS, ()))
+        try:
+            yield
+        finally:
+            self.run.holders.pop()
+
     def _size_of(self, values: Iterable[Datum]) -> int:
         size, counted, given = 0, self._counted, self.run.parameter_ids
         for value in values:
             if id(value) in given:
                 continue
             if value is not None and id(value) not in counted.get(id(value) >> _ADDRESS_BITS, ()):
+                if self.run.holders and any(holds(value) for holds in self.run.holders):
+                    continue
                 size += (own := self.run.held(value))
                 if own > 4 * ITEM_BYTES:
                     counted[id(value) >> _ADDRESS_BITS].add(id(value))

@@ -56,44 +56,56 @@ class Creation:
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         for new, evaluator in self.elements:
-            maps = [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
-            for row, given in zip(rows, maps, strict=True):
-                try:
-                    row[new.slot] = create(run, new, row, self.checked(run, new, row, given))
-                except CypherError as error:
-                    raise located(error, new) from None
+            for row, given in zip(rows, await maps_of(evaluator, run, rows), strict=True):
+                create(run, new, row, self.checked(run, new, given))
                 if run.work > PAUSE_AFTER:
                     await run.pause()
         await make_paths(self.paths, run, rows)
 
     def checked(
-        self, run: ExecutionContext, new: NewNode | NewRelationship, row: Row, given: Datum
+        self, run: ExecutionContext, new: NewNode | NewRelationship, given: Datum
     ) -> dict[str, Value]:
-        """Validate the properties and the ends of a new element, and return the properties."""
+        """Return ``given`` if a new element can have these properties."""
         run.work += _CHANGE_WORK
-        properties = _storable(run, given)
+        try:
+            properties = _storable(run, given)
+        except CypherError as error:
+            raise _located(error, new) from None
         if self.merging and any(map(_has_null, properties.values())):
             message = (
                 "MERGE cannot match a property that is null, or a list that contains null: "
                 "set it with ON CREATE SET"
             )
-            raise CypherError("SemanticError", "MergeReadOwnWrites", message)
-        for end in () if isinstance(new, NewNode) else (row[new.source], row[new.target]):
-            if type(end) is not Node:
-                found = "null" if end is None else kind_of(end)
-                raise type_error(f"both ends of a new relationship must be nodes, not {found}")
+            raise _located(CypherError("SemanticError", "MergeReadOwnWrites", message), new)
         return properties
+
+
+async def maps_of(evaluator: Evaluator | None, run: ExecutionContext, rows: Rows) -> list[Datum]:
+    return [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
 
 
 def create(
     run: ExecutionContext, new: NewNode | NewRelationship, row: Row, properties: dict[str, Value]
-) -> Element:
+) -> None:
+    """Create an element, and bind it in ``row``."""
     if isinstance(new, NewNode):
-        return run.store.create_node(new.labels, properties)
-    return run.store.create_relationship(new.type, row[new.source], row[new.target], properties)
+        row[new.slot] = run.store.create_node(new.labels, properties)
+        return
+    try:
+        source, target = end_node(row[new.source]), end_node(row[new.target])
+        row[new.slot] = run.store.create_relationship(new.type, source, target, properties)
+    except CypherError as error:
+        raise _located(error, new) from None
 
 
-def located(error: CypherError, new: NewNode | NewRelationship) -> CypherError:
+def end_node(value: Datum) -> Node:
+    if type(value) is not Node:
+        found = "null" if value is None else kind_of(value)
+        raise type_error(f"both ends of a new relationship must be nodes, not {found}")
+    return value
+
+
+def _located(error: CypherError, new: NewNode | NewRelationship) -> CypherError:
     return error if new.properties is None else error.at(new.properties.start)
 
 

@@ -17,6 +17,7 @@ from cluster_core.coordinator.statements import snapshot_reader, write_overlay
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.planner import queries
 from cluster_core.cypher.planner.dependencies import Dependencies
+from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.scan import pairs
 from cluster_core.scan.scatter_gather import ScatterGather
 from tests.cluster_core.cypher.test_shared_values import spy
@@ -62,7 +63,7 @@ class Writer:
         pick, new, edge = self.pick, f"n{self.count}", f"e{self.count}"
         node = f"({new}:{pick(['A', 'B', 'C', 'A:B'])} {{k: {self.value()}}})"
         link = f"({pick(nodes)})-[{edge}:{pick('TS')}{pick(['', ' {k: r.a}'])}]-"
-        kinds = ["node", "node", "edge", "edge", "set", "set"] + ["match", "other"] * reads
+        kinds = ["node", "node", "edge", "edge", "path", "set", "set"] + ["match", "other"] * reads
         match pick(kinds + ["nested"] * (depth < 2)):
             case "node":
                 nodes.append(new)
@@ -70,6 +71,10 @@ class Writer:
             case "edge":
                 merge = f"MERGE {link}{pick(['', '>'])}({pick(nodes)}){self.actions(edge)}"
                 return pick([merge, merge, merge, f"CREATE {link}>({pick(nodes)})"])
+            case "path":
+                start = pick([link, link, f"(:A {{k: r.b}})-[{edge}:T]-"])
+                nodes.append(new)
+                return f"MERGE {start}{pick(['', '>'])}{node}{self.actions(pick([new, edge]))}"
             case "set":
                 return f"SET {self.change(pick(nodes))}"
             case "match":
@@ -157,6 +162,7 @@ async def test_batches_write_what_single_rows_would(seed):
 
 LOAD = "UNWIND range(1, $n) AS i "
 BATCHED = [
+    "CALL (i) { MATCH (n:A {k: i / 2}) DETACH DELETE n }",
     "MERGE (n:A {k: i}) ON CREATE SET n += {k: i, v: 1}",
     "MATCH (h:H), (n:A {k: i}) MERGE (h)-[:T]->(n)",
     "FOREACH (k IN [i, -i] | MERGE (n:A {k: k}) SET n.v = i)",
@@ -202,3 +208,10 @@ async def test_a_subquery_with_large_rows_runs_in_smaller_batches():
     async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:
         body = "CALL (i) { WITH range(i, 5000) AS list CREATE ({k: size(list)}) } RETURN count(*)"
         assert await value_of(node, LOAD + body, n=100) == 100
+
+
+async def test_a_list_that_all_rows_share_is_not_measured_for_each():
+    async with single_node(CONFIG) as node:
+        with spy(ExecutionContext, "held") as held:
+            await rows_of(node, f"CREATE (:H) WITH range(1, 50) AS ids UNWIND ids AS i {SERIAL}")
+    assert sum(type(call.args[1]) is list for call in held.mock_calls) == 1
