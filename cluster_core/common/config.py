@@ -181,13 +181,13 @@ class LimitConfig:
     """The limit for a detach delete inside a JSON transaction, which deletes all edges at once.
     Cypher deletes the edges of a larger vertex in chunks.
     """
-    statement_changes_max: int = 500_000
+    statement_changes_max: int = 300_000
     """Nodes and relationships that a Cypher transaction creates, changes or deletes."""
     statement_values_max: int = 8 << 20
     """Properties and list items that a Cypher transaction writes."""
     statement_bytes_max: int = 0
     """Bytes that it writes. 0 stands for the default in :data:`CYPHER_LIMITS`."""
-    statement_detach_edges_max: int = 500_000
+    statement_detach_edges_max: int = 300_000
     """Further relationships that it deletes by detaching nodes, unless in chunks."""
     transaction_memory_bytes_max: int = 2 << 30
     """Estimated memory of all Cypher write transactions that this server runs."""

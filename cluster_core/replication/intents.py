@@ -27,15 +27,23 @@ __all__ = [
     "decode_intent",
     "decode_stored_intent",
     "encode_intent",
+    "is_wide",
 ]
 
 WIDE_LOCKS_MIN: Final = 8
 """An intent with this many locks is *wide*: they are kept together, and not indexed by entity."""
 WIDE_HOLDERS_MAX: Final = 16
 """Every lookup visits all wide intents of its partition, so further ones are indexed after all."""
+ALWAYS_WIDE_LOCKS: Final = 1_000
+"""Except those with this many locks: a new leader may have hundreds of segments to index."""
 
 _NONE: Final = msgspec.Raw(msgspec.msgpack.encode(None))
 _EMPTY: Final = msgspec.Raw(msgspec.msgpack.encode([]))
+
+
+def is_wide(locks: int, wide_holders: int) -> bool:
+    """Return True if an intent with so many locks becomes one more wide holder."""
+    return locks >= (WIDE_LOCKS_MIN if wide_holders < WIDE_HOLDERS_MAX else ALWAYS_WIDE_LOCKS)
 
 
 class Intent(msgspec.Struct, array_like=True, gc=False):
@@ -160,7 +168,7 @@ class IntentIndex:
     def _list_all(self) -> None:
         for transaction, intent in self._unlisted.items():
             locked = intent.locked()
-            if len(locked) >= WIDE_LOCKS_MIN and len(self._wide) < WIDE_HOLDERS_MAX:
+            if is_wide(len(locked), len(self._wide)):
                 self._wide[transaction] = frozenset(locked)
                 continue
             for entity in locked:
@@ -219,9 +227,10 @@ class IntentIndex:
                     return intent
             return None
         self._list_all()
+        ids = frozenset(map(id_of, names)) if self._wide else ()
         for transaction, locked in self._wide.items():
             intent = self._intents[transaction][0]
-            if intent.prepared <= timestamp and not locked.isdisjoint(map(id_of, names)):
+            if intent.prepared <= timestamp and not locked.isdisjoint(ids):
                 return intent
         for name in names:
             for transaction in self._by_entity.get(id_of(name), ()):

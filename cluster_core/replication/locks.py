@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from cluster_core.common.types import EntityId
 from cluster_core.graph.parts import LockKind
-from cluster_core.replication.intents import WIDE_HOLDERS_MAX, WIDE_LOCKS_MIN
+from cluster_core.replication.intents import is_wide
 from cluster_core.replication.segments import transaction_of
 from cluster_core.replication.waiters import Waiters, ignore_outcome
 
@@ -53,7 +53,7 @@ class LockTable:
         """Take all locks of a transaction, which holds none yet."""
         transaction, shared, stronger = priority[1], self._shared, self._stronger
         assert transaction not in self._wide
-        if len(locks) >= WIDE_LOCKS_MIN and len(self._wide) < WIDE_HOLDERS_MAX:
+        if is_wide(len(locks), len(self._wide)):
             self._wide[transaction] = (_strongest(locks), priority)
             return
         for entity, kind in locks:
@@ -87,8 +87,8 @@ class LockTable:
         entities = set(map(_entity_of, locks))
         # A merely shared entity matters only to an EXCLUSIVE lock.
         locked, contended = self._shared.keys() & entities, self._stronger.keys() & entities
-        for kinds, _ in self._wide.values():
-            if common := kinds.keys() & entities:
+        for holder, (kinds, _) in self._wide.items():
+            if transaction_of(holder) != transaction and (common := kinds.keys() & entities):
                 locked |= common
                 contended.update([entity for entity in common if kinds[entity] is not _SHARED])
         if locked or contended:

@@ -116,7 +116,10 @@ class SegmentedPrepare:
         """Have a segment prepared and applied."""
         transaction, deadline = attempt.transaction, attempt.deadline
         if not self._router.may_try_again(deadline):
-            raise Overloaded("the transaction timed out while it was prepared; nothing is written")
+            raise Overloaded(
+                "the transaction was not prepared within its timeout_ms, and nothing is written; "
+                "raise the timeout, or use CALL { … } IN TRANSACTIONS"
+            )
         name = segment_id(transaction.id, next(attempt.numbers))
         item = PrepareItem(name, transaction.begin, transaction.home, group, parts)
 

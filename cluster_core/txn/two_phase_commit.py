@@ -42,7 +42,7 @@ from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.replication.rpc import decoded
 from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
@@ -74,6 +74,9 @@ BUNDLE_WAIT_FRACTION: Final = 0.3
 """The fraction of its remaining time that a bundle waits for participants to prepare, and again to
 release. If a partition is unresponsive, about half is left to execute the edges individually.
 """
+
+FINISH_WAIT_S_MAX: Final = 30.0
+"""The longest that the response to a committed transaction waits for its background work."""
 
 _decode_answers = message_decoder(list[Prepared])
 
@@ -143,7 +146,22 @@ class TwoPhaseCommit:
         finishing = [one.finishing for one in fresh if one.finishing is not None]
         if finishing:
             remaining = max(0.0, deadline - asyncio.get_running_loop().time())
-            await asyncio.wait(finishing, timeout=remaining / 2)
+            patience = within(min(remaining / 2, FINISH_WAIT_S_MAX))
+            await asyncio.wait(finishing, timeout=min(remaining / 2, FINISH_WAIT_S_MAX))
+            for transaction in fresh:
+                if transaction.open and transaction.request.segmented:
+                    await self._until_finished(transaction, patience)
+
+    async def _until_finished(self, transaction: Transaction, deadline: float) -> None:
+        """Wait for the record's deletion, which is left to the sweep if resolving takes long.
+
+        This is backpressure: a client's next large transaction does not add to these intents.
+        """
+        key, replicas = keys.record(transaction.home, transaction.id), self._router.host.replicas
+        while (replica := replicas.get(transaction.home)) and key in replica.records:
+            if not self._router.may_try_again(deadline):
+                return
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def run_bundle(self, bundle: Transaction, deadline: float) -> None:
         """Run one attempt of a bundle (``edge_batches.py``).

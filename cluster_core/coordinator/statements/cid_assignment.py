@@ -100,6 +100,7 @@ class CidAssigner:
         self._partition_count = partition_count
         self._first: dict[bytes, tuple[Entity, PlacedOperation, bytes]] = {}
         """The first version, the create operation and the block of each, by element id."""
+        changes.account.owns(self._first.values())
 
     @property
     def by_integer_id(self) -> dict[int, list[Element]]:

@@ -82,6 +82,7 @@ class Elements:
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
         self._weight = 0
+        account.owns(self._nodes.values(), self._relationships.values())
 
     def node(self, id: EntityId) -> Node:
         if not self.keeps:

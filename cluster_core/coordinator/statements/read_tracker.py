@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from itertools import islice
 from typing import Final
 
 from cluster_core.common.types import (
+    ID_BYTES,
     GroupId,
     Name,
     Partition,
@@ -82,15 +84,15 @@ class ReadTracker:
 
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
         """Record point reads, whether or not they found an entity."""
-        self._enter(kind, (keys.entity(group_of(home), name) for name, home in placed))
+        prefixes = _prefixes(keys.ENTITY, self._partition_count)
+        self._enter(kind, [prefixes[home] + name[:ID_BYTES] for name, home in placed])
 
     def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
         count = self._partition_count
-        self._enter(
-            VERTEX, (keys.unique(group_of(partition_of_key(key, count)), key) for key in wanted)
-        )
+        prefixes = _prefixes(keys.UNIQUE, count)
+        self._enter(VERTEX, [prefixes[partition_of_key(key, count)] + key for key in wanted])
 
-    def _enter(self, kind: int, user_keys: Iterator[bytes]) -> None:
+    def _enter(self, kind: int, user_keys: list[bytes]) -> None:
         if not self._covers_all(kind):
             entries = self._entries[kind]
             entries.add(user_keys)
@@ -105,8 +107,9 @@ class ReadTracker:
             for prefix in prefixes:
                 self._list(label, (prefix(self._group(one), one, label) for one in vertices))
 
-    def edges_between(self, source: Name, label: str, target: Name) -> None:
-        self._list(label, [keys.between(self._group(source), source, label, target)])
+    def edges_between(self, pairs: Iterable[tuple[Name, Name]], label: str) -> None:
+        group = self._group
+        self._list(label, (keys.between(group(near), near, label, far) for near, far in pairs))
 
     def _list(self, label: str | None, prefixes: Iterable[bytes]) -> None:
         if self._covers_all(EDGE) or (EDGE, (label,), ()) in self._predicates:
@@ -181,6 +184,11 @@ class ReadTracker:
         for group, prefixes in self._lists.by_group.items():
             of(_partition_in(group)).lists.extend(prefixes)
         return list(found.items())
+
+
+@cache
+def _prefixes(table: bytes, partition_count: int) -> list[bytes]:
+    return [keys.table_prefix(group_of(partition), table) for partition in range(partition_count)]
 
 
 def _partition_in(key: bytes) -> Partition:

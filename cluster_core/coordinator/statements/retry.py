@@ -255,6 +255,7 @@ class RetryLoop:
         general = replace(item, operations=operations)
         item = await with_write_sets(self._context, store, general)
         limits, since = self._context.limits, store.snapshot_reader.timestamp
+        store.account.owns(operations, item.write_sets)
         has_long_lists = False
         while True:
             changes = len(store.changes.touched) if item.write_sets else 0

@@ -379,8 +379,7 @@ class SnapshotReader:
         """Return the edges from source to target, for the distinct ``pairs`` that have any."""
         gather = await self._reading()
         if self.read_tracker is not None:
-            for source, target in pairs:
-                self.read_tracker.edges_between(source, label, target)
+            self.read_tracker.edges_between(pairs, label)
         batched = self._reads.cluster_version() >= PAIR_LOOKUPS
         found = await edges_between(gather, pairs, label, batched=batched)
         self._require_whole(gather)

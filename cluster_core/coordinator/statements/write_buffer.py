@@ -90,6 +90,8 @@ class WriteBuffer:
         self._to: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
         self._gone: set[bytes] = set()
         """Deleted relationships of the snapshot."""
+        self.account: Final = elements.account
+        self.account.owns(self._from.values(), self._to.values())
 
     # Writing.
 
@@ -184,7 +186,7 @@ class WriteBuffer:
         if identity not in self._before:
             self._before[identity] = None if is_created else _state_of(element)
             if identity not in self.touched:
-                self._elements.account.add(CHANGE_BYTES)
+                self.account.add(CHANGE_BYTES)
                 if not is_created:
                     self.superseded[identity] = len(self.superseded)
             self.touched[identity] = element

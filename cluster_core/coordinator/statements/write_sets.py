@@ -13,13 +13,13 @@ from msgspec.structs import replace
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Partition, group_of
-from cluster_core.common.versions import SEGMENTS, WRITE_SETS, require_version
+from cluster_core.common.versions import SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import is_new
 from cluster_core.coordinator.statements.size_advice import too_large
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.values import Relationship
-from cluster_core.errors import AlreadyExists, Outdated
+from cluster_core.errors import AlreadyExists, Outdated, TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.parts import WriteSet
 from cluster_core.graph.records import EDGE, VERTEX, first_record, next_record
@@ -37,8 +37,6 @@ ENTITIES_PER_TURN: Final = 500
 BYTES_PER_ENTITY: Final = 512
 """A block of this size counts as one more entity in a turn."""
 
-_LARGE: Final = "a transaction of this size, without CALL { … } IN TRANSACTIONS,"
-
 
 async def with_write_sets(
     context: StatementContext, store: SnapshotStore, item: TransactionItem
@@ -48,8 +46,11 @@ async def with_write_sets(
     Unless an Idempotency-Key fixes the home, it moves to a partition that this server leads.
     """
     router, is_large = context.router, store.cids.is_large
-    if is_large:
-        require_version(router.cluster_version(), SEGMENTS, _LARGE)
+    if is_large and router.cluster_version() < SEGMENTS:
+        raise TooLarge(
+            "This transaction is too large for older servers. Use CALL { … } IN TRANSACTIONS, or "
+            f"upgrade all servers to reach cluster version {SEGMENTS}."
+        )
     is_small = not item.operations or len(store.changes.touched) < CHANGES_MIN
     if (is_small and not is_large) or router.cluster_version() < WRITE_SETS:
         return item

@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
+from cluster_core.common.large_heaps import free_gradually
 from cluster_core.common.types import GroupId, NodeId, group_of
 from cluster_core.coordinator.write.paged_items import PagedItems
 from cluster_core.errors import (
@@ -156,7 +157,11 @@ class Delivery:
         deadline = in_ms(request.timeout_ms)
         if request.offer:
             await self._paged.complete(request.item, peer, request.offer, deadline)
-        return encode_message(await self._atomic.execute(request.item, deadline))
+        try:
+            return encode_message(await self._atomic.execute(request.item, deadline))
+        finally:
+            if request.offer:
+                free_gradually([request.item.write_sets])
 
     async def each(
         self,

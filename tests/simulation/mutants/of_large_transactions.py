@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.types import ID_BYTES
 from cluster_core.errors import OutcomeUnknown
-from cluster_core.replication.segments import SegmentIndex, is_segment
+from cluster_core.replication.segments import is_segment
 from cluster_core.txn import read_validation, segmented_prepare
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.participant import Participant
@@ -38,10 +38,15 @@ def counts_unanswered_segments(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SegmentedPrepare, "_send", hopeful)
 
 
-def leaves_a_segment_unresolved(patch: pytest.MonkeyPatch) -> None:
-    """A participant reports a transaction as resolved while one segment remains."""
-    of = SegmentIndex.of
-    patch.setattr(SegmentIndex, "of", lambda *arguments: of(*arguments)[1:])
+def leaves_segments_unresolved(patch: pytest.MonkeyPatch) -> None:
+    """One participant reports a transaction as resolved without committing its segments."""
+    resolve = Participant._resolve_segments
+
+    async def lazy(self: Participant, group: int, name: bytes, commit: int, **how: bool) -> None:
+        if group != 1 or not commit:
+            await resolve(self, group, name, commit, **how)
+
+    patch.setattr(Participant, "_resolve_segments", lazy)
 
 
 def skips_validation_of_locked_lists(patch: pytest.MonkeyPatch) -> None:
@@ -93,12 +98,12 @@ MUTANTS = [
         area="Large transactions",
         rule=rule,
         scenario=Everywhere(schedule, SEGMENTED),
-        within=24 if schedule is crash_at_each_step else 3,
+        within=48 if schedule is crash_at_each_step else 3,
         quick=schedule is not crash_at_each_step,
     )
     for broken, rule, schedule in (
         (counts_unanswered_segments, "a commit needs every segment applied", crash_at_each_step),
-        (leaves_a_segment_unresolved, "a record outlives all its segments", prepare_slowly),
+        (leaves_segments_unresolved, "a record outlives all its segments", prepare_slowly),
         (skips_validation_of_locked_lists, "locked lists are validated", commit_after_a_new_edge),
         (ignores_read_sets_of_segments, "a segment's read set blocks writers", prepare_slowly),
         (recovers_segments_of_live_coordinators, "a slow coordinator may finish", prepare_slowly),

@@ -122,11 +122,12 @@ async def prepare_slowly(world: World) -> None:
     renewing = asyncio.ensure_future(_cypher(coordinator, _RENEW))
     await world.until(writing.is_set, 5, "the read set is locked")
     await _cypher(other, "CREATE (:Other)-[:U]->(:Other)")
+    await asyncio.sleep(3.5)
+    assert all(watch.segments.outcomes.values()), "a live coordinator's attempt was aborted"
     assert not renewing.done()
     phantom = await _cypher(other, "CREATE (:Thing {n: 0})")
     assert (await renewing).timestamp < phantom.timestamp, "committed after a write unseen"
     await at_rest(world, watch, History())
-    assert all(watch.segments.outcomes.values()), "a live coordinator's attempt was aborted"
 
 
 async def commit_after_a_new_edge(world: World) -> None:

@@ -12,7 +12,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import cid_assignment, read_tracker, write_memory
 from cluster_core.cypher.batched_form import batched_form
-from cluster_core.errors import AlreadyExists, InvalidRequest, Overloaded, TooLarge
+from cluster_core.errors import AlreadyExists, Overloaded, TooLarge
 from cluster_core.replication.evaluation import Draft
 from cluster_core.txn import read_validation
 from tests.cluster_core.single_node import single_node
@@ -125,7 +125,7 @@ async def test_older_servers_get_no_large_transaction(monkeypatch):
         monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: 7)
         monkeypatch.setattr(cluster.node.executor._transactions, "_segmented", None)
         await cluster.execute_cypher(STAR)
-        with pytest.raises(InvalidRequest, match=r"IN TRANSACTIONS.*cluster version 8"):
+        with pytest.raises(TooLarge, match=r"IN TRANSACTIONS.*cluster version 8"):
             await cluster.execute_cypher("UNWIND range(1, 71) AS i CREATE ()")
         with pytest.raises(TooLarge, match="transaction_detach_edges_max"):
             await cluster.execute_cypher("MATCH (h:Hub) DETACH DELETE h")
