@@ -48,6 +48,9 @@ log = logging.getLogger("kotoba.indexes")
 LOOK_EVERY_S: Final = 0.1
 """Polling interval of the catalog. A poll does nothing unless it or a leadership has changed."""
 
+GATHER_LOOKS_MAX: Final = 20
+"""The most polls for which a start is put off while further indexes keep being declared."""
+
 GROUPS_MAX: Final = 4
 """Partitions that one server backfills concurrently, to leave capacity for clients."""
 
@@ -74,6 +77,7 @@ class IndexBackfill:
         self._clock = clock
         self._timeout_s = config.limits.timeout_ms / 1000
         self._partitions: dict[GroupId, PartitionIndexes] = {}
+        self._last_id = 0
         table.progress.scanned_here = self._scanned
 
     async def run_starts(self) -> None:
@@ -81,6 +85,7 @@ class IndexBackfill:
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
+            await self._gather(looks)
             catalog = self._table.cache()
             if not catalog.by_id:
                 self._partitions.clear()
@@ -90,6 +95,18 @@ class IndexBackfill:
             ]
             if behind:
                 await self._begin_all(behind)
+
+    async def _gather(self, looks: Ticker) -> None:
+        """Wait out a burst of declarations, so that they share one command in each partition.
+
+        A unique index ends the wait, because its client is probably waiting for it.
+        """
+        for _ in range(GATHER_LOOKS_MAX):
+            new = [one for one in self._table.cache().changing.values() if one.id > self._last_id]
+            self._last_id = max((one.id for one in new), default=self._last_id)
+            if not new or any(one.unique for one in new):
+                return
+            await looks.next()
 
     async def _begin_all(self, partitions: list[PartitionIndexes]) -> None:
         await _each(partitions, lambda one: one.begin(self._table.cache()), STARTING_MAX)

@@ -125,7 +125,15 @@ class IndexProgress:
         )
 
     async def finished(self, changing: Sequence[IndexDefinition]) -> dict[int, Timestamp]:
-        """Return the indexes that all partitions have built or cleared, with the latest time."""
+        """Return the indexes that all partitions have built or cleared, with the latest time.
+
+        Other servers are asked only about those that the partitions led here have finished.
+        """
+        for group in self._router.led_here():
+            own = self._router.leading(group)[1].definitions
+            changing = [it for it in changing if it.id in own and own[it.id].state is _goal(it)]
+        if not changing:
+            return {}
         return {
             index: max(times.values())
             for index, times in (await self._done(changing)).items()
@@ -147,10 +155,7 @@ class IndexProgress:
         self, changing: Sequence[IndexDefinition]
     ) -> dict[int, dict[GroupId, Timestamp]]:
         """Return, for each index, the partitions that have built or cleared it, and when."""
-        goals = {
-            one.id: IndexState.GONE if one.state is IndexState.DROPPING else IndexState.READY
-            for one in changing
-        }
+        goals = {one.id: _goal(one) for one in changing}
         done: dict[int, dict[GroupId, Timestamp]] = {}
         for answer in await self._ask_all("index.progress", list(goals), _decode_states):
             for group in range(1, self._partition_count + 1):
@@ -211,3 +216,7 @@ class IndexProgress:
                 for found in stored_duplicates(self._router.leading(group)[1])
             ]
         )
+
+
+def _goal(changing: IndexDefinition) -> IndexState:
+    return IndexState.GONE if changing.state is IndexState.DROPPING else IndexState.READY

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -19,7 +19,7 @@ from cluster_core.graph.cid import cid_text
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.values import invalid
 
-__all__ = ["Schema"]
+__all__ = ["Schema", "build_progress"]
 
 NAME_MAX: Final = 256
 """The longest name, in characters. It enters the log of every partition."""
@@ -47,8 +47,10 @@ class Schema:
             await time_slice.spend(1)
         return indexes
 
-    async def create(self, index: Index, deadline: float) -> Index | None:
-        """Implements ``Store.create_index``."""
+    async def create(
+        self, index: Index, deadline: float, report: Callable[[str], None]
+    ) -> Index | None:
+        """Implements ``Store.create_index``. ``report`` gets the progress of a wait."""
         if len(index.name) > NAME_MAX:
             raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
         declared, is_new = await self._table.declare(
@@ -59,7 +61,7 @@ class Schema:
             name=index.name,
             for_relationships=index.for_relationships,
         )
-        if declared.unique and (duplicate := await self._await_build(declared, deadline)):
+        if declared.unique and (duplicate := await self._await_build(declared, deadline, report)):
             if is_new:
                 await self.drop(index, deadline)
             first, second = map(cid_text, duplicate)
@@ -67,13 +69,16 @@ class Schema:
             raise SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
         return None if is_new else _as_index(declared)
 
-    async def _await_build(self, declared: IndexDefinition, deadline: float) -> Duplicate | None:
+    async def _await_build(
+        self, declared: IndexDefinition, deadline: float, report: Callable[[str], None]
+    ) -> Duplicate | None:
         """Wait until a unique index is ready or dropped, or return a duplicate that blocks it."""
         current: IndexDefinition | None = declared
         while current is not None and current.state is IndexState.BUILDING:
             status = await self._table.status(current)
             if status.twins:
                 return status.twins[0]
+            report(build_progress([_as_index(current, status.state, status.population_percent)]))
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
@@ -87,6 +92,16 @@ class Schema:
             await self._table.drop(index.label, index.properties, deadline, unique=index.unique)
             return True
         return False
+
+
+def build_progress(indexes: Iterable[Index]) -> str:
+    """Describe the running builds among ``indexes``, for SHOW TRANSACTIONS."""
+    building = [one for one in indexes if one.state == "building"]
+    if not building:
+        return ""
+    what = f"index {building[0].name}" if len(building) == 1 else f"{len(building):,} indexes"
+    percent = sum(one.population_percent for one in building) / len(building)
+    return f"Building {what}: {percent:.1f}%"
 
 
 def _as_index(definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:

@@ -32,7 +32,7 @@ from cluster_core.coordinator.statements.results import (
     elements_in,
     with_elements,
 )
-from cluster_core.coordinator.statements.schema import Schema
+from cluster_core.coordinator.statements.schema import Schema, build_progress
 from cluster_core.coordinator.statements.snapshot_reader import KINDS, PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.uniqueness import UniquenessCheck
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer
@@ -299,10 +299,16 @@ class SnapshotStore:
     # Indexes and constraints.
 
     async def indexes(self) -> list[Index]:
-        return await self._schema.declared(self.snapshot_reader.deadline)
+        declared = await self._schema.declared(self.snapshot_reader.deadline)
+        self._report(build_progress(declared))  # db.awaitIndexes polls this
+        return declared
+
+    def _report(self, details: str) -> None:
+        if self.activity is not None:
+            self.activity.details = details
 
     async def create_index(self, index: Index) -> Index | None:
-        existing = await self._schema.create(index, self.snapshot_reader.deadline)
+        existing = await self._schema.create(index, self.snapshot_reader.deadline, self._report)
         is_new = existing is None
         self._effects.constraints_added += is_new and index.unique
         self._effects.indexes_added += is_new and not index.unique

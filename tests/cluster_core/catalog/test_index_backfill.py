@@ -26,6 +26,7 @@ from cluster_core.scan.plan import Comparison, Count, FindNodes, OrderBy
 from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys
 from tests.cluster_core.single_node import execute, single_node
+from tests.simulation.schedules.steps import HeldUp
 
 BUILD_S = 20.0
 
@@ -206,3 +207,24 @@ async def test_a_long_build_reports_progress_and_delays_no_index_on_an_unused_la
     assert len(set(shown)) > 8, "it moves within a partition too"
     assert shown[-1] < 100
     assert (await cluster.execute_cypher(show)).rows == [[100.0]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    ["CREATE CONSTRAINT IF NOT EXISTS FOR (a:A) REQUIRE a.p IS UNIQUE", "CALL db.awaitIndexes()"],
+)
+async def test_a_statement_that_waits_for_a_build_shows_its_progress(
+    cluster: KotobaCluster, statement: str
+) -> None:
+    await execute(cluster, [CreateNode(("A",), {"p": 1})])
+    claims = HeldUp(cluster.node._index_builder._unique._claims, "send")
+    await cluster.declare_index("A", "p", unique=True)
+    waiting = asyncio.ensure_future(cluster.execute_cypher(statement))
+    async with asyncio.timeout(BUILD_S):
+        while True:
+            shown = await cluster.execute_cypher("SHOW TRANSACTIONS YIELD statusDetails")
+            if ["Building index unique_A_p: 75.0%"] in shown.rows:
+                break
+            await asyncio.sleep(0.02)
+    claims.release()
+    await waiting

@@ -16,7 +16,7 @@ from tests.simulation.harness.world import World, play
 from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules import index_builds, restoring
 from tests.simulation.schedules.standby import Run, caught_up
-from tests.simulation.schedules.steps import at_rest, execute, settle
+from tests.simulation.schedules.steps import at_rest, execute, leading, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -77,5 +77,22 @@ def test_many_indexes_are_backed_up_and_restored() -> None:
         assert await ready_indexes(other) == await ready_indexes(world)
         assert len(await ready_indexes(other)) == MANY
         await at_rest(other, watch, History())
+
+    play(1, scenario, nodes=1)
+
+
+def test_a_burst_of_declarations_shares_one_command_in_a_partition() -> None:
+    async def declare(cluster: KotobaCluster) -> None:
+        for at in range(30):
+            await cluster.declare_index(f"L{at}", "p")
+            await asyncio.sleep(0.02)
+        await cluster.execute_cypher("CALL db.awaitIndexes()")
+
+    async def scenario(world: World) -> None:
+        await settle(world, 1)
+        node, replica = leading(world, 1)
+        before = replica.commands_applied
+        await node.ask(declare)
+        assert replica.commands_applied == before + 1
 
     play(1, scenario, nodes=1)
