@@ -51,7 +51,7 @@ from cluster_core.graph.parts import DropEdge, DropEdgeIn, Part, encode_change
 from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["EdgeDeletion"]
@@ -121,7 +121,9 @@ class EdgeDeletion:
         self._partition_count = partition_count
         self._running: set[bytes] = set()
         self._reached: dict[tuple[bytes, bytes], bytes] = {}
-        """Resume position by transaction and list. All edges up to it are deleted."""
+        """Resume position by transaction and list. All edges up to it are deleted. It outlives
+        the deletion, so that a repeated request need not read all the tombstones.
+        """
         router.rpc.handle("txn.edges", self._serve_edges)
         router.rpc.handle("txn.detach", self._serve_detach)
 
@@ -172,7 +174,9 @@ class EdgeDeletion:
         await self._router.at_leader(self._group_of(request.vertex), self._deadline(), ask)
 
     async def _serve_detach(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_detach(body)
+        request, deadline = _decode_detach(body), in_ms(DETACH_WAIT_MS)
+        while request.transaction in self._running and self._router.may_try_again(deadline):  # noqa: ASYNC110
+            await asyncio.sleep(RETRY_DELAY_S)
         replica, _ = self._router.leading(self._group_of(request.vertex))
         await confirm(replica)  # a deposed leader may not know all edges
         await self._detach_here(request)
@@ -202,11 +206,11 @@ class EdgeDeletion:
         after = self._reached.get((transaction, prefix), b"")
         page_edges = PAGE_CHUNKS * self._limits.detach_chunk_keys_max
         turns = asyncio.Semaphore(PARTITIONS_AT_ONCE)
-        while True:
+        while after != keys.after(prefix):
             self._router.leading(home)
             page = await self._page(prefix, after, page_edges)
             if not page:
-                self._reached.pop((transaction, prefix), None)
+                self._remember(transaction, prefix, keys.after(prefix))
                 return
             after = page[-1]
             here, elsewhere = self._halves(home, vertex, page, outward=outward)
@@ -339,16 +343,13 @@ class EdgeDeletion:
             outcome = evaluate(part, evaluation, self._limits)
         except Conflict:
             return 0
-        live = [
-            (key, value)
-            for key, value in outcome.writes
-            if (found := evaluation.newest(key)) is not None and found[1]
-        ]
-        for key, value in live:
+        if isinstance(part, DropEdgeIn) and not evaluation.record(outcome.writes[0][0]):
+            return 0  # evaluation checks only the half that has the record
+        for key, value in outcome.writes:
             draft.write(key, value, commit)
         if outcome.change is not None:
             draft.change(outcome.change.entity, encode_change(outcome.change), commit)
-        return len(live) + (outcome.change is not None)
+        return len(outcome.writes) + (outcome.change is not None)
 
     def _deadline(self) -> float:
         return in_ms(self._limits.timeout_ms)

@@ -30,7 +30,9 @@ def advising(text: str, *, is_batched: bool) -> Iterator[None]:
         if _ADVICE in error.detail:
             advice = _advice(text, error.extra["name"], is_batched)
             error.detail = error.detail.replace(_ADVICE, advice)
-            error.args = (error.detail,)
+        elif error.extra.get("name") == "cypher_memory_bytes_max" and batched_form(text):
+            error.detail += f". {_advice(text, error.extra['name'], is_batched)}"
+        error.args = (error.detail,)
         raise
 
 

@@ -291,7 +291,9 @@ async def test_a_retry_resumes_where_the_last_attempt_failed(
     await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=60_000)
     assert await count(cluster, "edges") == 0
     assert begins[failed_at] == begins[failed_at - 1] != b""
-    assert not deletion._reached
+    (transaction, prefix), _ = deletion._reached
+    monkeypatch.setattr(deletion, "_page", None)  # a repeated request reads no tombstones
+    assert await deletion.delete_edges(int.from_bytes(prefix[:2]), transaction, prefix[3:], 1)
 
 
 @pytest.mark.slow

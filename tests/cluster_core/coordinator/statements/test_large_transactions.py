@@ -167,6 +167,12 @@ async def test_a_refusal_names_its_setting_and_a_statement_that_works(name, limi
         assert await count(cluster) == 1_500
 
 
+async def test_rows_that_exhaust_the_memory_before_any_write_get_the_same_advice():
+    async with started(cypher_memory_bytes_max=1 << 20) as cluster:
+        with pytest.raises(TooLarge, match=r"cypher_memory_bytes_max.*run `UNWIND.*TRANSACTIONS`"):
+            await cluster.execute_cypher("UNWIND range(1, 100000) AS i CREATE ({i: i})")
+
+
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
