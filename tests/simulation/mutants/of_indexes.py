@@ -10,8 +10,9 @@ from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.graph import evaluate, indexes
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.replication.evaluation import Evaluation
-from tests.simulation.mutants.hunt import Mutant, Whole
+from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
+from tests.simulation.schedules.index_builds import declare_over_an_intent
 
 __all__ = ["MUTANTS"]
 
@@ -112,10 +113,7 @@ MUTANTS = [
         broken=backfills_before_intents_resolve,
         area=AREA,
         rule="the backfill waits for intents from before BUILDING",
-        # One seed in six detects it, given few faults and many transactions.
-        scenario=Whole(Plan(seconds=15, pace=3.0)),
-        first=5016,
-        within=30,
-        quick=False,
+        scenario=Everywhere(declare_over_an_intent),
+        within=3,
     ),
 ]

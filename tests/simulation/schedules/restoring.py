@@ -215,7 +215,8 @@ async def crash_at_each_step(world: World) -> None:
         await require_graph(node, past.graph(as_of))
     await require_graph(world.nodes[0], past.graph(as_of), as_of=as_of)
     assert not clients.written or await are_there(world.nodes[0], *clients.written)
-    assert len(world.nodes[0].cluster.node.indexes.ready()) == 1
+    indexes = world.nodes[0].cluster.node.indexes
+    assert len(indexes.scannable_on(one.label for one in indexes.known())) == 1
 
 
 async def _fail_power(world: World) -> None:
