@@ -450,6 +450,8 @@ async def lead_again_with_a_table(world: World) -> None:
     await _hand_over(world, leader)
     held.release()
     await writing
+    applied = max(replica_of(node, group).applied for node in world.nodes)
+    await world.until(lambda: replica.applied >= applied, 5, "it has applied the file")
     assert next(replica.scan(keys.ENTITY), None), "a table lacks a page that its log has"
 
 
