@@ -158,7 +158,10 @@ class Activity:
                 yield
         except TimeoutError:
             self.require_alive()
-            detail = "the statement did not finish within its timeout_ms"
+            detail = (
+                "the statement did not finish within its timeout_ms; ask for a longer timeout, or "
+                "raise the server's cypher_timeout_ms"
+            )
             raise OutcomeUnknown(detail, bound="timeout_ms") from None
         finally:
             self._scope = None

@@ -212,7 +212,10 @@ class OpenTransaction:
         if self._activity.reason is not None:
             return self._activity.error()
         if self._has_expired:
-            detail = f"the transaction was open for {self._whole_ms} ms, and is rolled back"
+            detail = (
+                f"the transaction was open for {self._whole_ms} ms, and is rolled back; raise the "
+                "server's cypher_timeout_ms, or begin it with a longer timeout"
+            )
             return TooLarge.beyond("timeout_ms", self._whole_ms, detail)
         return InvalidRequest("this transaction has ended")
 
