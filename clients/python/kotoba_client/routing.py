@@ -208,6 +208,9 @@ class Request:
     """For a Cypher statement, whose timeout applies. An attempt gets all of it, because a retry
     would start from the beginning."""
 
+    batched: bool = False
+    """True if the server's timeout starts anew for each batch, so the response has no bound."""
+
     def parameters_at(self, place: Place) -> dict[str, str]:
         found = dict(self.parameters)
         if self.timed and not self._is_query:
