@@ -21,6 +21,7 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.statements.activity import Activity
+from cluster_core.coordinator.statements.batch_commit import commit_batch
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import is_new
 from cluster_core.coordinator.statements.results import load_record, stamp
@@ -38,13 +39,11 @@ from cluster_core.errors import (
     Conflict,
     KotobaError,
     OutcomeUnknown,
-    Overloaded,
     RequestError,
     RetryError,
     Terminated,
 )
 from cluster_core.graph.decompose_transaction import PlacedOperation
-from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
 __all__ = ["Batches"]
@@ -60,7 +59,7 @@ class Batches:
         self._running: dict[Activity, asyncio.Task[BatchOutcome]] = {}
         self._has_written = False
         self._in_doubt = 0
-        """Commits that were sent, and whose outcome was lost with a server or a connection."""
+        """Commits that were sent, and whose outcome could not be learned."""
         self._latest: Timestamp = 0
         snapshot_reader = context.snapshot_reader(track_reads=False, lasting=True)
         snapshot_reader.begin(in_ms(timeout_ms))
@@ -143,7 +142,8 @@ class Batches:
         output, effects = done
         timestamp = store.snapshot_reader.timestamp
         if operations:
-            timestamp = await self._commit(batch, store, operations)
+            deadline = in_ms(max(self._timeout_ms, self._context.limits.timeout_ms))
+            timestamp = await commit_batch(self._context, batch, store, operations, deadline)
             self._has_written = True
         self._activity.committed_batches += 1
         self._activity.committed_changes += len(store.changes.touched)
@@ -151,20 +151,6 @@ class Batches:
         self._store.add(effects, store.scanned)
         await _attach_records(store, timestamp)
         return output
-
-    async def _commit(
-        self, batch: Activity, store: SnapshotStore, operations: list[PlacedOperation]
-    ) -> Timestamp:
-        """Commit, and wait out an overload, since the client cannot retry a single batch."""
-        deadline = in_ms(max(self._timeout_ms, self._context.limits.timeout_ms))
-        attempts = RetryLoop(self._context, deadline, batch)
-        while True:
-            try:
-                return (await attempts.commit(store, operations)).timestamp
-            except Overloaded:
-                if not self._context.router.may_try_again(deadline):
-                    raise
-            await asyncio.sleep(RETRY_DELAY_S)
 
 
 async def _attach_records(store: SnapshotStore, timestamp: Timestamp) -> None:

@@ -11,11 +11,12 @@ import msgspec
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements import retry, statements, transactions
+from cluster_core.coordinator.statements import batch_commit, retry, statements, transactions
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.retry import RetryLoop
+from cluster_core.errors import Outdated
 from cluster_core.graph.read_set import ReadSet
 from cluster_core.replication import evaluation
 from cluster_core.replication.evaluation import Evaluation
@@ -36,7 +37,11 @@ from tests.simulation.schedules.statements import (
     write_at_a_new_leader,
     write_what_is_held,
 )
-from tests.simulation.schedules.termination import terminate_around_a_commit, terminate_batches
+from tests.simulation.schedules.termination import (
+    lose_commits_of_batches,
+    terminate_around_a_commit,
+    terminate_batches,
+)
 
 __all__ = ["MUTANTS"]
 
@@ -175,6 +180,15 @@ def counts_batches_before_they_end(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Batches, "_drain", lambda _: asyncio.sleep(0))
 
 
+def repeats_a_batch_in_doubt(patch: pytest.MonkeyPatch) -> None:
+    """A batch whose commit got no response simply runs again."""
+
+    async def assume_failure(*_: object) -> None:
+        raise Outdated("assumed")
+
+    patch.setattr(batch_commit, "_resolve", assume_failure)
+
+
 def _seen_by(
     broken: Break,
     rule: str,
@@ -247,6 +261,7 @@ MUTANTS = [
     _seen_by(
         counts_batches_before_they_end, "an error counts every committed batch", terminate_batches
     ),
+    _seen_by(repeats_a_batch_in_doubt, "a batch commits at most once", lose_commits_of_batches),
     _seen_by(logs_no_read_set, "premises rest in the log", write_at_a_new_leader),
     _seen_by(
         commits_replays_with_other_results,

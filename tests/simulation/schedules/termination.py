@@ -11,13 +11,15 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cluster_core.common.activity import RunningTransactions
-from cluster_core.errors import KotobaError, Terminated
+from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import HeldUp, at_home, at_rest, hang_syncs
 
 __all__ = [
     "list_without_some_servers",
+    "lose_a_server_during_batches",
+    "lose_commits_of_batches",
     "outlast_the_timeout",
     "terminate_around_a_commit",
     "terminate_batches",
@@ -99,6 +101,43 @@ async def _failure(task: asyncio.Task[Any]) -> KotobaError:
     (error,) = await asyncio.gather(task, return_exceptions=True)
     assert isinstance(error, KotobaError), error
     return error
+
+
+async def lose_a_server_during_batches(world: World) -> None:
+    """The statement outlives the crash of another server, and commits each batch once."""
+    await at_home(world)
+    statement = f"UNWIND range(1, 10) AS i CALL {{ {_LINK} }} IN TRANSACTIONS OF 1 ROW"
+    for step in range(1, 5):
+        writing = _start(world.nodes[step % 3], statement)
+        await asyncio.sleep(0.013 * step)
+        await world.nodes[(step + 1) % 3].crash()
+        await writing
+        await _require_commits(world, 10 * step)
+
+
+async def lose_commits_of_batches(world: World) -> None:
+    """The response to one commit is lost. Another commit arrives only after the statement."""
+    await at_home(world)
+    node, sent = world.nodes[0], []
+    writes = node.cluster.node.writes
+    deliver = writes.statement
+
+    async def lossy(item: Any, deadline: float) -> Any:
+        if item.refusal or len(sent) == 2:
+            return await deliver(item, deadline)
+        if not sent:
+            await deliver(item, deadline)
+        sent.append((item, deadline))
+        raise OutcomeUnknown("no response")
+
+    writes.statement = lossy  # type: ignore[method-assign]
+    await _start(
+        node, "UNWIND [1, 2] AS i CALL (i) { CREATE (:New {i: i}) } IN TRANSACTIONS OF 1 ROW"
+    )
+    with suppress(KotobaError):
+        await node.ask(lambda _: deliver(*sent[1]))
+    found = await _start(node, "MATCH (n:New) RETURN n.i ORDER BY n.i")
+    assert found.rows == [[1], [2]], "a batch did not commit exactly once"
 
 
 async def outlast_the_timeout(world: World) -> None:

@@ -125,3 +125,16 @@ async def test_slow_statements_are_logged_without_values(caplog, threshold_ms, l
             await node.begin_cypher().run(statement, {"day": "secret"})
     assert caplog.text.count(repr(statement)) == lines
     assert not re.search("secret|1999-01", caplog.text)
+
+
+async def test_a_constraint_reports_its_build_and_is_not_terminated(cluster):
+    creating = asyncio.create_task(
+        rows(cluster, "CREATE CONSTRAINT FOR (n:A) REQUIRE n.k IS UNIQUE")
+    )
+    ending = """SHOW TRANSACTIONS YIELD transactionId AS id, statusDetails
+        WHERE statusDetails <> ''
+        TERMINATE TRANSACTION id YIELD message RETURN message"""
+    while not (found := await rows(cluster, ending)):
+        assert not creating.done()
+    assert "cannot be terminated" in found[0][0]
+    await creating

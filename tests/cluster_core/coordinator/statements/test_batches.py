@@ -107,7 +107,7 @@ async def test_later_clauses_see_all_batches(cluster, rest, expected):
 
 async def test_an_overload_is_waited_out_but_a_lost_commit_is_never_skipped(cluster, monkeypatch):
     commit = cluster.node.writes.statement
-    errors = iter([Overloaded("busy"), None, OutcomeUnknown("lost")])
+    errors = iter([Overloaded("busy"), None, OutcomeUnknown("lost"), OutcomeUnknown("lost again")])
 
     async def unreliable(*arguments):
         if error := next(errors):
