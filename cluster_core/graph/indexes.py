@@ -70,7 +70,7 @@ class IndexState(IntEnum):
     GONE = 4
 
 
-class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
+class IndexDefinition(msgspec.Struct, array_like=True, frozen=True):
     """Definition of a property index or a unique index (``unique.py``). An ``id`` is never
     reused.
     """
@@ -87,10 +87,6 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The name given in Cypher, if any."""
     for_relationships: bool = False
     """Declared in Cypher for a relationship type. Informational: it also indexes vertices."""
-    bulk_claims: bool = False
-    """A unique index that was declared when all servers kept the rules of bulk key claims
-    (``catalog/key_claims.py``).
-    """
 
 
 encode_definition: Final = msgspec.msgpack.Encoder().encode

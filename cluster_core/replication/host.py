@@ -33,7 +33,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.metrics import Durations
 from cluster_core.common.ports import RAFT, Batch, Engine, Random
 from cluster_core.common.supervision import is_crash, spawn
-from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
+from cluster_core.common.types import GroupId, NodeId, ReplicaId
 from cluster_core.errors import (
     KotobaError,
     NoLeader,
@@ -60,14 +60,9 @@ CEILING_KEY: Final = keys.NODE_SCOPE + b"clock-ceiling"
 SYNCS_MEASURED: Final = 32
 """The number of recent syncs whose duration is kept. A median needs a quarter of them."""
 
-APPLY_BYTES_PER_FLUSH: Final = 512 << 10
-"""After applying this much, about 7,000 keys or 20 ms, the other partitions apply in later flushes.
-Their messages and log writes do not wait, so heartbeats stay on time behind a large transaction.
-"""
-
 TABLES_PER_FLUSH: Final = 4.0
-"""The same bound for SST ingestions. Each blocks the event loop for four syncs, and a server that
-catches up with a restore has thousands to apply.
+"""After this many SST ingestions, the other replicas wait for the next flush. Each blocks the event
+loop for four syncs, and a server that catches up with a restore has thousands to apply.
 """
 
 COMMIT_NOTICE_S: Final = 0.01
@@ -440,7 +435,7 @@ class ReplicationHost:
 
     # The flush.
 
-    def _flush(self, budget: float = 1.0) -> None:
+    def _flush(self, tables_max: float = TABLES_PER_FLUSH) -> None:
         self._scheduled = False
         if self._closed:
             return
@@ -449,7 +444,7 @@ class ReplicationHost:
             return
         began = self._steady_s()
         with self._fatal("a flush"):
-            self._flush_dirty(budget)
+            self._flush_dirty(tables_max)
         self.flushes.add(self._steady_s() - began)
 
     def _discard(self) -> None:
@@ -458,26 +453,28 @@ class ReplicationHost:
         for replica in dirty:
             replica.dirty = False
 
-    def _flush_dirty(self, budget: float) -> None:
+    def _flush_dirty(self, tables_max: float) -> None:
         dirty, self._dirty = self._dirty, []
         batch = self._engine.batch()
         outbox: dict[NodeId, list[Message]] = {}
         unsynced = self._unsynced
         covered = self._clock.is_covered(self._clock.latest)
         turns = []
+        tables = 0
         for replica in dirty:
+            if tables >= tables_max:
+                self._dirty.append(replica)
+                self._schedule()
+                continue
             replica.dirty = False
             replica.start_reads()
-            applies = budget > 0 or replica.group == META_GROUP
-            ready = replica.raft.ready(apply=applies)
+            ready = replica.raft.ready()
             turns.append((replica, ready))
-            budget -= self._take(replica, ready, batch)
-            if not applies and replica.raft.has_ready():
-                self.mark(replica)  # ahead of those that have had their turn
-            if not covered:
-                unsynced.messages += [(replica, message) for message in ready.messages]
-            elif ready.messages:
+            tables += self._take(replica, ready, batch)
+            if covered:
                 self._route(replica, ready.messages, outbox)
+            else:
+                unsynced.messages += [(replica, message) for message in ready.messages]
             for message in ready.messages_after_persist:
                 unsynced.messages.append((replica, message))
         ceiling = self._clock.wanted_ceiling()
@@ -494,8 +491,8 @@ class ReplicationHost:
         if unsynced and self._sync_task is None:
             self._sync_task = spawn(self._sync_all())
 
-    def _take(self, replica: Replica, ready: Ready, batch: Batch) -> float:
-        """Add the writes and applies of ``ready`` to ``batch``. Returns the budget share used."""
+    def _take(self, replica: Replica, ready: Ready, batch: Batch) -> int:
+        """Add the writes and applies of ``ready`` to ``batch``. Returns the number of SST files."""
         if ready.hard_state is not None:
             replica.log.save_hard_state(batch, ready.hard_state)
         if ready.entries:
@@ -504,17 +501,13 @@ class ReplicationHost:
             self._unsynced.persisted.append((replica, last.index, last.term))
         if not ready.committed:
             return 0
-        tables, size = replica.tables_applied, replica.bytes_applied
+        before = replica.tables_applied
         replica.apply(batch, ready.committed)
-        return max(
-            (replica.tables_applied - tables) / TABLES_PER_FLUSH,
-            (replica.bytes_applied - size) / APPLY_BYTES_PER_FLUSH,
-        )
+        return replica.tables_applied - before
 
     def _finish(self, replica: Replica, ready: Ready) -> None:
         """After the write, wake the replica's waiters and schedule its next work."""
-        if ready.committed:
-            replica.written()
+        replica.written()
         if replica.differs:
             self.on_difference(replica)
         if replica.checkpoint:
@@ -546,18 +539,8 @@ class ReplicationHost:
 
     def _tell_commits(self) -> None:
         untold, self._untold = self._untold, {}
-        if self._closed or self.storage_error is not None:
-            return
-        covered = self._clock.is_covered(self._clock.latest)
-        outbox: dict[NodeId, list[Message]] = {}
         for replica in untold.values():
-            replica.raft.tell_commit()
-            if covered and not replica.dirty and (notices := replica.raft.take_replies()):
-                self._route(replica, notices, outbox)  # with nothing else due, no flush is needed
-            elif replica.raft.has_ready():
-                self.mark(replica)
-        for peer, messages in outbox.items():
-            self._send(peer, messages)
+            self.tell_commit(replica)
 
     def tell_commit(self, replica: Replica) -> None:
         """Send the commit index to the followers of ``replica`` now."""

@@ -42,7 +42,6 @@ from cluster_core.errors import (
     StorageFailed,
     StorageFull,
     TargetFailed,
-    Terminated,
     TooLarge,
     Unavailable,
 )
@@ -120,7 +119,6 @@ ERRORS_BY_CODE: Final[dict[str, type[KotobaError]]] = {
         PreconditionFailed,
         Conflict,
         HasEdges,
-        Terminated,
         IdempotencyKeyReused,
         DependencyFailed,
         Unauthorized,

@@ -24,8 +24,6 @@ _SHOWN: Final = {
     "PROCEDURES": "procedures",
     "FUNCTION": "functions",
     "FUNCTIONS": "functions",
-    "TRANSACTION": "transactions",
-    "TRANSACTIONS": "transactions",
 }
 
 
@@ -51,7 +49,7 @@ def shown(parser: PatternParser) -> str:
     if parser.key == "ALL" or any(parser.sees(*kind) for kind in _ONLY_KINDS):
         parser.take()
     if parser.key not in _SHOWN:
-        raise parser.unexpected("INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS or TRANSACTIONS")
+        raise parser.unexpected("INDEXES, CONSTRAINTS, PROCEDURES or FUNCTIONS")
     return _SHOWN[parser.take().key]
 
 

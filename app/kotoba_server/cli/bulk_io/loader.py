@@ -17,16 +17,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain, repeat
+from itertools import chain
 from typing import Any, Final, NamedTuple, Protocol
 
-import msgspec
 import orjson
 
 from cluster_core.graph.cid import parse_cid
 from kotoba_server.cli.bulk_io.create_operations import Creations
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger, RowError
-from kotoba_server.cli.bulk_io.rows import ColumnBatch, Key, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row, Rows
 from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.api import TRANSIENT, Api, ApiResponse
 from kotoba_server.command_errors import CommandFailed
@@ -43,8 +42,7 @@ __all__ = [
 ]
 
 CHUNK_ROWS: Final = 2_000
-NEW_EDGES_CHUNK_ROWS: Final = 5_000
-"""A chunk of new edges costs two entries of each partition's log, however many rows it has."""
+"""A chunk of edges costs two entries of each partition's log, however many rows it has."""
 CHUNK_ROWS_MAX: Final = 10_000
 """A server's default limit on the operations in one batch."""
 CONNECTIONS: Final = 4
@@ -149,24 +147,8 @@ class _Work:
 
     operations: list[bytes]
     """The JSON of each operation."""
-    lines: list[int]
-    keys: list[Key | None]
-    """The name of each operation's node, if it has one."""
+    rows: list[NodeRow | EdgeRow]
     errors: list[RowError]
-
-
-class _Result(msgspec.Struct, gc=False):
-    cid: str = ""
-    version: str = ""
-    timestamp: str = ""
-    error: dict[str, Any] | None = None
-
-
-class _Response(msgspec.Struct):
-    results: list[_Result]
-
-
-_decode_response: Final = msgspec.json.Decoder(_Response).decode
 
 
 class _Batch(NamedTuple):
@@ -188,7 +170,7 @@ class Loader:
         watcher: Watcher,
         *,
         connections: int,
-        chunk_rows: int | None = None,
+        chunk_rows: int = CHUNK_ROWS,
         errors_max: int | None = None,
         update: Update | None = None,
         carry: Carry | None = None,
@@ -234,9 +216,7 @@ class Loader:
         self, source: Source, identity: bytes, stamp: tuple[int, int, int]
     ) -> FileReport:
         _require_unchanged(source, stamp)
-        creates_edges = source.kind == "edges" and self._update is None
-        chunk_rows = self._chunk_rows or (NEW_EDGES_CHUNK_ROWS if creates_edges else CHUNK_ROWS)
-        progress = self._ledger.open_file(identity, str(source.path), chunk_rows)
+        progress = self._ledger.open_file(identity, str(source.path), self._chunk_rows)
         self._watcher.began(source, source.size)
         if not progress.done:
             await self._load_chunks(source, identity, progress.file, progress.chunk_rows)
@@ -289,24 +269,25 @@ class Loader:
             free.release()
 
     async def _in_batches(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
-        work = self._work(file, chunk)
-        first = next(chain.from_iterable(rows[:1] for rows in chunk))
-        results = await self._results(work, key, first.line)
+        rows = list(chain(*chunk))
+        work = self._work(file, rows)
+        results = await self._results(work, key, rows[0].line)
         nodes: list[tuple[Key, bytes]] = []
         created = changed = 0
-        for line, name, result in zip(work.lines, work.keys, results, strict=True):
-            if result.error is not None:
-                work.errors.append(RowError(line, result.error["code"], result.error["detail"]))
+        for row, result in zip(work.rows, results, strict=True):
+            problem = result.get("error")
+            if problem is not None:
+                work.errors.append(RowError(row.line, problem["code"], problem["detail"]))
                 continue
-            if name is not None:
-                nodes.append((name, parse_cid(result.cid)))
-            if result.timestamp > self._began:
-                is_first = result.version == result.cid
+            if isinstance(row, NodeRow) and row.key is not None:
+                nodes.append((row.key, parse_cid(result["cid"])))
+            if result["timestamp"] > self._began:
+                is_first = result["version"] == result["cid"]
                 created, changed = created + is_first, changed + (not is_first)
         return Arrived(nodes, work.errors, created, changed)
 
-    async def _results(self, work: _Work, key: str | None, first_line: int) -> list[_Result]:
-        results: list[_Result] = []
+    async def _results(self, work: _Work, key: str | None, first_line: int) -> list[dict[str, Any]]:
+        results: list[dict[str, Any]] = []
         for batch in _batches(work, first_line):
             answer = await self._api.request(
                 "POST",
@@ -316,7 +297,7 @@ class Loader:
                 idempotency_key=None if key is None else f"{key}:{batch.first_line}",
                 unsettled=_unsettled,
             )
-            results += _decode_response(answer.content).results
+            results += answer.json()["results"]
         return results
 
     def _count_errors(self, errors: Sequence[RowError]) -> None:
@@ -330,33 +311,19 @@ class Loader:
 
     # Conversion of rows to operations
 
-    def _work(self, file: int, chunk: list[Rows]) -> _Work:
+    def _work(self, file: int, rows: Sequence[Row]) -> _Work:
         """Convert rows deterministically: every attempt yields the same operations in order."""
-        work = _Work([], [], [], [])
-        for rows in chunk:
-            for line, key, made in self._operations(file, rows):
-                written = made if isinstance(made, RowError) else _json(line, made)
-                if isinstance(written, RowError):
-                    work.errors.append(written)
-                else:
-                    work.operations.append(written)
-                    work.lines.append(line)
-                    work.keys.append(key)
+        work = _Work([], [], [])
+        for row in rows:
+            made = self._writing.operation(file, row)
+            written = made if isinstance(made, RowError) else _json(row.line, made)
+            if isinstance(written, RowError):
+                work.errors.append(written)
+            else:
+                assert not isinstance(row, BadRow)
+                work.operations.append(written)
+                work.rows.append(row)
         return work
-
-    def _operations(
-        self, file: int, rows: Rows
-    ) -> Iterator[tuple[int, Key | None, dict[str, Any] | RowError]]:
-        """Return each row's line, the name of its node, and its operation."""
-        if self._update is None and isinstance(rows, ColumnBatch) and rows.has_edges:
-            edges = self._creations.edges(rows)
-            if edges is not None:
-                return zip(rows.lines, repeat(None), edges)
-        convert = self._writing.operation
-        return (
-            (row.line, row.key if isinstance(row, NodeRow) else None, convert(file, row))
-            for row in rows
-        )
 
 
 def _require_unchanged(source: Source, stamp: tuple[int, int, int]) -> None:
@@ -372,16 +339,16 @@ def _json(line: int, operation: dict[str, Any]) -> bytes | RowError:
         return RowError(line, "unreadable", f"cannot be sent: {error}")
     if len(written) > _BATCH_BYTES:
         return RowError(line, "too_large", f"is longer than {_BATCH_BYTES} bytes, as JSON")
-    return b"%b" % written  # orjson's result keeps a buffer of several kilobytes
+    return written
 
 
 def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
     """Split the operations of a chunk that begins at ``first_line`` into bounded batches."""
     batch, size = _Batch(first_line, []), 0
-    for line, operation in zip(work.lines, work.operations, strict=True):
+    for row, operation in zip(work.rows, work.operations, strict=True):
         if batch.operations and size + len(operation) > _BATCH_BYTES:
             yield batch
-            batch, size = _Batch(line, []), 0
+            batch, size = _Batch(row.line, []), 0
         batch.operations.append(operation)
         size += len(operation)
     if batch.operations:
