@@ -149,7 +149,7 @@ async def test_broadcast_entity_lookups_respect_the_response_size_limit(
 
 
 def block_digests(result: QueryResult) -> list[Digest]:
-    """What the blocks of an answer are named by, which is what they hash to."""
+    """Return the digests of the blocks in a result."""
     rows = [cast("BlockRow", row) for row in result.rows]
     assert [digest_of(row.block) for row in rows] == [row.digest for row in rows]
     return [row.digest for row in rows]
