@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from statistics import fmean
@@ -42,6 +43,10 @@ class Cost(NamedTuple):
     nodes_s: float
     step_s: float
 
+    @property
+    def cpu_s(self) -> float:
+        return self.command_s + self.nodes_s
+
     def told(self, rows: int) -> str:
         command, nodes = (1e6 * seconds / rows for seconds in (self.command_s, self.nodes_s))
         return (
@@ -66,10 +71,10 @@ def write_files(folder: Path, vertices: int, edges: int) -> list[str]:
     return [f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
 
 
-def measure(cluster: LocalCluster, *arguments: str) -> Cost:
+def measure(cluster: LocalCluster, *arguments: str, client: Sequence[str] = _KOTOBA) -> Cost:
     """Run ``kotoba`` with ``arguments`` and return its cost."""
     began, command, nodes = time.monotonic(), _children_s(), sum(cpu_s(cluster))
-    asked, steps = [*_KOTOBA, f"--url={cluster.urls[0]}", *arguments], []
+    asked, steps = [*client, f"--url={cluster.urls[0]}", *arguments], []
     with subprocess.Popen(asked, env=node_environment(), stdout=subprocess.DEVNULL) as running:
         while running.returncode is None:
             steps.append(_step_s())

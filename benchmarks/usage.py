@@ -9,7 +9,7 @@ from typing import Final
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-__all__ = ["PROC", "core_percent", "cpu_s", "resident_mib"]
+__all__ = ["PROC", "core_percent", "cpu_s", "peak_mib", "resident_mib"]
 
 PROC: Final = Path("/proc")
 
@@ -32,6 +32,11 @@ def resident_mib(cluster: LocalCluster) -> list[float]:
     """Return the resident memory of each server."""
     pages = (int(text.split()[1]) for text in _read(cluster, "statm"))
     return [count * os.sysconf("SC_PAGE_SIZE") / (1 << 20) for count in pages]
+
+
+def peak_mib(cluster: LocalCluster) -> list[float]:
+    """Return the highest resident memory that each server has had."""
+    return [int(text.split("VmHWM:")[1].split()[0]) / 1024 for text in _read(cluster, "status")]
 
 
 def _read(cluster: LocalCluster, name: str) -> list[str]:

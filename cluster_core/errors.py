@@ -11,6 +11,7 @@
     │   ├── HasEdges              409  delete_node without detach
     │   ├── IdempotencyKeyReused  422  the same key with another request
     │   ├── DependencyFailed      424  a ``ref`` names an operation that failed
+    │   ├── Terminated            409  a Cypher transaction was stopped before its commit
     │   ├── TooLarge              413
     │   ├── HeadersTooLarge       431
     │   ├── HistoryCollected      410  below the GC threshold
@@ -81,6 +82,7 @@ __all__ = [
     "StorageFailed",
     "StorageFull",
     "TargetFailed",
+    "Terminated",
     "TooLarge",
     "Unavailable",
     "Unreachable",
@@ -161,6 +163,14 @@ class DependencyFailed(RequestError):
     code = "dependency_failed"
     status = 424
     title = "An earlier operation failed"
+
+
+class Terminated(RequestError):
+    """A Cypher transaction was stopped and rolled back. ``committed`` counts batches that stay."""
+
+    code = "terminated"
+    status = 409
+    title = "The transaction was terminated"
 
 
 class TooLarge(RequestError):
@@ -373,6 +383,7 @@ _BY_CODE: dict[str, type[KotobaError]] = {
         HasEdges,
         IdempotencyKeyReused,
         DependencyFailed,
+        Terminated,
         TooLarge,
         HistoryCollected,
         HistoryLost,

@@ -10,9 +10,10 @@ import typer
 
 from benchmarks.command import say, start
 from benchmarks.cypher.peers import installed_peers
-from benchmarks.cypher.report import report
+from benchmarks.cypher.report import report, write_report
 from benchmarks.cypher.run import Plan, run
 from benchmarks.cypher.statements import STATEMENTS
+from benchmarks.cypher.writes import WritePlan, run_writes
 
 
 def main(
@@ -21,6 +22,10 @@ def main(
         float, typer.Option(min=0, help="1 is 200,000 nodes and a million relationships.")
     ] = 1.0,
     seconds: Annotated[float, typer.Option(min=0, help="For each statement and database.")] = 2.0,
+    writes: Annotated[
+        bool, typer.Option(help="Measure batches of writes instead of reads.")
+    ] = False,
+    rounds: Annotated[int, typer.Option(min=1, help="With --writes: runs of each batch.")] = 10,
     dirty: Annotated[bool, typer.Option(help="Commit a write before each read.")] = False,
     writes_per_s: Annotated[int, typer.Option(min=0, help="Write in the background.")] = 0,
     servers: Annotated[int, typer.Option(min=3, help="Servers for the three replicas.")] = 3,
@@ -34,6 +39,11 @@ def main(
     ] = None,
 ) -> None:
     """Time Cypher statements in a local cluster, and in Ladybug and ArcadeDB if installed."""
+    if writes:
+        if dirty or writes_per_s or only or keep:
+            raise typer.BadParameter("--dirty, --writes-per-s, --only and --keep are for reads")
+        _writes(WritePlan(scale, servers, cache_bytes, rounds=rounds), with_peer=peers)
+        return
     wanted = {name.strip() for name in only.split(",")} - {""}
     if unknown := wanted - {name for one in STATEMENTS for name in (one.kind, one.name)}:
         raise typer.BadParameter(f"no class or statement is named {min(unknown)!r}")
@@ -42,6 +52,15 @@ def main(
     with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as temporary:
         results = run(plan, keep or Path(temporary), installed_peers() if peers else {}, say)
     print(*report(results), sep="\n")
+    if not results.is_correct:
+        raise typer.Exit(1)
+
+
+def _writes(plan: WritePlan, *, with_peer: bool) -> None:
+    peers = {name: it for name, it in installed_peers().items() if with_peer and name == "ArcadeDB"}
+    with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as temporary:
+        results = run_writes(plan, Path(temporary), peers, say)
+    print(*write_report(results), sep="\n")
     if not results.is_correct:
         raise typer.Exit(1)
 

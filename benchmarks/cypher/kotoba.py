@@ -45,13 +45,17 @@ class Kotoba:
             file = write_csv(self._cluster.folder / f"{table.name}.csv", _import_rows(table))
             command += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
+        self.constrain("Customer")
+
+    def constrain(self, label: str) -> None:
+        """Make ``id`` unique among the nodes with ``label``, and wait until that is enforced."""
         try:
-            self.execute("CREATE CONSTRAINT FOR (c:Customer) REQUIRE c.id IS UNIQUE", {})
+            self.execute(f"CREATE CONSTRAINT FOR (n:{label}) REQUIRE n.id IS UNIQUE", {})
         except Refused as error:
             if not str(error).startswith("504 "):  # After a timeout, the build goes on.
                 raise
         for _ in _polls("the uniqueness constraint"):
-            if self.execute("SHOW INDEXES YIELD state", {}) == [["ONLINE"]]:
+            if ["ONLINE", [label]] in self.execute("SHOW INDEXES YIELD state, labelsOrTypes", {}):
                 return
 
     def restart(self) -> float | None:
@@ -65,7 +69,7 @@ class Kotoba:
         self._cluster.wait_settled(_WAIT_S)
         return seconds if is_built else None
 
-    def execute(self, text: str, parameters: Mapping[str, int]) -> Rows:
+    def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
         return _execute(self._servers[0], text, parameters)
 
     def write(self) -> None:
@@ -120,7 +124,7 @@ def _import_rows(table: Table) -> Iterator[Sequence[object]]:
     return chain([[f":ID({table.name})", *header]], ((row[0], *row) for row in table.rows))
 
 
-def _execute(server: Http, text: str, parameters: Mapping[str, int]) -> Rows:
+def _execute(server: Http, text: str, parameters: Mapping[str, object]) -> Rows:
     request = {"statement": text, "parameters": parameters, "timeout_ms": TIMEOUT_MS}
     response = server.post("/v1/cypher", request)
     if response["truncated"]:

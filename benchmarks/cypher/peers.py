@@ -53,7 +53,7 @@ class Ladybug:
             self.execute(f"CREATE {kind} TABLE {table.name} ({', '.join(parts)})", {})
             self.execute(f"COPY {table.name} FROM {str(file)!r} (header = false)", {})
 
-    def execute(self, text: str, parameters: Mapping[str, int]) -> Rows:
+    def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
         rows: Rows = self._connection.execute(text, parameters).get_all()
         return rows
 
@@ -121,10 +121,10 @@ class ArcadeDB:
         lines = b"\n".join(orjson.dumps(one) for table in tables for one in _records(table))
         self._http.request("POST", "/api/v1/batch/shop", lines, "application/x-ndjson")
 
-    def execute(self, text: str, parameters: Mapping[str, int]) -> Rows:
+    def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
         return [[*record.values()] for record in self._run("opencypher", text, parameters)]
 
-    def _run(self, language: str, text: str, parameters: Mapping[str, int]) -> Any:
+    def _run(self, language: str, text: str, parameters: Mapping[str, object]) -> Any:
         request = {"language": language, "command": text, "params": parameters, "limit": -1}
         return self._http.post("/api/v1/command/shop", request)["result"]
 

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 from statistics import geometric_mean, median
 
 from benchmarks.cypher.run import OURS, Results, Series
+from benchmarks.cypher.writes import GROWTH, WriteResults
 
-__all__ = ["report"]
+__all__ = ["report", "write_report"]
 
 
 def report(results: Results) -> Iterator[str]:
@@ -15,7 +16,7 @@ def report(results: Results) -> Iterator[str]:
     names = list(next(iter(results.series.values())))
     yield from _head("class", "statement", *(f"{name}, ms" for name in names))
     for statement, row in results.series.items():
-        times = ("failed" if one.error else f"{median(one.times_ms):,.2f}" for one in row.values())
+        times = map(_median, row.values())
         yield _row(statement.kind, statement.name, *times)
     if peers := names[1:]:
         yield "\nKotoba's time over the peer's, as the geometric mean of a class:\n"
@@ -25,6 +26,31 @@ def report(results: Results) -> Iterator[str]:
             yield _row(kind, *(_ratio(rows, peer) for peer in peers))
     yield ""
     yield from _notes(results, peers)
+
+
+def write_report(results: WriteResults) -> Iterator[str]:
+    """Yield the lines of ``--writes``: median times, their ratios, and what went wrong."""
+    peers, large = list(results.small)[1:], f"{GROWTH * results.rows:,} rows"
+    yield from _head(
+        f"{results.rows:,} rows",
+        *(f"{name}, ms" for name in results.small),
+        *(f"÷ {peer}" for peer in peers),
+        f"{large}, ms",
+        f"÷ {results.rows:,} rows",
+    )
+    for title, series in results.large.items():
+        row = {name: each[title] for name, each in results.small.items()}
+        ratios = (_ratio([row], peer) for peer in peers)
+        growth = _ratio([{OURS: series, "small": row[OURS]}], "small")
+        yield _row(title, *map(_median, row.values()), *ratios, _median(series), growth)
+    nodes, seconds = results.constrained_nodes, results.constraint_s
+    yield f"\nUniqueness constraint on {nodes:,} nodes: {nodes / seconds:,.0f} nodes a second."
+    for name, each in {**results.small, large: results.large}.items():
+        yield from (f"{title}, {name}: {one.error}" for title, one in each.items() if one.error)
+
+
+def _median(series: Series) -> str:
+    return "failed" if series.error else f"{median(series.times_ms):,.2f}"
 
 
 def _ratio(rows: Sequence[dict[str, Series]], peer: str) -> str:

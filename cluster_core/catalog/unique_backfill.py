@@ -1,8 +1,11 @@
 """Unique index backfill: assigns unique keys to the vertices that predate the index.
 
-Each vertex claims its key in its own transaction, which requires the vertex to be unchanged since
-it was read, so a changed or deleted vertex gets no entry. If another vertex owns the key, the two
-are duplicates.
+A server reads the vertices of all partitions that it leads, and claims their keys in bulk
+(``key_claims.py``), so that one log entry assigns hundreds of keys.
+
+A contested claim gets its own transaction, which requires the vertex to be unchanged since it was
+read, so a changed or deleted vertex gets no entry. If another vertex owns the key, the two are
+duplicates. All claims of an index that was declared before cluster version 8 take this path.
 """
 
 from __future__ import annotations
@@ -10,12 +13,24 @@ from __future__ import annotations
 import asyncio
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.duplicates import Duplicate
+from cluster_core.catalog.duplicates import DUPLICATES_MAX, Duplicate
+from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
+from cluster_core.catalog.partition_indexes import Cursor, PartitionIndexes
+from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.types import Digest, EntityId, GroupId, id_of, partition_of_group
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import (
+    Digest,
+    EntityId,
+    GroupId,
+    group_of,
+    id_of,
+    partition_of,
+    partition_of_group,
+)
 from cluster_core.errors import AlreadyExists, Conflict
 from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.parts import ChangeKey, KeepVertex, Part
 from cluster_core.graph.records import (
     VERTEX,
@@ -34,6 +49,18 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["UniqueBackfill"]
 
+BATCH_MAX: Final = 32_768
+"""Vertices whose claims are sent together. They take about 7 MB."""
+
+PAGE_MAX: Final = 256
+"""Vertices read in one turn of the event loop: about 2 ms."""
+
+TRANSACTIONS_MAX: Final = 256
+"""Contested claims that are decided together."""
+
+DUPLICATES_PAUSE_S: Final = 2.0
+"""Pause after a pass that found duplicates, which a user has to resolve first."""
+
 PAUSE_S: Final = 0.02
 """Pause before retrying a claim that a lock or an election blocked."""
 
@@ -46,22 +73,107 @@ class _Claim(NamedTuple):
     version: Digest
 
 
+class _Span(NamedTuple):
+    """The vertices of one partition in a batch. ``is_last`` if they complete its pass."""
+
+    partition: PartitionIndexes
+    vertices: list[EntityId]
+    is_last: bool
+
+
 class UniqueBackfill:
-    """Claims the unique keys of existing vertices through two-phase commit."""
+    """Claims the unique keys of existing vertices."""
 
     def __init__(
         self,
+        claims: KeyClaims,
         owners: KeyOwners,
         transactions: TwoPhaseCommit,
+        *,
+        engine: Engine,
         clock: HybridClock,
         partition_count: int,
+        timeout_s: float,
     ) -> None:
+        self._claims = claims
         self._owners = owners
         self._transactions = transactions
+        self._engine = engine
         self._clock = clock
         self._partition_count = partition_count
+        self._timeout_s = timeout_s
 
-    async def enter(
+    async def run_pass(self, index: IndexDefinition, partitions: list[PartitionIndexes]) -> None:
+        """Continue each partition's pass from its cursor to the end, unless it is paused."""
+        now = asyncio.get_running_loop().time()
+        left = [one for one in partitions if one.cursors[index.id].paused_until <= now]
+        while left:
+            batch = ClaimBatch(index, self._engine, self._partition_count)
+            spans = await self._read(index, left, batch)
+            contested: dict[GroupId, list[EntityId]] = {}
+            for vertex in await self._claims.send(batch):
+                group = group_of(partition_of(vertex, self._partition_count))
+                contested.setdefault(group, []).append(id_of(vertex))
+            for span in spans:
+                own = contested.get(span.partition.replica.group, [])
+                await self._settle(index, span, own if index.bulk_claims else span.vertices)
+            ending = [self._end_pass(index, span.partition) for span in spans if span.is_last]
+            for outcome in await asyncio.gather(*ending, return_exceptions=True):
+                if outcome is not None:
+                    raise outcome
+            del left[: len(ending)]
+
+    async def _read(
+        self, index: IndexDefinition, partitions: list[PartitionIndexes], batch: ClaimBatch
+    ) -> list[_Span]:
+        """Read the next vertices of the first ``partitions``, until ``batch`` is full."""
+        spans, room = [], BATCH_MAX if index.bulk_claims else TRANSACTIONS_MAX
+        for partition in partitions:
+            vertices: list[EntityId] = []
+            after = partition.cursors[index.id].after
+            while room and (
+                page := partition.labelled(VERTEX, index.label, after, min(room, PAGE_MAX))
+            ):
+                if index.bulk_claims:
+                    batch.read(partition.replica, page)
+                vertices += page
+                after, room = page[-1], room - len(page)
+                await asyncio.sleep(0)
+            spans.append(_Span(partition, vertices, is_last=room > 0))
+            if not room:
+                break
+        return spans
+
+    async def _settle(self, index: IndexDefinition, span: _Span, contested: list[EntityId]) -> None:
+        """Decide the contested claims of a span, and move the cursor past it."""
+        partition = span.partition
+        cursor = partition.cursors[index.id]
+        duplicates = list(cursor.duplicates)
+        for at in range(0, len(contested), TRANSACTIONS_MAX):
+            if index.bulk_claims and len(duplicates) >= DUPLICATES_MAX:
+                break  # the pass has failed, and no more examples are needed
+            partition.require_leading()
+            some, deadline = contested[at : at + TRANSACTIONS_MAX], within(self._timeout_s)
+            duplicates += await self._enter(partition.evaluation, index, some, deadline)
+        cursor.duplicates = duplicates[:DUPLICATES_MAX]
+        if span.vertices:
+            cursor.after = span.vertices[-1]
+
+    async def _end_pass(self, index: IndexDefinition, partition: PartitionIndexes) -> None:
+        """Log READY, or schedule another pass.
+
+        Only a pass without duplicates proves that every vertex owns its key: a skipped vertex may
+        have lost its duplicate since, and still have no entry.
+        """
+        cursor = partition.cursors[index.id]
+        await partition.note_duplicates(index.id, cursor.duplicates)
+        if cursor.duplicates:
+            resume = within(DUPLICATES_PAUSE_S)
+            partition.cursors[index.id] = Cursor(cursor.kinds, paused_until=resume)
+        else:
+            await partition.move([index], IndexState.READY)
+
+    async def _enter(
         self,
         evaluation: Evaluation,
         definition: IndexDefinition,

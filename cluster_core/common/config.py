@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Final, Literal
 
 from cluster_core.common.types import VIRTUAL_NODES_MAX
 from cluster_core.errors import InvalidRequest
 
 __all__ = [
+    "CYPHER_LIMITS",
+    "INDEXES_CEILING",
     "BackupConfig",
     "ClusterConfig",
     "KeyConfig",
@@ -18,6 +20,9 @@ __all__ = [
     "ReplicationConfig",
     "StorageConfig",
 ]
+
+INDEXES_CEILING: Final = 20_000
+"""The highest ``indexes_max``. A new leader loads its partition's definitions in one turn."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -128,11 +133,25 @@ class StorageConfig:
     it off. It pauses for ``consistency_check_interval_ms`` between passes."""
 
 
+CYPHER_LIMITS: Final = {
+    "cypher_timeout_ms": ("timeout_ms", 60_000),
+    "cypher_timeout_ms_max": ("timeout_ms_max", 3_600_000),
+    "statement_bytes_max": ("body_bytes_max", 256 << 20),
+    "cypher_body_bytes_max": ("body_bytes_max", 128 << 20),
+}
+"""Limits that replace a general limit for Cypher, each with that limit and its own default. A
+configuration that sets only the general limit applies it to Cypher too."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitConfig:
     """Limits on requests. Each has its own error message."""
 
     body_bytes_max: int = 16 << 20
+    cypher_body_bytes_max: int = 0
+    """0 stands for the default in :data:`CYPHER_LIMITS`: 4,000 embeddings of 1,536 floats."""
+    cypher_parameter_bytes_max: int = 512 << 20
+    """Memory for the large Cypher requests of this server, as received and as decoded."""
     entity_bytes_max: int = 1 << 20
     property_count_max: int = 1_000
     entity_items_max: int = 1 << 20
@@ -141,6 +160,8 @@ class LimitConfig:
     property_name_bytes_max: int = 256
     label_count_max: int = 100
     label_bytes_max: int = 256
+    indexes_max: int = 10_000
+    """Indexes and constraints in the cluster. The meta leader's value applies."""
     batch_operations_max: int = 10_000
     transaction_operations_max: int = 1_000
     transaction_values_max: int = 8 << 20
@@ -150,24 +171,38 @@ class LimitConfig:
     """
     transaction_bytes_max: int = 8 << 20
     """Bytes that a transaction may write in one partition, where they form one log entry."""
-    detach_edges_max: int = 1_000_000
+    detach_edges_max: int = 2_000_000
     """The most edges that a detach delete removes with one vertex."""
     detach_step_edges_max: int = 1_000
     """A detach delete of up to this many edges takes one step; more are deleted in chunks."""
     detach_chunk_keys_max: int = 1_000
     """Keys in one log entry of such a chunk."""
     transaction_detach_edges_max: int = 10_000
-    """The limit for a detach delete inside a transaction, which deletes all edges at once."""
-    statement_changes_max: int = 10_000
-    """Nodes and relationships that a Cypher transaction creates, changes or deletes."""
-    statement_values_max: int = 200_000
-    """Properties and list items that a Cypher transaction writes."""
-    statement_detach_edges_max: int = 20_000
-    """Further relationships that it deletes by detaching nodes. Its home partition lists them all
-    in one turn of the event loop.
+    """The limit for a detach delete inside a JSON transaction, which deletes all edges at once.
+    Cypher deletes the edges of a larger vertex in chunks.
     """
+    statement_changes_max: int = 300_000
+    """Nodes and relationships that a Cypher transaction creates, changes or deletes."""
+    statement_values_max: int = 8 << 20
+    """Properties and list items that a Cypher transaction writes."""
+    statement_bytes_max: int = 0
+    """Bytes that it writes. 0 stands for the default in :data:`CYPHER_LIMITS`."""
+    statement_detach_edges_max: int = 300_000
+    """Further relationships that it deletes by detaching nodes, unless in chunks."""
+    transaction_memory_bytes_max: int = 2 << 30
+    """Estimated memory of all Cypher write transactions that this server runs."""
+    segment_parts_max: int = 1_000
+    """Changes that a partition prepares in one step of a large Cypher transaction."""
+    segment_bytes_max: int = 1 << 20
+    """Bytes of changes after which such a step ends."""
     open_transactions_max: int = 1_024
     """Explicit Cypher transactions open on this server; more are refused as overloaded."""
+    concurrent_batches_max: int = 3
+    """Batches that one ``IN CONCURRENT TRANSACTIONS`` runs at a time. They share one core, so more
+    only overlap further waits for commits.
+    """
+    slow_statement_ms: int = 5_000
+    """A Cypher statement that runs this long is logged, without its parameters. 0 logs none."""
     inflight_requests_max: int = 4_096
     """Writes in flight on this server; more are refused with 503 overloaded."""
     inflight_reads_max: int = 256
@@ -176,6 +211,9 @@ class LimitConfig:
     """
     timeout_ms: int = 5_000
     timeout_ms_max: int = 60_000
+    cypher_timeout_ms: int = 0
+    """0, here and in the next field, stands for the default in :data:`CYPHER_LIMITS`."""
+    cypher_timeout_ms_max: int = 0
     query_rows_max: int = 10_000
     query_depth_max: int = 50
     query_visited_max: int = 1_000_000
@@ -188,6 +226,11 @@ class LimitConfig:
     """Memory of one statement for sorting, grouping, searching and writing: about a million
     rows.
     """
+    cypher_characters_max: int = 1 << 20
+    cypher_tokens_max: int = 50_000
+    """Enough to create about 4,000 entities from literals. More data belongs in parameters."""
+    open_results_max: int = 8
+    """Unfinished results of a Bolt transaction. Each holds its rows, or a suspended statement."""
     event_queue_max: int = 10_000
     """Messages queued for one WebSocket subscriber; beyond this it is closed with code 1013."""
     key_requests_per_s_max: int = 10_000
@@ -195,9 +238,9 @@ class LimitConfig:
     one API key on this server, and yield 429 rate_limited. The default is about what one core
     serves; lower it to share a server fairly.
     """
-    key_bytes_per_s_max: int = 64 << 20
-    """Bytes of request and response bodies: half of a 1 Gbit/s link, and several times what a bulk
-    import sends.
+    key_bytes_per_s_max: int = 128 << 20
+    """Bytes of request and response bodies: a 1 Gbit/s link. It is also the burst size, so a Bolt
+    message of ``cypher_body_bytes_max`` must fit.
     """
     key_reads_max: int = 256
     """Reads in flight. Each may hold a response of ``query_bytes_max``."""
@@ -208,6 +251,21 @@ class LimitConfig:
     """
     event_queue_bytes_max: int = 16 << 20
     """``event_queue_max`` in bytes, because one change may have 50 kB of labels."""
+
+    def __post_init__(self) -> None:
+        for name, (general, default) in CYPHER_LIMITS.items():
+            if not getattr(self, name):
+                given = getattr(self, general)
+                is_set = given != self.__dataclass_fields__[general].default
+                object.__setattr__(self, name, given if is_set else default)
+        longest = min(self.cypher_timeout_ms, self.cypher_timeout_ms_max)
+        object.__setattr__(self, "cypher_timeout_ms", longest)
+
+    @property
+    def open_transaction_ms(self) -> int:
+        """The default timeout of an explicit transaction. A short ``cypher_timeout_ms`` limits only
+        its statements."""
+        return min(max(self.cypher_timeout_ms, self.timeout_ms_max), self.cypher_timeout_ms_max)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -36,7 +36,7 @@ __all__ = [
     "sync_folder",
 ]
 
-FORMAT_VERSION: Final = 6
+FORMAT_VERSION: Final = 7
 """Incremented when older data becomes unreadable or older programs would misread new data.
 
 - 2: keys identify entities by 8 bytes.
@@ -44,6 +44,7 @@ FORMAT_VERSION: Final = 6
 - 4: temporal values, which it takes for maps.
 - 5: SST files in Raft logs, which it skips, and a third column family.
 - 6: the data that a restore stages in that family is stored by column.
+- 7: the features of cluster version 8 (``versions.py``).
 """
 
 FORMAT_AT_START: Final = 6

@@ -419,3 +419,5 @@ class IndexStatus(msgspec.Struct, kw_only=True):
     """All properties of a unique index."""
     twins: Sequence[tuple[Digest, Digest]] = ()
     """Sample pairs of nodes with duplicate values in a unique index that is being built."""
+    population_percent: float = 0.0
+    """The estimated progress of the backfill. It is 100 only when the index is ready."""

@@ -37,11 +37,10 @@ from cluster_core.cypher.store import GraphStatistics, Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 
-__all__ = ["STATEMENT_CHARACTERS_MAX", "prepare"]
+__all__ = ["prepare"]
 
 T = TypeVar("T")
 
-STATEMENT_CHARACTERS_MAX: Final = 1 << 20
 LONG_CHARACTERS: Final = 2_000
 """Preparation takes about 5 µs per character. Longer statements are prepared in a thread."""
 _CHARACTERS_PER_PAIR: Final = 8
@@ -59,9 +58,9 @@ async def prepare(text: str, limits: LimitConfig) -> Program:
     """Return the program for ``text``, cached if possible. Raises CypherError and TooLarge."""
     program = _programs.find(text, limits)
     if program is None:
-        if len(text) > STATEMENT_CHARACTERS_MAX:
-            message = f"a statement may have at most {STATEMENT_CHARACTERS_MAX} characters"
-            raise TooLarge(f"{message}: send data as parameters", limit=STATEMENT_CHARACTERS_MAX)
+        if len(text) > (most := limits.cypher_characters_max):
+            detail = f"a statement may have at most {most} characters: send data as parameters"
+            raise TooLarge.beyond("cypher_characters_max", most, detail)
         program = await _in_thread_if_long(len(text), partial(_program, text, limits))
         if isinstance(program, _QueryProgram):
             _programs.keep(program)
@@ -69,7 +68,7 @@ async def prepare(text: str, limits: LimitConfig) -> Program:
 
 
 def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
-    statement = parse(text)
+    statement = parse(text, limits.cypher_tokens_max)
     if isinstance(statement.body, Query):
         return _QueryProgram(text, statement.body, statement.mode, limits)
     return SchemaProgram(statement.body, statement.mode)

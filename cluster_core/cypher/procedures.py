@@ -16,7 +16,7 @@ from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
 from cluster_core.cypher.store import Index, Of, Search, Store
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["PROCEDURES", "SHOWN", "Procedure", "name_of", "register", "unregister"]
+__all__ = ["PROCEDURES", "SHOWN", "Procedure", "Records", "name_of", "register", "unregister"]
 
 Records = Iterable[Sequence[Datum]]
 
@@ -125,6 +125,7 @@ async def _indexes(store: Store) -> Records:
             [index.label],
             list(index.properties),
             name_of(index) if index.unique else None,
+            index.population_percent,
         ]
         for index in sorted(await store.indexes(), key=name_of)
     ]
@@ -198,7 +199,17 @@ for _built_in in (
 SHOWN: Final = {
     name: Procedure(f"SHOW {name.upper()}", {}, gives, body)
     for name, gives, body in (
-        ("indexes", {"name": _TEXT, "state": _TEXT, **_ON, "owningConstraint": _TEXT}, _indexes),
+        (
+            "indexes",
+            {
+                "name": _TEXT,
+                "state": _TEXT,
+                **_ON,
+                "owningConstraint": _TEXT,
+                "populationPercent": Kind.FLOAT,
+            },
+            _indexes,
+        ),
         ("constraints", {"name": _TEXT, **_ON}, _constraints),
         (
             "procedures",

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
+from cluster_core.graph.float_lists import is_float_list
 
 __all__ = [
     "DEPTH_MAX",
@@ -36,6 +37,7 @@ VALUE_BYTES_MAX: Final = 32 << 20
 DEPTH_MAX: Final = 64
 """Maximum nesting depth of lists and maps, which are traversed recursively."""
 
+_FLAT_ENTRIES_MAX: Final = 32
 _TEXTS: Final = frozenset((str, bytes))
 _NESTING: Final = frozenset((list, dict, Path))
 _WIDE_HEADER_BYTES: Final = "\xe9".center(2).__sizeof__() - 3
@@ -107,10 +109,14 @@ def weight(value: Datum) -> int:
     kind = type(value)
     if kind not in _NESTING:
         return ITEM_BYTES + text_bytes(value) if kind in _TEXTS else ITEM_BYTES
+    if kind is dict and len(value) <= _FLAT_ENTRIES_MAX and (flat := _flat_weight(value)):
+        require_room(flat)
+        return flat
     total, level = ITEM_BYTES, [value]
     for _ in range(DEPTH_MAX):
         total += ITEM_BYTES * sum(map(len, level))
         require_room(total)
+        level = [each for each in level if type(each) is not list or not is_float_list(each)]
         items = list(chain.from_iterable(map(_contents, level)))
         kinds = set(map(type, items))
         if not kinds.isdisjoint(_TEXTS):
@@ -124,6 +130,21 @@ def weight(value: Datum) -> int:
         level = [each for each in items if type(each) in _NESTING]
         total += _INNER_BYTES * len(level)
     raise TooLarge(f"lists and maps may be nested at most {DEPTH_MAX} deep", limit=DEPTH_MAX)
+
+
+def _flat_weight(entries: dict[str, Datum]) -> int:
+    """Weigh a map of scalars with ASCII text, such as a row of a batch; return 0 for any other."""
+    total = ITEM_BYTES * (1 + len(entries))
+    for key, value in entries.items():
+        kind = type(value)
+        if kind in _NESTING or not key.isascii():
+            return 0
+        if kind in _TEXTS:
+            if kind is str and not value.isascii():
+                return 0
+            total += len(value)
+        total += len(key)
+    return total
 
 
 def _contents(value: Datum) -> Iterable[Datum]:

@@ -11,20 +11,39 @@ In a statement that writes, each element has one object, which is changed in pla
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Literal, NamedTuple, Protocol, TypeVar
+import asyncio
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Mapping,
+    Sequence,
+)
+from typing import Literal, NamedTuple, Protocol
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
+from cluster_core.common.activity import RunningTransaction, Termination
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import KotobaError
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
 
-__all__ = ["Cardinality", "GraphStatistics", "Index", "Links", "Of", "Search", "Store"]
-
-T = TypeVar("T")
+__all__ = [
+    "BatchOutcome",
+    "BatchWork",
+    "Cardinality",
+    "GraphStatistics",
+    "Index",
+    "Links",
+    "Of",
+    "Search",
+    "Store",
+]
 
 Of = Literal["nodes", "edges"]
 
@@ -70,6 +89,7 @@ class Index(NamedTuple):
     """As in :class:`~cluster_core.common.status.IndexStatus`."""
     for_relationships: bool = False
     """It was declared for a relationship type. It serves nodes and relationships either way."""
+    population_percent: float = 100.0
 
 
 class Cardinality(Protocol):
@@ -96,9 +116,23 @@ class GraphStatistics(NamedTuple):
     nodes: Mapping[str | None, Cardinality]
     edges: Mapping[str | None, Cardinality]
     indexes: Sequence[Index]
-    """The indexes that are ready."""
+    """The ready indexes on the statement's labels and types."""
     cached: CacheStatistics | None = None
     """Known only for a plan that reads the column cache."""
+
+
+class BatchOutcome(NamedTuple):
+    """How a batch of ``IN TRANSACTIONS`` ended. The default is a batch that never started."""
+
+    id: str | None = None
+    rows: list[list[Datum]] | None = None
+    """Its output, if it has committed."""
+    error: KotobaError | None = None
+    is_recoverable: bool = False
+    """The batch is certainly rolled back, and ``error`` need not affect other batches."""
+
+
+BatchWork = Callable[["Store"], Awaitable[list[list[Datum]]]]
 
 
 class Store(Protocol):
@@ -109,7 +143,7 @@ class Store(Protocol):
         """The number of stored entries that this statement has read so far."""
         ...
 
-    async def graph_stats(self, labels: Iterable[str], types: Iterable[str]) -> GraphStatistics:
+    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
         """Return statistics for these labels and types, and for all elements.
 
         They are usually cached; sampling takes some milliseconds for each.
@@ -162,8 +196,8 @@ class Store(Protocol):
         """For each tuple in ``wanted``, find the nodes with ``labels`` and those property values.
 
         Uses unique keys if possible, and otherwise one scan for many tuples. A statement that
-        writes caches the snapshot's results: ``MERGE`` prefetches for all rows, then seeks row by
-        row. The returned lists may be shared and must not be changed.
+        writes caches the snapshot's results, so that lookups row by row can be prefetched. The
+        returned lists may be shared and must not be changed.
         """
         ...
 
@@ -234,8 +268,11 @@ class Store(Protocol):
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
-    ) -> None:
-        """Set properties. With ``replace``, remove all others."""
+    ) -> bool:
+        """Set properties. With ``replace``, remove all others.
+
+        Returns True if the whole record was validated, which takes as long as it is large.
+        """
         ...
 
     def set_labels(
@@ -252,8 +289,8 @@ class Store(Protocol):
 
     # CALL { … } IN TRANSACTIONS.
 
-    async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
-        """Run ``work`` with a new store and commit it, retrying on conflict.
+    def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+        """Start ``work`` on ``rows`` input rows in a transaction that is retried on conflict.
 
         This store keeps its snapshot, and must have no changes.
         """
@@ -269,6 +306,12 @@ class Store(Protocol):
         They may be unloaded, and may turn out to be deleted.
         """
         ...
+
+    # The cluster's transactions, as far as this one's client may see them.
+
+    async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]: ...
+
+    async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]: ...
 
     # Indexes and constraints; they take effect at once.
 

@@ -61,7 +61,9 @@ class FacadeBase:
         limits = self.config.limits
         wanted = limits.timeout_ms if timeout_ms is None else timeout_ms
         if not 1 <= wanted <= limits.timeout_ms_max:
-            raise invalid_argument("timeout_ms", f"must be 1 to {limits.timeout_ms_max}")
+            raise invalid_argument(
+                "timeout_ms", f"must be 1 to {limits.timeout_ms_max} (timeout_ms_max)"
+            )
         return in_ms(wanted)
 
 

@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING
 
+from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
+from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import (
+    META_GROUP,
     Consistency,
     Timestamp,
 )
 from cluster_core.coordinator.read.follower_reads import Freshness
-from cluster_core.facade.base import FacadeBase
+from cluster_core.facade.base import FacadeBase, invalid_argument
 from cluster_core.server.server import Server
 
 if TYPE_CHECKING:
@@ -47,6 +50,7 @@ class CypherApi(FacadeBase):
         timeout_ms: int | None = None,
         integer_ids: bool = False,
         stream: bool = False,
+        client: ClientInfo | None = None,
     ) -> CypherResult:
         """Run one statement. A read sees one snapshot, chosen as in :meth:`execute_query`.
 
@@ -57,17 +61,28 @@ class CypherApi(FacadeBase):
 
         With ``stream``, a large result of a read is not truncated but returned in parts; see
         ``CypherResult.rest``. The time between the parts does not count against the timeout.
+
+        ``client`` identifies the caller in :meth:`running_transactions`.
         """
-        deadline = self._deadline(timeout_ms)
+        deadline = self._cypher_deadline(timeout_ms)
         prepared = await self.lifecycle.retry_read(
             deadline,
             lambda node: node.statements.prepare(statement, parameters, integer_ids=integer_ids),
         )
+        if prepared.program.access == "schema":  # report an outage before the long timeout
+            await self.node.router.find_leader(META_GROUP, min(deadline, self._deadline(None)))
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
         def run(node: Server) -> Awaitable[CypherResult]:
             return node.statements.run(
-                prepared, freshness, as_of, idempotency_key, principal, deadline, stream=stream
+                prepared,
+                freshness,
+                as_of,
+                idempotency_key,
+                principal,
+                deadline,
+                stream=stream,
+                client=client,
             )
 
         is_read = prepared.program.access == "read"
@@ -83,15 +98,16 @@ class CypherApi(FacadeBase):
         eager_constraints: bool = False,
         integer_ids: bool = False,
         stream: bool = False,
+        client: ClientInfo | None = None,
     ) -> CypherTransaction:
         """Begin an explicit transaction. ``consistency`` applies only if it is ``read_only``.
 
-        ``timeout_ms`` covers the whole transaction. Without it, the transaction has the maximum
-        request timeout and each statement the default one. With ``eager_constraints``, a duplicate
+        ``timeout_ms`` covers the whole transaction. Without it, ``LimitConfig`` gives the timeouts
+        of the transaction and of each statement. With ``eager_constraints``, a duplicate
         unique key fails the statement instead of the commit. ``integer_ids`` and ``stream`` are as
         in :meth:`execute_cypher`.
         """
-        self._deadline(timeout_ms)  # validates the timeout
+        self._cypher_deadline(timeout_ms)  # validates the timeout
         freshness = Freshness(consistency, session)
         return self.node.statements.begin(
             freshness,
@@ -100,4 +116,25 @@ class CypherApi(FacadeBase):
             eager_constraints=eager_constraints,
             integer_ids=integer_ids,
             stream=stream,
+            client=client or ClientInfo(),
         )
+
+    def _cypher_deadline(self, timeout_ms: int | None) -> float:
+        limits = self.config.limits
+        wanted = limits.cypher_timeout_ms if timeout_ms is None else timeout_ms
+        if not 1 <= wanted <= limits.cypher_timeout_ms_max:
+            why = f"must be 1 to {limits.cypher_timeout_ms_max} (cypher_timeout_ms_max)"
+            raise invalid_argument("timeout_ms", why)
+        return in_ms(wanted)
+
+    async def running_transactions(
+        self, *, client: ClientInfo | None = None
+    ) -> RunningTransactions:
+        """List the Cypher transactions on all servers, as far as ``client`` may see them."""
+        return await self.node.activity.running(client or ClientInfo())
+
+    async def terminate_transaction(
+        self, id: str, *, client: ClientInfo | None = None
+    ) -> Termination:
+        """Stop a Cypher transaction on any server. A commit that has begun is not interrupted."""
+        return (await self.node.activity.terminate(client or ClientInfo(), [id]))[0]

@@ -25,8 +25,8 @@ class IndexApi(FacadeBase):
         built online, and queries use it when its state is ``ready``.
         """
         deadline = self._deadline(timeout_ms)
-        status, existing = await self.node.indexes.declare(label, names, deadline, unique=unique)
-        return status, existing is None
+        index, is_new = await self.node.indexes.declare(label, names, deadline, unique=unique)
+        return await self.node.indexes.status(index), is_new
 
     async def drop_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None

@@ -54,6 +54,7 @@ from cluster_core.graph.records import (
     first_record,
     next_record,
     record_block,
+    record_labels,
 )
 from cluster_core.graph.unique import (
     NO_UNIQUE_INDEXES,
@@ -101,6 +102,10 @@ class StateRequest(msgspec.Struct, array_like=True, frozen=True):
     group: GroupId
     entities: list[Digest]
     detached: list[Digest]
+    labels: list[str] | None = None
+    """The labels that the operations give to vertices. Only the unique indexes of these and of the
+    records are needed. An older server sends None, for all.
+    """
 
 
 class FetchedState(msgspec.Struct, array_like=True, frozen=True):
@@ -128,12 +133,14 @@ def wanted(
     been wrong, or another partition may know an index that this one does not.
     """
     by_group: dict[GroupId, StateRequest] = {}
+    labels: set[str] = set()
 
     def want(partition: int) -> StateRequest:
         group = group_of(partition)
         return by_group.setdefault(group, StateRequest(group, [], []))
 
     for one in operations:
+        labels.update(_labels_given(one.operation))
         match one.operation:
             case DeleteEdge(digest):
                 want(one.partition).entities.append(digest)
@@ -146,7 +153,14 @@ def wanted(
                 if again or _may_have_keys(creation, indexes):
                     made = create(creation, one.nonce, partition_count)
                     want(one.partition).entities.append(made.digest)
-    return list(by_group.values())
+    named = sorted(labels)
+    return [msgspec.structs.replace(one, labels=named) for one in by_group.values()]
+
+
+def _labels_given(operation: Operation) -> Iterable[str]:
+    if isinstance(operation, UpdateNode):
+        return (*(operation.labels or ()), *operation.added)
+    return operation.labels if isinstance(operation, CreateNode) else ()
 
 
 def _may_have_keys(creation: CreateNode | CreateEdge, indexes: UniqueIndexes) -> bool:
@@ -163,8 +177,11 @@ def show(want: StateRequest, view: View, limits: LimitConfig) -> FetchedState:
     for vertex in want.detached:
         adjacency += view.edges(keys.out_prefix(view.group, vertex), bound)
         adjacency += view.edges(keys.in_prefix(view.group, vertex), bound)
-    indexes = dict(view.unique_indexes)
-    return FetchedState([(key, view.newest(key)) for key in records], adjacency, indexes)
+    found, indexes = [(key, view.newest(key)) for key in records], view.unique_indexes
+    if indexes and want.labels is not None:
+        stored = (label for _, it in found if it and it[1] for label in record_labels(it[1]))
+        indexes = {label: indexes[label] for label in (*want.labels, *stored) if label in indexes}
+    return FetchedState(found, adjacency, dict(indexes))
 
 
 class _FetchedView:

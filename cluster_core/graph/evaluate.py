@@ -22,6 +22,7 @@ from cluster_core.common.types import Digest, Name, Timestamp, id_of
 from cluster_core.errors import (
     Conflict,
     HasEdges,
+    InternalError,
     NameTaken,
     NotFound,
     PreconditionFailed,
@@ -70,6 +71,7 @@ from cluster_core.graph.parts import (
     PutEdgeIn,
     PutVertex,
     View,
+    WriteSet,
     locks_of,
 )
 from cluster_core.graph.read_set import ReadSet
@@ -128,6 +130,8 @@ def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> O
             return Outcome(writes=[])
         case ChangeKey() | KeepKey() | KeepVertex():
             return evaluate_ownership(part, view)
+        case WriteSet():
+            raise InternalError("a write set cannot be evaluated together with operations")
 
 
 # Creations
@@ -244,7 +248,7 @@ def _change_vertex(part: ChangeVertex, view: View, limits: LimitConfig) -> Outco
     labels = content["labels"] if part.labels is None else part.labels
     labels = sorted({*labels, *part.added})
     if part.added and len(labels) > limits.label_count_max:
-        why = f"would be {len(labels)}, at most {limits.label_count_max} are allowed"
+        why = f"would be {len(labels)}, at most {limits.label_count_max} (label_count_max)"
         raise invalid([{"where": "labels", "why": why}])
     if labels == content["labels"] and _changes_nothing(content["properties"], part.properties):
         check_moves(part, set())
@@ -306,7 +310,9 @@ def _merge(properties: dict[str, Value], changes: dict[str, Value], limits: Limi
         else:
             properties[name] = value
     if len(properties) > limits.property_count_max:
-        why = f"would be {len(properties)}, at most {limits.property_count_max} are allowed"
+        why = (
+            f"would be {len(properties)}, at most {limits.property_count_max} (property_count_max)"
+        )
         raise invalid([{"where": "properties", "why": why}])
     check_items(properties, limits.entity_items_max)
 

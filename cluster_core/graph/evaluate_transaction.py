@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 
 import msgspec
 
@@ -19,8 +20,9 @@ from cluster_core.common.types import (
     Timestamp,
     id_of,
 )
-from cluster_core.errors import AlreadyExists, KotobaError, TooLarge
+from cluster_core.errors import AlreadyExists, InternalError, KotobaError, TooLarge
 from cluster_core.graph.evaluate import evaluate
+from cluster_core.graph.evaluate_write_set import LeaderView, evaluate_write_set
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.parts import (
     NOT_YET,
@@ -32,26 +34,34 @@ from cluster_core.graph.parts import (
     Part,
     PutEdge,
     View,
+    WriteSet,
     locks_of,
+    locks_of_write_sets,
 )
+from cluster_core.graph.read_set import ReadSet
 from cluster_core.graph.records import (
     record_entity,
     record_version,
 )
 from cluster_core.storage import keys
 
-__all__ = ["Evaluated", "evaluate_independent", "evaluate_transaction", "locks_of_parts"]
+__all__ = ["Evaluated", "evaluate_transaction", "locks_of_parts"]
 
 
 def locks_of_parts(parts: Iterable[Part]) -> list[Lock]:
     """Return the locks that ``parts`` need, keeping the strongest mode for each entity."""
     strongest: dict[EntityId, LockKind] = {}
+    write_sets: list[WriteSet] = []
     for part in parts:
+        if type(part) is WriteSet:
+            write_sets.append(part)
+            continue
         for entity, kind in locks_of(part):
             before = strongest.get(entity)
             if before is None or before < kind:
                 strongest[entity] = kind
-    return list(strongest.items())
+    locks = list(strongest.items())
+    return locks + locks_of_write_sets(write_sets) if write_sets else locks
 
 
 @dataclass(slots=True)
@@ -118,7 +128,7 @@ class _OverlayView:
 
 
 def evaluate_transaction(
-    parts: Sequence[Part], view: View, limits: LimitConfig, operations: Sequence[int] = ()
+    parts: Sequence[Part], view: LeaderView, limits: LimitConfig, operations: Sequence[int] = ()
 ) -> Evaluated:
     """Evaluate the ``parts`` of one transaction in order, in the partition that ``view`` shows.
 
@@ -126,6 +136,8 @@ def evaluate_transaction(
     AlreadyExists for an edge lists all duplicates found, as ``alike``. Raises TooLarge if the
     transaction writes too much in this partition.
     """
+    if parts and type(parts[-1]) is WriteSet:
+        return _evaluate_write_sets(parts, view, limits)
     if len(parts) == 1 and not operations:
         return _evaluate_one(parts[0], view, limits)
     layer = _OverlayView(view)
@@ -174,26 +186,19 @@ def evaluate_transaction(
     )
 
 
-def evaluate_independent(
-    parts: Sequence[Part], view: View, limits: LimitConfig
-) -> tuple[Evaluated, list[int]]:
-    """Evaluate independent ``parts``, none of which reads or writes another's writes.
-
-    Returns their combined effect and the positions of those that failed.
-    """
-    evaluated, failed = Evaluated(), []
-    for position, part in enumerate(parts):
-        try:
-            outcome = evaluate(part, view, limits)
-        except KotobaError:
-            failed.append(position)
-            continue
-        evaluated.writes += outcome.writes
-        evaluated.pointers += outcome.pointers
-        if outcome.change is not None:
-            evaluated.changes.append(outcome.change)
-    evaluated.writes.sort()  # the store inserts keys faster in order
-    return evaluated, failed
+def _evaluate_write_sets(parts: Sequence[Part], view: LeaderView, limits: LimitConfig) -> Evaluated:
+    evaluated = Evaluated()
+    for part in parts:
+        if isinstance(part, WriteSet):
+            writes, changes = evaluate_write_set(part, view)
+            evaluated.writes += writes
+            evaluated.pointers += part.pointers
+            evaluated.changes += changes
+        elif not isinstance(part, ReadSet):
+            raise InternalError("a write set cannot be evaluated together with operations")
+    if sum(map(len, chain.from_iterable(evaluated.writes))) > limits.transaction_bytes_max:
+        raise _writes_too_much(limits)
+    return evaluated
 
 
 def _with_all_duplicates(found: dict[int, AlreadyExists]) -> AlreadyExists:

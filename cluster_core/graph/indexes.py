@@ -70,7 +70,7 @@ class IndexState(IntEnum):
     GONE = 4
 
 
-class IndexDefinition(msgspec.Struct, array_like=True, frozen=True):
+class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """Definition of a property index or a unique index (``unique.py``). An ``id`` is never
     reused.
     """
@@ -87,6 +87,10 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True):
     """The name given in Cypher, if any."""
     for_relationships: bool = False
     """Declared in Cypher for a relationship type. Informational: it also indexes vertices."""
+    bulk_claims: bool = False
+    """A unique index that was declared when all servers kept the rules of bulk key claims
+    (``catalog/key_claims.py``).
+    """
 
 
 encode_definition: Final = msgspec.msgpack.Encoder().encode

@@ -144,7 +144,8 @@ def _change_key(part: ChangeKey, view: View) -> Outcome:
     entry, owner = keys.unique(view.group, part.key), owner_of(view, part.key)
     is_given = owner in part.givers
     if not part.taker:
-        return Outcome(writes=[(entry, b"")] if is_given else [])
+        # A key without an owner is not backfilled yet. Its tombstone stops a stale bulk claim.
+        return Outcome(writes=[(entry, b"")] if is_given or not owner else [])
     if owner == part.taker:
         return Outcome()
     if owner and not is_given:

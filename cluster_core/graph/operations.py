@@ -67,7 +67,7 @@ class DeleteNode(msgspec.Struct, array_like=True, frozen=True, tag=3):
     if_version: _RequiredDigest | None = None
 
 
-class CreateEdge(msgspec.Struct, array_like=True, frozen=True, tag=4):
+class CreateEdge(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):
     """Create an edge.
 
     With ``only``, it fails if an edge with this label from ``source`` to ``target`` exists and has
@@ -127,7 +127,7 @@ class TransactionResult(msgspec.Struct, array_like=True, frozen=True, gc=False):
     timestamp: Timestamp
 
 
-class BatchOperation(msgspec.Struct, array_like=True, frozen=True):
+class BatchOperation(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """One operation of a batch or transaction.
 
     ``ref`` names the entity that it creates or touches, for use by later operations. ``refs`` maps

@@ -22,7 +22,7 @@ decomposed and evaluated again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from hashlib import sha256
 from typing import Final, Literal, Protocol, get_args
@@ -61,10 +61,13 @@ __all__ = [
     "PutEdgeIn",
     "PutVertex",
     "View",
+    "WriteSet",
+    "between_lock",
     "decode_change",
     "encode_change",
     "guards_of",
     "locks_of",
+    "locks_of_write_sets",
 ]
 
 
@@ -259,7 +262,7 @@ class HoldEdges(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=9):
     deletion. They are deleted with the vertex if the transaction commits.
     """
 
-    digest: Digest
+    digest: Name
 
 
 class ChangeKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=10):
@@ -287,6 +290,56 @@ class KeepVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=12)
     version: Digest
 
 
+OperationName = Literal[
+    "create_node", "update_node", "delete_node", "create_edge", "update_edge", "delete_edge"
+]
+
+
+class Change(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """A change feed entry for one entity. A deletion has no ``version``."""
+
+    op: OperationName
+    entity: Digest
+    version: Digest | None
+    labels: tuple[str, ...]
+    """The labels after the change or, for a deletion, before it."""
+    before: tuple[str, ...] = ()
+    """The labels before the change. Empty for a creation."""
+
+
+class WriteSet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=20):
+    """Writes that a statement computed from its snapshot ``since``, with their assumptions.
+
+    It replaces the parts of many operations (``write_set_builder.py``). A transaction with write
+    sets has no other parts except read sets. Its write sets are independent: none reads or writes
+    a key that another writes.
+    """
+
+    since: Timestamp
+    indexes: dict[str, list[int]] = {}
+    """The ids of the indexes that the partition must maintain for each label."""
+    free: list[bytes] = []
+    """ENTITY keys that must be unused."""
+    unchanged: list[bytes] = []
+    """ENTITY keys that were live in the snapshot, and must have no later version."""
+    degrees: list[tuple[EntityId, int]] = []
+    """The number of adjacency entries that each deleted vertex must have."""
+    shared_locks: list[EntityId] = []
+    write_locks: list[EntityId] = []
+    exclusive_locks: list[EntityId] = []
+    writes: list[tuple[bytes, bytes]] = []
+    pointers: list[tuple[bytes, bytes]] = []
+    changes: list[Change] = []
+    key_changes: list[ChangeKey] = []
+    deleted_edges: list[bytes] = []
+    """ENTITY keys of edges that must be live. The leader deletes their records and entries."""
+
+    @property
+    def weight(self) -> int:
+        """The number of other parts that it replaces."""
+        return len(self.write_locks) + len(self.exclusive_locks)
+
+
 Part = (
     PutVertex
     | ChangeVertex
@@ -301,6 +354,7 @@ Part = (
     | KeepKey
     | KeepVertex
     | ReadSet
+    | WriteSet
 )
 
 
@@ -318,6 +372,8 @@ def locks_of(part: Part) -> list[Lock]:
         return [(lock_of(part.key), _EXCLUSIVE)]
     if isinstance(part, (KeepKey, ReadSet)):
         return [(lock_of(part.key) if isinstance(part, KeepKey) else _HOLDING, _SHARED)]
+    if isinstance(part, WriteSet):
+        return locks_of_write_sets([part])
     entity = id_of(part.digest)
     match part:
         case DropVertex(chunked=True) | HoldEdges():
@@ -331,12 +387,28 @@ def locks_of(part: Part) -> list[Lock]:
             return [edge, (id_of(part.source), _SHARED)] if part.source else [edge]
 
 
+def locks_of_write_sets(parts: Sequence[WriteSet]) -> list[Lock]:
+    """Return the strongest lock that ``parts`` need on each entity, including their guards."""
+    strongest: dict[EntityId, LockKind] = {}
+    for part in parts:
+        strongest |= dict.fromkeys(part.shared_locks, _SHARED)
+    for part in parts:
+        strongest |= dict.fromkeys(part.write_locks, _WRITE)
+    for part in parts:
+        strongest |= dict.fromkeys(part.exclusive_locks, _EXCLUSIVE)
+    return list(strongest.items())
+
+
 def _between(part: PutEdge) -> EntityId:
+    return between_lock(part.label, part.source, part.target)
+
+
+def between_lock(label: str, source: Digest, target: Digest) -> EntityId:
     """Return the lock id that covers all edges with one label from one vertex to another.
 
     The duplicate check needs it because it cannot see the edges of undecided transactions.
     """
-    return id_of(sha256(part.label.encode() + part.source + part.target).digest())
+    return sha256(label.encode() + source + target).digest()[:ID_BYTES]
 
 
 def guards_of(parts: Iterable[Part], view: View) -> list[Lock]:
@@ -367,23 +439,6 @@ def guards_of(parts: Iterable[Part], view: View) -> list[Lock]:
                     guards.append(keys.split_adjacency(key)[1])
     held = [(edge, _WRITE) for edge in compared]
     return held + [(far[:ID_BYTES], _SHARED) for far in guards]
-
-
-OperationName = Literal[
-    "create_node", "update_node", "delete_node", "create_edge", "update_edge", "delete_edge"
-]
-
-
-class Change(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A change feed entry for one entity. A deletion has no ``version``."""
-
-    op: OperationName
-    entity: Digest
-    version: Digest | None
-    labels: tuple[str, ...]
-    """The labels after the change or, for a deletion, before it."""
-    before: tuple[str, ...] = ()
-    """The labels before the change. Empty for a creation."""
 
 
 class _StoredChange(msgspec.Struct, array_like=True, frozen=True, gc=False):

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
+from functools import cached_property
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -27,6 +29,9 @@ Ranges = tuple[tuple[bytes, bytes], ...]
 _ADJACENCY: Final = keys.OUT + keys.IN
 _ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, 3 + 4 + 32))
 """The table and key length of each kind of entry."""
+
+_key_of: Final = itemgetter(0)
+_vertex_prefix: Final = itemgetter(slice(keys.ADJACENCY_PREFIX))
 
 
 class PredicateRead(msgspec.Struct, array_like=True, frozen=True):
@@ -96,6 +101,22 @@ class ReadSetMatcher:
         self.read_set: Final = read_set
         self._entries = frozenset(read_set.entries)
         self._lists = frozenset(read_set.lists)
+
+    @cached_property
+    def _vertices(self) -> frozenset[bytes]:
+        return frozenset(map(_vertex_prefix, self._lists))
+
+    def is_touched_by_any(
+        self, writes: Sequence[tuple[bytes, bytes]], before: Callable[[bytes], bytes]
+    ) -> bool:
+        """Apply :meth:`is_touched` to ``writes``. Set operations decide the usual cases."""
+        if not self.read_set.sieves:
+            if not self._entries.isdisjoint(map(_key_of, writes)):
+                return True
+            vertices = map(_vertex_prefix, map(_key_of, writes))
+            if not self._lists or self._vertices.isdisjoint(vertices):
+                return False
+        return any(self.is_touched(user_key, value, before) for user_key, value in writes)
 
     def is_touched(self, user_key: bytes, value: bytes, before: Callable[[bytes], bytes]) -> bool:
         """Return True if this write would have changed what was read.

@@ -40,6 +40,7 @@ from cluster_core.graph.blocks import (
     first_edge_block,
     first_node_block,
     linked_digest,
+    next_node_block,
 )
 from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.values import Value
@@ -138,6 +139,13 @@ def _constants() -> tuple[bytes, ...]:
 ) = _constants()
 _NODE_PLACES: Final = (NODE_NONCE.start, NODE_NONCE.stop, NODE_NONCE.stop + len(_LABELS_NAME))
 _EDGE_NAMES: Final = (_NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME)
+_EDGE_MIDDLE: Final = Struct("{}s16s{}s32s{}s32s{}s".format(*map(len, _EDGE_NAMES)))
+"""An edge's first block between label and properties: nonce, source and target amid their names."""
+_LINK_NAMES: Final = next_node_block([], {}, b"\xf1" * 32, b"\xf1" * 32).split(b"\xf1" * 32)[:2]
+_LATER_VERTEX: Final = re.compile(
+    b".{32}".join(map(re.escape, (*_LINK_NAMES, _LABELS_NAME))), re.DOTALL
+).match
+"""Matches a vertex's later block up to its labels."""
 EDGE_FIXED: Final = (_EDGE_HEAD, *_EDGE_NAMES)
 """The constant bytes before label, nonce, source, target and properties in an edge's first
 block.
@@ -211,29 +219,14 @@ def _cut_edge(block: bytes) -> bytes:
     if not block.startswith(_EDGE_HEAD):
         return b""
     end = _end_of_text(block, label)
-    nonce = end + len(_NONCE_NAME)
-    source = nonce + NONCE_BYTES + len(_SOURCE_NAME)
-    target = source + 32 + len(_TARGET_NAME)
-    properties = target + 32 + len(_PROPERTIES_NAME)
-    names = (
-        block[end:nonce],
-        block[nonce + NONCE_BYTES : source],
-        block[source + 32 : target],
-        block[target + 32 : properties],
-    )
-    if end - label > _LABELS_BYTES_MAX or names != _EDGE_NAMES:
+    properties = end + _EDGE_MIDDLE.size
+    if end - label > _LABELS_BYTES_MAX or len(block) < properties:
         return b""
-    return b"".join(
-        (
-            _FORMS[EDGE],
-            block[nonce : nonce + NONCE_BYTES],
-            block[source : source + 32],
-            block[target : target + 32],
-            LABELS_LENGTH.pack(end - label),
-            block[label:end],
-            block[properties:],
-        )
-    )
+    middle = _EDGE_MIDDLE.unpack_from(block, end)
+    if middle[::2] != _EDGE_NAMES:
+        return b""
+    head = _EDGE_PARTS.pack(EDGE, middle[1], middle[3], middle[5], end - label)
+    return head + block[label:end] + block[properties:]
 
 
 def _end_of_texts(block: bytes, at: int) -> int:
@@ -346,9 +339,22 @@ def _rest(record: bytes) -> tuple[bytes, bytes]:
     return record[begin + 2 : end], record[end:]
 
 
+def _later_rest(record: bytes) -> tuple[bytes, bytes] | None:
+    """Like :func:`_rest` for a vertex's later version. None if the block has another shape."""
+    head = _LATER_VERTEX(record, _BLOCK)
+    if head is None or record[labels := head.end()] > _SHORT_LIST_MAX:
+        return None
+    end = _end_of_texts(record, labels)
+    if not record.startswith(_PROPERTIES_NAME, end):
+        return None
+    return record[labels:end], record[end + len(_PROPERTIES_NAME) :]
+
+
 def record_labels(record: bytes) -> tuple[str, ...]:
     """Return the labels of a record. An edge has exactly one."""
     if record[0] & _WHOLE:
+        if rest := _later_rest(record):
+            return _decoded_labels(rest[0])
         content = decode_block(record[_BLOCK:])
         return tuple(content["labels"]) if record_kind(record) == VERTEX else (content["label"],)
     return _decoded_labels(_rest(record)[0])
@@ -364,6 +370,8 @@ def _decoded_labels(encoded: bytes) -> tuple[str, ...]:
 def record_properties(record: bytes) -> dict[str, Value]:
     if not record[0] & _WHOLE:
         return decode_properties(_rest(record)[1])
+    if rest := _later_rest(record):
+        return decode_properties(rest[1])
     properties: dict[str, Value] = decode_block(record[_BLOCK:])["properties"]
     return properties
 
@@ -449,7 +457,11 @@ def decode_records(
 
 def _decode_whole(timestamp: Timestamp, record: bytes) -> Entity:
     form, version, digest, created_at = _WHOLE_HEAD.unpack_from(record)
-    content, created_at = decode_block(record[_BLOCK:]), created_at or timestamp
+    created_at = created_at or timestamp
+    if rest := _later_rest(record):
+        labels = _decoded_labels(rest[0])
+        return Vertex(digest, version, labels, decode_properties(rest[1]), created_at, timestamp)
+    content = decode_block(record[_BLOCK:])
     properties = content["properties"]
     if form & KIND_MASK == VERTEX:
         return Vertex(digest, version, tuple(content["labels"]), properties, created_at, timestamp)

@@ -15,13 +15,13 @@ entry for those values, and each entry has one owner.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import sha256
 from types import MappingProxyType
 from typing import Final
 
 from cluster_core.common.types import ID_BYTES, EntityId, partition_of
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState, maintained
 from cluster_core.graph.ordering import order_key
 from cluster_core.graph.values import Value
 
@@ -36,6 +36,7 @@ __all__ = [
     "unique_indexes",
     "unique_key",
     "unique_keys",
+    "with_labels",
 ]
 
 UniqueKey = bytes
@@ -61,12 +62,29 @@ def unique_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
     return {label: tuple(sorted(found)) for label, found in by_label.items()}
 
 
+def with_labels(
+    plain: Indexes,
+    unique: UniqueIndexes,
+    labels: Iterable[str],
+    definitions: Collection[IndexDefinition],
+) -> tuple[Indexes, UniqueIndexes]:
+    """Return copies of both mappings in which ``labels`` have exactly ``definitions``."""
+    new_plain, new_unique = dict(plain), dict(unique)
+    for label in labels:
+        new_plain.pop(label, None)
+        new_unique.pop(label, None)
+    new_plain.update(maintained(definitions))
+    new_unique.update(unique_indexes(definitions))
+    return new_plain, new_unique
+
+
 def unique_key(index: int, values: Sequence[Value]) -> UniqueKey | None:
     """Return the key for ``values``, given in the index's property order, or None if one is
     null.
     """
-    if any(value is None or (type(value) is list and None in value) for value in values):
-        return None
+    for value in values:
+        if value is None or (type(value) is list and None in value):
+            return None
     name = index.to_bytes(_INDEX_BYTES, "big")
     return name + sha256(name + b"".join(map(order_key, values))).digest()
 

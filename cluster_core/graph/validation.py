@@ -13,6 +13,7 @@ from cluster_core.errors import TooLarge
 from cluster_core.graph.blocks import (
     present,
 )
+from cluster_core.graph.float_lists import is_float_list
 from cluster_core.graph.operations import (
     CID_FIELDS,
     DIGEST_BYTES,
@@ -112,7 +113,8 @@ def _size_of(properties: Mapping[str, Any]) -> tuple[int, int]:
             texts += len(value)
         elif kind is list:
             items += len(value)
-            texts += sum(len(item) for item in value if type(item) in _TEXTS)
+            if not is_float_list(value):
+                texts += sum(len(item) for item in value if type(item) in _TEXTS)
     return items, texts
 
 
@@ -127,7 +129,7 @@ def check_batch(operations: Sequence[Referring], limits: LimitConfig) -> None:
     if len(operations) > limits.batch_operations_max:
         bound = limits.batch_operations_max
         detail = f"a batch may have at most {bound} operations; this one has {len(operations)}"
-        raise TooLarge.beyond("batch_operations_max", bound, detail)
+        raise TooLarge.beyond("batch_operations_max", bound, f"{detail}: send several")
     check_refs(operations)
 
 
@@ -182,7 +184,7 @@ _BYTES_PER_WORK: Final = 4 << 10
 
 def _check_labels(labels: tuple[str, ...], limits: LimitConfig, problems: list[Problem]) -> None:
     if len(labels) > limits.label_count_max:
-        why = f"{len(labels)}, at most {limits.label_count_max} are allowed"
+        why = f"{len(labels)}, at most {limits.label_count_max} are allowed (label_count_max)"
         problems.append({"where": "labels", "why": why})
         return
     for index, label in enumerate(labels):
@@ -194,7 +196,7 @@ def _check_properties(
 ) -> None:
     count = len(properties)
     if count > limits.property_count_max and len(present(properties)) > limits.property_count_max:
-        why = f"{count}, at most {limits.property_count_max} are allowed"
+        why = f"{count}, at most {limits.property_count_max} are allowed (property_count_max)"
         problems.append({"where": "properties", "why": why})
         return
     items, texts = _size_of(properties)
@@ -210,12 +212,13 @@ def _check_properties(
 def _check_name(name: object, where: str, bytes_max: int, problems: list[Problem]) -> None:
     if type(name) is str and name.isascii() and 0 < len(name) <= bytes_max and "\0" not in name:
         return
-    why = _problem_of_name(name, bytes_max)
+    setting = "property_name_bytes_max" if where == "properties" else "label_bytes_max"
+    why = _problem_of_name(name, bytes_max, setting)
     if why is not None:
         problems.append({"where": where, "why": why})
 
 
-def _problem_of_name(name: object, bytes_max: int) -> str | None:
+def _problem_of_name(name: object, bytes_max: int, setting: str) -> str | None:
     if type(name) is not str:
         return f"a name must be a string, not {type(name).__name__}"
     if not name:
@@ -224,7 +227,7 @@ def _problem_of_name(name: object, bytes_max: int) -> str | None:
         return f"{name[:80]!r} contains a NUL character"
     why = problem_of_text(name)
     if why is None and (len(name) if name.isascii() else len(name.encode())) > bytes_max:
-        return f"{name[:80]!r} has more than {bytes_max} bytes"
+        return f"{name[:80]!r} has more than {bytes_max} bytes ({setting})"
     return why
 
 

@@ -34,6 +34,7 @@ __all__ = [
     "Scalar",
     "Value",
     "are_all_scalar",
+    "are_plain",
     "are_simple",
     "check_value",
     "encode_message",
@@ -126,7 +127,7 @@ def problem_of(value: object) -> str | None:
         return check(value)
     if type(value) is not list:
         return f"{type(value).__name__} is not a supported value type"
-    if _is_plain(value):
+    if are_plain(value):
         return None
     for index, item in enumerate(value):
         why = _problem_of_item(item)
@@ -153,20 +154,20 @@ def are_simple(properties: dict[str, Any]) -> bool:
 def are_all_scalar(values: list[Any]) -> bool:
     """Like :func:`are_simple` for a list of values, with a fast path if all strings are ASCII."""
     are_scalars = set(map(type, values)) <= {str, int, float, bool}
-    return are_scalars and (_is_plain(values) or not any(map(problem_of, values)))
+    return are_scalars and (are_plain(values) or not any(map(problem_of, values)))
 
 
-def _is_plain(items: list[Any]) -> bool:
+def are_plain(items: list[Any]) -> bool:
     """Return True if all ``items`` are valid common scalars.
 
     Checking each type in bulk is ten times faster than checking each item, and lists are long.
     """
     kinds = set(map(type, items))
     for kind in kinds:
-        are_plain = _PLAIN.get(kind)
-        if are_plain is None:
+        check = _PLAIN.get(kind)
+        if check is None:
             return False
-        if not are_plain(items if len(kinds) == 1 else [i for i in items if type(i) is kind]):
+        if not check(items if len(kinds) == 1 else [i for i in items if type(i) is kind]):
             return False
     return True
 
@@ -215,7 +216,7 @@ _PLAIN: Final[dict[type, Callable[[list[Any]], bool]]] = {
     bool: _always,
     bytes: _always,
     int: _are_64_bits,
-    float: lambda items: all(map(isfinite, items)),
+    float: lambda items: isfinite(sum(items)) or all(map(isfinite, items)),
     str: lambda items: all(map(str.isascii, items)),
 }
 
@@ -240,7 +241,7 @@ def value_from_json(document: object, where: str = "") -> Value:
     Raises :class:`~cluster_core.errors.InvalidRequest`.
     """
     if type(document) is list:
-        return document if _is_plain(document) else _items_from_json(document, where)
+        return document if are_plain(document) else _items_from_json(document, where)
     if type(document) is dict:
         return _from_object(document, where)
     why = problem_of(document)

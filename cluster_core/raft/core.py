@@ -587,8 +587,8 @@ class Raft:
             return ()
         return tuple(replies)
 
-    def ready(self) -> Ready:
-        """Take the pending work.
+    def ready(self, *, apply: bool = True) -> Ready:
+        """Take the pending work. Without ``apply``, committed entries are left for a later call.
 
         :meth:`has_ready` may still hold afterwards, since committed entries come in bounded
         batches.
@@ -601,7 +601,7 @@ class Raft:
             role=self.role,
             leader=self.leader,
             entries=self._log.take_unwritten(),
-            committed=self._log.take_committed(self._config.apply_bytes_max),
+            committed=self._log.take_committed(self._config.apply_bytes_max) if apply else (),
         )
 
     # -- Terms and roles (§5.1) ------------------------------------------------------------------

@@ -183,6 +183,8 @@ class RaftLog:
             assert older[-1].index < high
             return tuple(older)
         start, end = low - self._first, high - self._first
+        if end == start + 1:
+            return (self._window[start],)
         fitting = bisect_right(self._sums, self._sum_before(low) + bytes_max, start, end)
         return tuple(self._window[start : max(start + 1, fitting)])
 

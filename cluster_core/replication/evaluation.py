@@ -8,28 +8,30 @@ starts empty in each term and is discarded with it.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Final
 
 import msgspec
 
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.types import Digest, GroupId, Name, Timestamp
+from cluster_core.common.types import META_GROUP, Digest, GroupId, Name, Timestamp
 from cluster_core.graph.indexes import (
     IndexDefinition,
     Indexes,
+    IndexState,
     decode_definition,
     encode_definition,
-    maintained,
 )
 from cluster_core.graph.parts import LARGE_DETACH
 from cluster_core.graph.read_set import ReadSetMatcher
 from cluster_core.graph.records import record_entity
-from cluster_core.graph.unique import UniqueIndexes, unique_indexes
+from cluster_core.graph.unique import UniqueIndexes, with_labels
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable
 from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
+from cluster_core.replication.segments import SegmentIndex, is_segment
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["HISTORY", "Draft", "Evaluation", "timed_since"]
@@ -39,26 +41,38 @@ HISTORY: Final = b"history"
 
 _TIMED: Final = b"timed"
 
+_key_of: Final = itemgetter(0)
 _ADJACENCY: Final = keys.OUT + keys.IN
 
 PASSED_MAX: Final = 1_000
 """The number of vertices for which the position after their deleted edges is cached."""
 
+Writes = Sequence[tuple[bytes, bytes]]
+
 
 class Evaluation:
     """A leader's view of its partition for one term. Implements ``graph.evaluate.View``."""
 
-    def __init__(self, engine: Engine, group: GroupId, intents: list[Intent]) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        group: GroupId,
+        intents: list[Intent],
+        last_written: Timestamp = keys.TIMESTAMP_MAX,
+    ) -> None:
         self.group = group
         self.indexes: Indexes = {}
         self.unique_indexes: UniqueIndexes = {}
-        self.definitions = _definitions(engine, group)
+        self.index_names: dict[str, int] = {}
+        """In the meta group, the ids of the named indexes that are not being dropped."""
+        self.definitions: dict[int, IndexDefinition] = {}
         """Index definitions by id, including those in flight."""
         self.mode: Mode = read_mode(engine, group)
         """The group's mode, applied or in flight."""
         self.is_timed = timed_since(engine, group) is not None
         """True if idempotency records are also indexed by time."""
         self.locks = LockTable()
+        self.segments = SegmentIndex()
         self.held: dict[bytes, tuple[Intent, ReadSetMatcher]] = {}
         """The undecided intents that have a read set, by transaction."""
         self.read_floor = 0
@@ -66,13 +80,19 @@ class Evaluation:
         self.awaited = False
         """Remote readers are waiting for ``read_floor`` to be committed."""
         self._engine = engine
+        self._last_written = last_written
+        """No version, applied or in flight, has a later timestamp."""
         self._versions: dict[bytes, tuple[Timestamp, bytes, int]] = {}
-        self._adjacent: dict[bytes, dict[bytes, None]] = {}
+        self._last_writer = 0
+        """The index of the last entry that added to ``_versions``."""
+        self._adjacent: dict[bytes, dict[bytes, None]] | None = None
         """The adjacency keys of ``_versions``, by vertex prefix. One turn may delete a thousand
-        vertices, and each looks up its own.
+        vertices, and each looks up its own. Built on demand, since most writes look up none.
         """
         self._owners: dict[bytes, Digest | None] = {}
-        """The digest of the former entity, for each ENTITY tombstone in ``_versions``."""
+        """The digest of the former entity, for each ENTITY tombstone that has replaced another
+        version in ``_versions``.
+        """
         self._passed: dict[bytes, bytes] = {}
         """The start key for scans of a vertex. No live edge, stored or in flight, precedes it."""
         self._plain: dict[bytes, tuple[bytes | None, int]] = {}
@@ -80,7 +100,7 @@ class Evaluation:
         self._flight: deque[Draft] = deque()
         for intent in intents:
             self._take(intent)
-        self._maintain()
+        self._define(_definitions(engine, group))
 
     def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
         """The newest version of ``user_key``, with an empty value for a tombstone.
@@ -95,6 +115,32 @@ class Evaluation:
         if found is not None and not found[1] and found[0] <= self.horizon:
             return None
         return found
+
+    def newest_each(self, user_keys: list[bytes]) -> dict[bytes, tuple[Timestamp, bytes]]:
+        """The result of :meth:`newest` for each key that has one, in one call to the engine."""
+        found: dict[bytes, tuple[Timestamp, bytes]] = {}
+        if not user_keys:
+            return found
+        for key, value in self._engine.firsts(user_keys, b""):
+            user_key, timestamp = keys.split_version(key)
+            if value or timestamp > self.horizon:
+                found[user_key] = (timestamp, value)
+        if versions := self._versions:
+            found.update((key, versions[key][:2]) for key in user_keys if key in versions)
+        return found
+
+    def is_written_after(self, timestamp: Timestamp) -> bool:
+        """False only if no version, applied or in flight, is above ``timestamp``.
+
+        A restore and a standby bypass the overlay, but write nothing after the gap that they leave.
+        """
+        mode = self.mode
+        if mode.name != "open" or (mode.gaps and timestamp < mode.gaps[-1][1]):
+            return True
+        return timestamp < self._last_written
+
+    def _note_written(self, timestamp: Timestamp) -> None:
+        self._last_written = max(self._last_written, timestamp)
 
     def record(self, user_key: bytes) -> bytes:
         """The value of :meth:`newest`, or empty if there is none."""
@@ -124,18 +170,25 @@ class Evaluation:
     def owner(self, user_key: bytes) -> Digest | None:
         """The digest of the entity under the ENTITY key ``user_key``, even if it is deleted."""
         ahead = self._versions.get(user_key)
-        if ahead is not None and not ahead[1]:
+        record = b"" if ahead is None else ahead[1]
+        if not record and user_key in self._owners:
             return self._owners[user_key]
-        record = ahead[1] if ahead else mvcc.last_value(self._engine, user_key)
+        record = record or mvcc.last_value(self._engine, user_key)
         return record_entity(keys.entity_id(user_key), record) if record else None
 
     def definition(self, index: int) -> IndexDefinition | None:
         """The definition of an index in this partition, even of a dropped one."""
         return self.definitions.get(index)
 
+    def maintained_on(self, label: str) -> list[IndexDefinition]:
+        """The indexes on ``label`` that are BUILDING or READY."""
+        ids = [index for _, index in self.indexes.get(label, ())]
+        ids += [index for index, _ in self.unique_indexes.get(label, ())]
+        return [self.definitions[index] for index in ids]
+
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:
         """Up to ``limit`` live edges of a vertex, whose OUT or IN keys begin with ``prefix``."""
-        versions, ahead = self._versions, self._adjacent.get(prefix[: keys.ADJACENCY_PREFIX], {})
+        versions, ahead = self._versions, self._edges_in_flight(prefix)
         live = [one for one in sorted(ahead) if versions[one][1] and one.startswith(prefix)]
         for user_key, _, _ in self._scan_engine(prefix):
             if len(live) >= limit:
@@ -143,6 +196,14 @@ class Evaluation:
             if user_key not in ahead:
                 live.append(user_key)
         return live[:limit]
+
+    def _edges_in_flight(self, prefix: bytes) -> Collection[bytes]:
+        if not self._versions:
+            return ()
+        if self._adjacent is None:
+            self._adjacent = {}
+            _index_edges(self._adjacent, self._versions)
+        return self._adjacent.get(prefix[: keys.ADJACENCY_PREFIX], ())
 
     def _scan_engine(self, prefix: bytes) -> Iterator[tuple[bytes, Timestamp, bytes]]:
         begin = max(prefix, self._passed.get(prefix[: keys.ADJACENCY_PREFIX], b""))
@@ -161,7 +222,7 @@ class Evaluation:
                 break
             reached = user_key + keys.ALL_VERSIONS
             passed += 1
-        ahead = [key for key in self._adjacent.get(prefix, ()) if self._versions[key][1]]
+        ahead = [key for key in self._edges_in_flight(prefix) if self._versions[key][1]]
         if passed:
             self._passed[prefix] = min([reached, *ahead])
             if len(self._passed) > PASSED_MAX:
@@ -229,49 +290,63 @@ class Evaluation:
         while flight and flight[0].index <= index:
             draft = flight.popleft()
             at = draft.index
-            for user_key in draft.versions:
-                ahead = self._versions.get(user_key)
-                if ahead is not None and ahead[2] == at:
-                    self._remove_version(user_key)
+            if draft.versions:
+                self._remove_versions(draft.versions, at)
             for key in draft.plain:
                 entry = self._plain.get(key)
                 if entry is not None and entry[1] == at:
                     del self._plain[key]
 
-    def _add_version(self, user_key: bytes, timestamp: Timestamp, value: bytes, at: int) -> None:
-        if not value and keys.is_entity(user_key):
-            self._owners[user_key] = self.owner(user_key)
-        self._versions[user_key] = (timestamp, value, at)
-        if user_key[2] in _ADJACENCY:
-            prefix = user_key[: keys.ADJACENCY_PREFIX]
-            self._adjacent.setdefault(prefix, {})[user_key] = None
-            if value and user_key < self._passed.get(prefix, b""):
-                self._passed[prefix] = user_key
+    def _add_versions(self, writes: Writes, timestamp: Timestamp, at: int) -> None:
+        versions, self._last_writer = self._versions, at
+        for user_key, value in writes:
+            if not value and user_key in versions and keys.is_entity(user_key):
+                self._owners[user_key] = self.owner(user_key)
+            versions[user_key] = (timestamp, value, at)
+        if self._adjacent is not None:
+            _index_edges(self._adjacent, [user_key for user_key, _ in writes])
+        if self._passed:
+            for user_key, value in writes:
+                prefix = user_key[: keys.ADJACENCY_PREFIX]
+                if value and user_key < self._passed.get(prefix, b""):
+                    self._passed[prefix] = user_key
 
-    def _remove_version(self, user_key: bytes) -> None:
-        del self._versions[user_key]
-        self._owners.pop(user_key, None)
-        if user_key[2] in _ADJACENCY:
-            prefix = user_key[: keys.ADJACENCY_PREFIX]
-            of_vertex = self._adjacent[prefix]
-            del of_vertex[user_key]
-            if not of_vertex:
-                del self._adjacent[prefix]
+    def _remove_versions(self, writes: Writes, at: int) -> None:
+        versions, adjacent = self._versions, self._adjacent
+        if at == self._last_writer:
+            self._versions, self._owners, self._adjacent = {}, {}, None
+            return
+        for user_key, _ in writes:
+            ahead = versions.get(user_key)
+            if ahead is None or ahead[2] != at:
+                continue
+            del versions[user_key]
+            self._owners.pop(user_key, None)
+            if adjacent is not None and user_key[2] in _ADJACENCY:
+                prefix = user_key[: keys.ADJACENCY_PREFIX]
+                del adjacent[prefix][user_key]
+                if not adjacent[prefix]:
+                    del adjacent[prefix]
 
-    def _define(self, definition: IndexDefinition) -> None:
-        self.definitions[definition.id] = definition
-        self._maintain()
-
-    def _undefine(self, index: int) -> None:
-        self.definitions.pop(index, None)
-        self._maintain()
-
-    def _maintain(self) -> None:
-        self.indexes = maintained(self.definitions.values())
-        self.unique_indexes = unique_indexes(self.definitions.values())
+    def _define(self, changed: Collection[IndexDefinition]) -> None:
+        """Update the affected labels, in new mappings: others may still hold the old ones."""
+        labels = dict.fromkeys(one.label for one in changed)
+        affected = {one.id: one for label in labels for one in self.maintained_on(label)}
+        affected |= {one.id: one for one in changed}
+        self.definitions |= affected
+        self.indexes, self.unique_indexes = with_labels(
+            self.indexes, self.unique_indexes, labels, affected.values()
+        )
+        for one in changed if self.group == META_GROUP else ():
+            if one.name and one.state < IndexState.DROPPING:
+                self.index_names[one.name] = one.id
+            elif self.index_names.get(one.name) == one.id:
+                del self.index_names[one.name]
 
     def _take(self, intent: Intent) -> None:
         self._intents[intent.transaction] = intent
+        if is_segment(intent.transaction):
+            self.segments.add(intent)
         self.locks.acquire(intent.locks, (intent.begin, intent.transaction))
         if intent.read_set is not None:
             self.held[intent.transaction] = (intent, ReadSetMatcher(intent.read_set))
@@ -279,6 +354,8 @@ class Evaluation:
     def _drop(self, intent: Intent) -> None:
         self._intents.pop(intent.transaction, None)
         self.held.pop(intent.transaction, None)
+        if is_segment(intent.transaction):
+            self.segments.remove(intent)
         self.locks.release(intent.locks, intent.transaction)
 
 
@@ -311,7 +388,7 @@ class Draft:
         self.timestamp: Timestamp = 0
         self.oldest: Timestamp = keys.TIMESTAMP_MAX
         """The lowest timestamp of its versions."""
-        self.versions: list[bytes] = []
+        self.versions: list[tuple[bytes, bytes]] = []
         self.plain: list[bytes] = []
         self._evaluation = evaluation
         self._puts: list[bytes] = []
@@ -334,12 +411,14 @@ class Draft:
 
     def write(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
         """Write a version of ``user_key``. An empty value is a tombstone."""
-        self._add_to_overlay(user_key, value, timestamp)
+        self._add_to_overlay(((user_key, value),), timestamp)
+        if timestamp > self._evaluation._last_written:
+            self._evaluation._note_written(timestamp)
         self._puts += (keys.versioned(user_key, timestamp), value)
 
-    def _add_to_overlay(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
-        self._evaluation._add_version(user_key, timestamp, value, self.index)
-        self.versions.append(user_key)
+    def _add_to_overlay(self, writes: Writes, timestamp: Timestamp) -> None:
+        self._evaluation._add_versions(writes, timestamp, self.index)
+        self.versions += writes
         if timestamp < self.oldest:  # noqa: PLR1730 (no call for each write)
             self.oldest = timestamp
 
@@ -383,18 +462,18 @@ class Draft:
             since = 0 if evaluation.mode.name == "following" else self.timestamp
             self.put(key, since.to_bytes(8, "big") if is_timed else b"")
 
-    def define(self, definition: IndexDefinition) -> None:
-        """Set the state of an index. The next evaluation already obeys it."""
-        before = self._evaluation.definitions.get(definition.id)
-        assert before is None or before.state < definition.state, "a state only moves forward"
-        key = keys.index_definition(self._evaluation.group, definition.id)
-        self.put(key, encode_definition(definition))
-        self._evaluation._define(definition)
+    def define(self, *definitions: IndexDefinition) -> None:
+        """Set the state of indexes. The next evaluation already obeys it."""
+        for one in definitions:
+            before = self._evaluation.definitions.get(one.id)
+            assert before is None or before.state < one.state, "a state only moves forward"
+            self.put(keys.index_definition(self._evaluation.group, one.id), encode_definition(one))
+        self._evaluation._define(definitions)
 
     def undefine(self, index: int) -> None:
         """Remove an index from the meta group, once it is GONE in every partition."""
         self.delete(keys.index_definition(self._evaluation.group, index))
-        self._evaluation._undefine(index)
+        del self._evaluation.definitions[index]
 
     def enter(self, mode: Mode) -> None:
         """Change the mode. The next evaluation already obeys it.
@@ -428,6 +507,8 @@ class Draft:
     def prepare(self, intent: Intent) -> None:
         """Add ``intent``, and hold its locks from now on."""
         key = keys.intent(self._evaluation.group, intent.transaction)
+        intent.writes.sort(key=_key_of)  # every replica's store inserts keys faster in order
+        intent.changes.sort(key=_key_of)
         self._puts += (key, encode_intent(intent))
         self._prepared.append(intent.transaction)
         self._evaluation._take(intent)
@@ -454,8 +535,9 @@ class Draft:
         """Commit the intent's writes. Its pointers and changes are never read by evaluation."""
         assert intent.transaction not in self._prepared, "it is not applied yet"
         self._carried_out.append((intent.transaction, commit))
-        for user_key, value in intent.writes:
-            self._add_to_overlay(user_key, value, commit)
+        if intent.writes:
+            self._evaluation._note_written(commit)
+            self._add_to_overlay(intent.writes, commit)
 
     def move_horizon(self, horizon: Timestamp) -> None:
         """Raise the GC threshold. Versions visible only below ``horizon`` may then be collected."""
@@ -480,13 +562,18 @@ class Draft:
         )
 
 
+def _index_edges(adjacent: dict[bytes, dict[bytes, None]], user_keys: Iterable[bytes]) -> None:
+    for user_key in user_keys:
+        if user_key[2] in _ADJACENCY:
+            adjacent.setdefault(user_key[: keys.ADJACENCY_PREFIX], {})[user_key] = None
+
+
 def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:
     """The time after which every idempotency record has an ASKED key; None if not indexed."""
     value = engine.get(DATA, keys.state(group, _TIMED))
     return int.from_bytes(value, "big") if value else None
 
 
-def _definitions(engine: Engine, group: GroupId) -> dict[int, IndexDefinition]:
+def _definitions(engine: Engine, group: GroupId) -> list[IndexDefinition]:
     prefix = keys.table_prefix(group, keys.INDEX)
-    found = [decode_definition(value) for _, value in engine.scan(DATA, prefix, keys.after(prefix))]
-    return {definition.id: definition for definition in found}
+    return [decode_definition(value) for _, value in engine.scan(DATA, prefix, keys.after(prefix))]

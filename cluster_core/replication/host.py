@@ -33,7 +33,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.metrics import Durations
 from cluster_core.common.ports import RAFT, Batch, Engine, Random
 from cluster_core.common.supervision import is_crash, spawn
-from cluster_core.common.types import GroupId, NodeId, ReplicaId
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.errors import (
     KotobaError,
     NoLeader,
@@ -60,9 +60,14 @@ CEILING_KEY: Final = keys.NODE_SCOPE + b"clock-ceiling"
 SYNCS_MEASURED: Final = 32
 """The number of recent syncs whose duration is kept. A median needs a quarter of them."""
 
+APPLY_BYTES_PER_FLUSH: Final = 512 << 10
+"""After applying this much, about 7,000 keys or 20 ms, the other partitions apply in later flushes.
+Their messages and log writes do not wait, so heartbeats stay on time behind a large transaction.
+"""
+
 TABLES_PER_FLUSH: Final = 4.0
-"""After this many SST ingestions, the other replicas wait for the next flush. Each blocks the event
-loop for four syncs, and a server that catches up with a restore has thousands to apply.
+"""The same bound for SST ingestions. Each blocks the event loop for four syncs, and a server that
+catches up with a restore has thousands to apply.
 """
 
 COMMIT_NOTICE_S: Final = 0.01
@@ -435,7 +440,7 @@ class ReplicationHost:
 
     # The flush.
 
-    def _flush(self, tables_max: float = TABLES_PER_FLUSH) -> None:
+    def _flush(self, budget: float = 1.0) -> None:
         self._scheduled = False
         if self._closed:
             return
@@ -444,7 +449,7 @@ class ReplicationHost:
             return
         began = self._steady_s()
         with self._fatal("a flush"):
-            self._flush_dirty(tables_max)
+            self._flush_dirty(budget)
         self.flushes.add(self._steady_s() - began)
 
     def _discard(self) -> None:
@@ -453,28 +458,26 @@ class ReplicationHost:
         for replica in dirty:
             replica.dirty = False
 
-    def _flush_dirty(self, tables_max: float) -> None:
+    def _flush_dirty(self, budget: float) -> None:
         dirty, self._dirty = self._dirty, []
         batch = self._engine.batch()
         outbox: dict[NodeId, list[Message]] = {}
         unsynced = self._unsynced
         covered = self._clock.is_covered(self._clock.latest)
         turns = []
-        tables = 0
         for replica in dirty:
-            if tables >= tables_max:
-                self._dirty.append(replica)
-                self._schedule()
-                continue
             replica.dirty = False
             replica.start_reads()
-            ready = replica.raft.ready()
+            applies = budget > 0 or replica.group == META_GROUP
+            ready = replica.raft.ready(apply=applies)
             turns.append((replica, ready))
-            tables += self._take(replica, ready, batch)
-            if covered:
-                self._route(replica, ready.messages, outbox)
-            else:
+            budget -= self._take(replica, ready, batch)
+            if not applies and replica.raft.has_ready():
+                self.mark(replica)  # ahead of those that have had their turn
+            if not covered:
                 unsynced.messages += [(replica, message) for message in ready.messages]
+            elif ready.messages:
+                self._route(replica, ready.messages, outbox)
             for message in ready.messages_after_persist:
                 unsynced.messages.append((replica, message))
         ceiling = self._clock.wanted_ceiling()
@@ -491,8 +494,8 @@ class ReplicationHost:
         if unsynced and self._sync_task is None:
             self._sync_task = spawn(self._sync_all())
 
-    def _take(self, replica: Replica, ready: Ready, batch: Batch) -> int:
-        """Add the writes and applies of ``ready`` to ``batch``. Returns the number of SST files."""
+    def _take(self, replica: Replica, ready: Ready, batch: Batch) -> float:
+        """Add the writes and applies of ``ready`` to ``batch``. Returns the budget share used."""
         if ready.hard_state is not None:
             replica.log.save_hard_state(batch, ready.hard_state)
         if ready.entries:
@@ -501,13 +504,17 @@ class ReplicationHost:
             self._unsynced.persisted.append((replica, last.index, last.term))
         if not ready.committed:
             return 0
-        before = replica.tables_applied
+        tables, size = replica.tables_applied, replica.bytes_applied
         replica.apply(batch, ready.committed)
-        return replica.tables_applied - before
+        return max(
+            (replica.tables_applied - tables) / TABLES_PER_FLUSH,
+            (replica.bytes_applied - size) / APPLY_BYTES_PER_FLUSH,
+        )
 
     def _finish(self, replica: Replica, ready: Ready) -> None:
         """After the write, wake the replica's waiters and schedule its next work."""
-        replica.written()
+        if ready.committed:
+            replica.written()
         if replica.differs:
             self.on_difference(replica)
         if replica.checkpoint:
@@ -539,8 +546,18 @@ class ReplicationHost:
 
     def _tell_commits(self) -> None:
         untold, self._untold = self._untold, {}
+        if self._closed or self.storage_error is not None:
+            return
+        covered = self._clock.is_covered(self._clock.latest)
+        outbox: dict[NodeId, list[Message]] = {}
         for replica in untold.values():
-            self.tell_commit(replica)
+            replica.raft.tell_commit()
+            if covered and not replica.dirty and (notices := replica.raft.take_replies()):
+                self._route(replica, notices, outbox)  # with nothing else due, no flush is needed
+            elif replica.raft.has_ready():
+                self.mark(replica)
+        for peer, messages in outbox.items():
+            self._send(peer, messages)
 
     def tell_commit(self, replica: Replica) -> None:
         """Send the commit index to the followers of ``replica`` now."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
+from typing import Final
 
 import msgspec
 
@@ -17,7 +18,32 @@ from cluster_core.graph.read_set import ReadSet
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 
-__all__ = ["Intent", "IntentIndex", "decode_intent", "encode_intent"]
+__all__ = [
+    "WIDE_HOLDERS_MAX",
+    "WIDE_LOCKS_MIN",
+    "Intent",
+    "IntentIndex",
+    "StoredIntent",
+    "decode_intent",
+    "decode_stored_intent",
+    "encode_intent",
+    "is_wide",
+]
+
+WIDE_LOCKS_MIN: Final = 8
+"""An intent with this many locks is *wide*: they are kept together, and not indexed by entity."""
+WIDE_HOLDERS_MAX: Final = 16
+"""Every lookup visits all wide intents of its partition, so further ones are indexed after all."""
+ALWAYS_WIDE_LOCKS: Final = 1_000
+"""Except those with this many locks: a new leader may have hundreds of segments to index."""
+
+_NONE: Final = msgspec.Raw(msgspec.msgpack.encode(None))
+_EMPTY: Final = msgspec.Raw(msgspec.msgpack.encode([]))
+
+
+def is_wide(locks: int, wide_holders: int) -> bool:
+    """Return True if an intent with so many locks becomes one more wide holder."""
+    return locks >= (WIDE_LOCKS_MIN if wide_holders < WIDE_HOLDERS_MAX else ALWAYS_WIDE_LOCKS)
 
 
 class Intent(msgspec.Struct, array_like=True, gc=False):
@@ -38,36 +64,78 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
     read_set: ReadSet | None = None
     """The reads that no write may touch until the decision (``txn/read_validation.py``)."""
 
+
+class StoredIntent(msgspec.Struct, array_like=True, gc=False):
+    """An :class:`Intent` whose lists are still encoded.
+
+    Most replicas need its writes once, at commit, and its locks never. Decoded, they would take
+    three times the memory, and be traversed by Python's garbage collector.
+    """
+
+    transaction: bytes
+    begin: Timestamp
+    prepared: Timestamp
+    record_group: GroupId
+    locks: msgspec.Raw
+    writes: msgspec.Raw
+    pointers: msgspec.Raw
+    changes: msgspec.Raw
+    detach: EntityId = b""
+    read_set: msgspec.Raw = _NONE
+
     @property
     def only_reads(self) -> bool:
-        return self.read_set is not None and not self.writes
+        return self.read_set != _NONE and self.writes == _EMPTY
 
     @property
     def only_holds(self) -> bool:
         """True if the intent only locks the edges of ``detach``, and has no other writes."""
-        return bool(self.detach) and not self.writes
+        return bool(self.detach) and self.writes == _EMPTY
+
+    @property
+    def written_bytes(self) -> int:
+        return len(self.writes) + len(self.pointers) + len(self.changes)
+
+    def locked(self) -> list[EntityId]:
+        return [entity for entity, _ in _decode_locks(self.locks)]
 
     def committed(self, group: GroupId, commit: Timestamp) -> tuple[list[bytes], list[bytes]]:
-        """The keys and values that a commit at ``commit`` writes, those of ``writes`` first."""
-        version, changes = keys.versioned(b"", commit), keys.change(group, commit, b"")
-        written = [user_key + version for user_key, _ in self.writes]
-        written += [key for key, _ in self.pointers]
-        written += [changes + entity for entity, _ in self.changes]
-        return written, [value for _, value in (*self.writes, *self.pointers, *self.changes)]
+        """The keys and values that a commit at ``commit`` writes."""
+        version, feed = keys.versioned(b"", commit), keys.change(group, commit, b"")
+        pairs = _decode_pairs(self.changes)
+        written = [feed + pair.key for pair in pairs]
+        writes = _decode_pairs(self.writes)
+        written += [pair.key + version for pair in writes]
+        pairs += writes
+        if self.pointers != _EMPTY:
+            pointers = _decode_pairs(self.pointers)
+            written += [pair.key for pair in pointers]
+            pairs += pointers
+        return written, [pair.value for pair in pairs]
+
+
+class _Pair(msgspec.Struct, array_like=True, gc=False):
+    key: bytes
+    value: bytes
 
 
 encode_intent = msgspec.msgpack.Encoder().encode
 decode_intent = msgspec.msgpack.Decoder(Intent).decode
+decode_stored_intent = msgspec.msgpack.Decoder(StoredIntent).decode
+_decode_pairs = msgspec.msgpack.Decoder(list[_Pair]).decode
+_decode_locks = msgspec.msgpack.Decoder(list[tuple[EntityId, int]]).decode
 
 
 class IntentIndex:
     """The applied intents of one replica."""
 
     def __init__(self) -> None:
-        self._intents: dict[bytes, tuple[Intent, float]] = {}
+        self._intents: dict[bytes, tuple[StoredIntent, float]] = {}
         self._by_entity: dict[EntityId, dict[bytes, None]] = {}
-        self._unlisted: dict[bytes, Intent] = {}
-        """Intents that enter ``_by_entity`` only when a reader asks. Most are resolved unseen, and
+        self._wide: dict[bytes, frozenset[EntityId]] = {}
+        """The entities of wide intents, which are not in ``_by_entity``."""
+        self._unlisted: dict[bytes, StoredIntent] = {}
+        """Intents that are indexed only when a reader asks. Most are resolved unseen, and
         indexing the locks of an edge on three servers takes 15 µs.
         """
         self._waiting: dict[bytes, Waiters[Timestamp]] = {}
@@ -79,7 +147,7 @@ class IntentIndex:
     def __len__(self) -> int:
         return len(self._intents)
 
-    def add(self, intent: Intent, now: float) -> None:
+    def add(self, intent: StoredIntent, now: float) -> None:
         """Add an intent, or replace it by its remainder. The coordinator timeout starts ``now``."""
         if (before := self._intents.get(intent.transaction)) is not None:
             self._unlink(before[0])
@@ -99,27 +167,34 @@ class IntentIndex:
 
     def _list_all(self) -> None:
         for transaction, intent in self._unlisted.items():
-            for entity, _ in intent.locks:
+            locked = intent.locked()
+            if is_wide(len(locked), len(self._wide)):
+                self._wide[transaction] = frozenset(locked)
+                continue
+            for entity in locked:
                 self._by_entity.setdefault(entity, {})[transaction] = None
         self._unlisted.clear()
 
-    def _unlink(self, intent: Intent) -> None:
+    def _unlink(self, intent: StoredIntent) -> None:
         self.detaching.discard(intent.detach)
         if self._unlisted.pop(intent.transaction, None) is not None:
             return
-        for entity, _ in intent.locks:
+        if self._wide.pop(intent.transaction, None) is not None:
+            return
+        for entity in intent.locked():
             holders = self._by_entity.get(entity)
             if holders is not None:
                 holders.pop(intent.transaction, None)
                 if not holders:
                     del self._by_entity[entity]
 
-    def get(self, transaction: bytes) -> Intent | None:
+    def get(self, transaction: bytes) -> StoredIntent | None:
         found = self._intents.get(transaction)
         return None if found is None else found[0]
 
     def all(self) -> list[Intent]:
-        return [intent for intent, _ in self._intents.values()]
+        """All intents, fully decoded."""
+        return [decode_intent(encode_intent(intent)) for intent, _ in self._intents.values()]
 
     def heard_of(self, transaction: bytes, now: float) -> None:
         """Restart the coordinator timeout of ``transaction``."""
@@ -127,7 +202,7 @@ class IntentIndex:
         if found is not None:
             self._intents[transaction] = (found[0], now)
 
-    def seen_before(self, moment: float) -> list[Intent]:
+    def seen_before(self, moment: float) -> list[StoredIntent]:
         """Intents that this replica has known since before ``moment``."""
         return [intent for intent, seen in self._intents.values() if seen < moment]
 
@@ -137,7 +212,7 @@ class IntentIndex:
         names: Collection[Name] | None,
         *,
         skip_detach_locks: bool = False,
-    ) -> Intent | None:
+    ) -> StoredIntent | None:
         """An intent on one of ``names`` that was prepared at or below ``timestamp``, if any.
 
         If ``names`` is None, any intent counts except read-only ones and, with
@@ -152,6 +227,11 @@ class IntentIndex:
                     return intent
             return None
         self._list_all()
+        ids = frozenset(map(id_of, names)) if self._wide else ()
+        for transaction, locked in self._wide.items():
+            intent = self._intents[transaction][0]
+            if intent.prepared <= timestamp and not locked.isdisjoint(ids):
+                return intent
         for name in names:
             for transaction in self._by_entity.get(id_of(name), ()):
                 intent = self._intents[transaction][0]

@@ -16,7 +16,7 @@ from typing import Final, Literal
 from cluster_core.common.config import RaftConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine, Random, Scan
-from cluster_core.common.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Overloaded, StorageFull
 from cluster_core.raft import (
     Change,
@@ -31,7 +31,7 @@ from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
 from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import HISTORY, Draft, Evaluation
-from cluster_core.replication.intents import IntentIndex, decode_intent
+from cluster_core.replication.intents import IntentIndex, decode_stored_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
 from cluster_core.replication.waiters import Waiters
@@ -101,6 +101,11 @@ class Replica:
     """True while the restart fence blocks writes, because a standby may have been promoted."""
 
     tables_applied: int = 0
+    bytes_applied: int = 0
+    """The size of the applied commands, and of the intents that they committed."""
+
+    changed_indexes: set[int]
+    """In the meta group, the applied index changes that the catalog's cache has yet to read."""
 
     mode: Mode
     """The applied mode. A leader obeys the mode of its evaluation instead."""
@@ -176,6 +181,7 @@ class Replica:
 
     def _read_state(self) -> None:
         """Load the mode, the GC threshold and the highest replica id."""
+        self.changed_indexes = set()
         self._mode_key = mode_key(self.group)
         self.mode = read_mode(self._engine, self.group)
         value = self._engine.get(DATA, keys.state(self.group, HISTORY))
@@ -203,7 +209,7 @@ class Replica:
         prefix = keys.table_prefix(self.group, keys.INTENT)
         now = asyncio.get_running_loop().time()
         for _, value in self._engine.scan(DATA, prefix, keys.after(prefix)):
-            self.intents.add(decode_intent(value), now)
+            self.intents.add(decode_stored_intent(value), now)
 
     # Members.
 
@@ -252,7 +258,9 @@ class Replica:
                 self._leading_waiters.fail(lost)
         elif self.evaluation is None and raft.committed_in_term and self.applied == raft.last_index:
             self._fail_stale_proposals()
-            self.evaluation = Evaluation(self._engine, self.group, self.intents.all())
+            self.evaluation = Evaluation(
+                self._engine, self.group, self.intents.all(), self.applied_timestamp
+            )
             self._role_waiters.tell(None)
 
     def _fail_stale_proposals(self) -> None:
@@ -499,10 +507,13 @@ class Replica:
             elif entry.kind == CHECKPOINT:
                 self.checkpoint = entry.index
             elif entry.data:
+                self.bytes_applied += len(entry.data)
                 command = decode_command(entry.data)
                 if command.table:
                     self._ingest(batch, command.table)
                 self._apply_command(batch, command)
+                if self.group == META_GROUP:
+                    self._note_index_changes(command)
                 self.applied_timestamp = max(self.applied_timestamp, command.timestamp)
             self._settle_proposal(entry)
         batch.put(DATA, self._applied_key, _APPLIED.pack(self.applied, self.applied_timestamp))
@@ -525,14 +536,10 @@ class Replica:
     def _apply_command(self, batch: Batch, command: Command) -> None:
         for transaction, commit in command.carried_out:
             self._carry_out(batch, transaction, commit)
-        written, values = command.puts[::2], command.puts[1::2]
-        self._record_cache.forget(self.group, written + command.deletes)
-        batch.put_all(DATA, written, values)
-        for at, key in enumerate(written):
-            if key[2] == _RECORD:
-                self.records[key] = values[at]
-        if command.puts and command.puts[0] == self._mode_key:
-            self._enter(batch, decode_mode(command.puts[1]))
+        if command.puts:
+            self._put(batch, command.puts[::2], command.puts[1::2])
+        if command.deletes:
+            self._record_cache.forget(self.group, command.deletes)
         if command.gathered:
             batch.put_all(GATHERED, command.gathered[::2], command.gathered[1::2])
         for key in command.deletes:
@@ -551,6 +558,21 @@ class Replica:
             self.horizon = command.horizon
         self.commands_applied += 1
 
+    def _put(self, batch: Batch, written: list[bytes], values: list[bytes]) -> None:
+        self._record_cache.forget(self.group, written)
+        batch.put_all(DATA, written, values)
+        for at, key in enumerate(written):
+            if key[2] == _RECORD:
+                self.records[key] = values[at]
+        if written[0] == self._mode_key:
+            self._enter(batch, decode_mode(values[0]))
+
+    def _note_index_changes(self, command: Command) -> None:
+        prefix = keys.table_prefix(META_GROUP, keys.INDEX)
+        for key in (*command.puts[::2], *command.deletes):
+            if key.startswith(prefix):
+                self.changed_indexes.add(int.from_bytes(key[len(prefix) :], "big"))
+
     def _enter(self, batch: Batch, mode: Mode) -> None:
         if self.mode.name == "restoring":
             prefix = keys.group_prefix(self.group)
@@ -565,14 +587,15 @@ class Replica:
             batch.put(RAFT, keys.distrusted(self.group), self.applied.to_bytes(8, "big"))
             return
         written, values = intent.committed(self.group, commit)
-        self._record_cache.forget(self.group, written[: len(intent.writes)])
+        self._record_cache.forget(self.group, written)
+        self.bytes_applied += intent.written_bytes
         batch.put_all(DATA, written, values)
 
     def _index_intents(self, command: Command) -> None:
         now = asyncio.get_running_loop().time()
         added = dict(zip(command.puts[::2], command.puts[1::2], strict=True))
         for transaction in command.prepared:
-            self.intents.add(decode_intent(added[keys.intent(self.group, transaction)]), now)
+            self.intents.add(decode_stored_intent(added[keys.intent(self.group, transaction)]), now)
 
     def _settle_proposal(self, entry: Entry) -> None:
         proposal = self._proposals.pop(entry.index, None)

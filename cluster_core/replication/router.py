@@ -28,11 +28,17 @@ class Router:
     """
 
     def __init__(
-        self, host: ReplicationHost, rpc: PeerRpc, tables: dict[GroupId, GroupTable]
+        self,
+        host: ReplicationHost,
+        rpc: PeerRpc,
+        tables: dict[GroupId, GroupTable],
+        cluster_version: Callable[[], int],
     ) -> None:
         self.host = host
         self.rpc = rpc
         self.tables = tables
+        self.cluster_version = cluster_version
+        """Returns the newest protocol that every member supports (``common/versions.py``)."""
         self._hints: dict[GroupId, NodeId] = {}
         self.claims: dict[GroupId, NodeId] = {}
         """The server that last claimed to lead each group. Unlike a hint, a claim survives a failed

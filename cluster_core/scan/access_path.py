@@ -37,7 +37,7 @@ from cluster_core.scan.plan import (
 from cluster_core.scan.ranges import EVERY_VALUE, Range, bounds_of, is_single_value
 from cluster_core.scan.tasks import Access
 
-__all__ = ["Explanation", "choose_access", "explain"]
+__all__ = ["Explanation", "choose_access", "explain", "labels_of"]
 
 _HALF_OPEN: Final = 1
 _CLOSED: Final = 2
@@ -64,7 +64,7 @@ def choose_access(
     query: FindNodes | FindEdges | Count, indexes: Sequence[IndexDefinition]
 ) -> Access:
     """Choose the access path for ``query`` among the ``indexes`` that its snapshot may use."""
-    labels = _labels_of(query)
+    labels = labels_of(query)
     if not labels:
         counts_labels = _counts_edges_by_label(query)
         return Access(exact=counts_labels, every_label=counts_labels)
@@ -89,7 +89,10 @@ def choose_access(
     )
 
 
-def _labels_of(query: FindNodes | FindEdges | Count) -> tuple[str, ...]:
+def labels_of(query: Query) -> tuple[str, ...]:
+    """Return the labels whose indexes could serve ``query``."""
+    if not isinstance(query, FindNodes | FindEdges | Count):
+        return ()
     if isinstance(query, FindNodes) or (isinstance(query, Count) and query.of == "nodes"):
         return tuple(dict.fromkeys(query.labels))
     return () if query.label is None else (query.label,)
@@ -188,7 +191,7 @@ def explain(query: Query, indexes: Sequence[IndexDefinition], partition_count: i
         access=_kind_of(access),
         index=access.name,
         ranges=len(access.ranges) if access.index else None,
-        filter=not access.exact and (query.where is not None or len(_labels_of(query)) > 1),
+        filter=not access.exact and (query.where is not None or len(labels_of(query)) > 1),
         records_read=records_read,
         order=order,
         partitions=partition_count,

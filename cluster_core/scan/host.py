@@ -55,8 +55,8 @@ class QueryHost(Protocol):
         """Return monotonic seconds from the ``Clock`` port."""
         ...
 
-    def indexes(self) -> Sequence[IndexDefinition]:
-        """Return the property indexes that this server knows to be READY in every partition."""
+    def indexes(self, labels: Sequence[str], /) -> Sequence[IndexDefinition]:
+        """Return the property indexes on ``labels`` that are known to be READY everywhere."""
         ...
 
     def serving_node(self, partition: int, point: ReadPoint) -> NodeId:

@@ -6,6 +6,7 @@ from bisect import bisect_right
 from struct import Struct
 from typing import Final
 
+from cluster_core.common.ports import DATA
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, group_of
 from cluster_core.graph.records import record_properties
 from cluster_core.graph.values import Value
@@ -20,6 +21,7 @@ __all__ = ["expand"]
 CACHE_LIMIT_MIN: Final = 256
 """Tasks with a smaller limit bypass the record cache, which would load the whole adjacency list."""
 
+_ALL_EDGES: Final = b"\xff" * ID_BYTES + keys.ALL_VERSIONS
 _BLOCK: Final = 64 * ID_BYTES
 _SPLIT: Final = {
     size: Struct(f"{ID_BYTES}s" * (size // ID_BYTES)) for size in range(0, _BLOCK + 1, ID_BYTES)
@@ -99,13 +101,14 @@ class _AdjacencyReader:
             group = group_of(task.partitions[index])
             for column in columns:
                 room, pairs_read, runs = self._room, record_cache.pairs_read, None
-                if task.limit >= CACHE_LIMIT_MIN:
+                if task.limit >= CACHE_LIMIT_MIN and not task.targets:
                     runs = record_cache.edges(
                         group, column.table, vertex, self._labels, work.timestamp
                     )
                 work.time_slice.work += 1 + record_cache.pairs_read - pairs_read
                 if runs is None:
-                    whole = await self._take_stored(column, group, vertex)
+                    target = task.targets[index] if task.targets else None
+                    whole = await self._take_stored(column, group, vertex, target)
                 else:
                     whole = self._take_cached(column, vertex, runs)
                 column.counts.append(room - self._room)
@@ -149,13 +152,19 @@ class _AdjacencyReader:
                 return False
         return True
 
-    async def _take_stored(self, column: _Column, group: GroupId, vertex: EntityId) -> bool:
+    async def _take_stored(
+        self, column: _Column, group: GroupId, vertex: EntityId, target: EntityId | None
+    ) -> bool:
         """Like :meth:`_take_cached`, but from the engine, at about 1 µs per entry."""
         work = self._work
         prefix = keys.table_prefix(group, column.table) + vertex
         after = _key_after(group, vertex, self._after) if self._after else b""
         for label in self._labels:
             begin, end = span_of(prefix, label)
+            if target is not None:
+                begin, end = begin + target, begin + target + _ALL_EDGES
+                if work.engine.first(DATA, begin, end) is None:  # cheaper than opening a scan
+                    continue
             if after >= end:
                 continue
             for read, visible in work.batches(max(begin, after), end):

@@ -15,7 +15,7 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.unique import DROPPED, index_of, lock_of
-from cluster_core.scan.task_context import RecordFilter, TaskContext
+from cluster_core.scan.task_context import PAUSE_AFTER, RecordFilter, TaskContext
 from cluster_core.scan.tasks import (
     HistoryResult,
     HistoryTask,
@@ -114,14 +114,17 @@ async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
     """Look up key owners, None for an unused key. Raises Unavailable if the index is dropped."""
     await work.settle_each(task.partitions, [lock_of(key) for key in task.keys])
     result = LoadResult(0)
-    for partition, key in zip(task.partitions, task.keys, strict=True):
-        group = group_of(partition)
-        found = read_at(work.engine, keys.unique(group, key), work.timestamp)
-        index = work.engine.get(DATA, keys.index_definition(group, index_of(key)))
-        if index is not None and decode_definition(index).state >= IndexState.DROPPING:
-            raise Unavailable(DROPPED)
-        result.digests.append(found[1] or None if found else None)
-        await work.spend(1)
+    for begin in range(0, len(task.keys), PAUSE_AFTER):
+        groups = list(map(group_of, task.partitions[begin : begin + PAUSE_AFTER]))
+        wanted = task.keys[begin : begin + PAUSE_AFTER]
+        for group, index in dict.fromkeys(zip(groups, map(index_of, wanted), strict=True)):
+            stored = work.engine.get(DATA, keys.index_definition(group, index))
+            if stored is not None and decode_definition(stored).state >= IndexState.DROPPING:
+                raise Unavailable(DROPPED)
+        for user_key in map(keys.unique, groups, wanted):
+            found = read_at(work.engine, user_key, work.timestamp)
+            result.digests.append(found[1] or None if found else None)
+        await work.spend(len(wanted))
     result.scanned = work.scanned
     return result
 

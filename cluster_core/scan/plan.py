@@ -261,7 +261,9 @@ def _problems(query: Query, limits: LimitConfig) -> Iterator[Problem]:
                 yield from _check_digests("source", (query.source,), 1)
         case FindNodes() | FindEdges():
             yield from _check_labels(query, limits)
-            yield from _check_between("limit", query.limit, 1, limits.query_rows_max)
+            yield from _check_between(
+                "limit", query.limit, 1, limits.query_rows_max, "query_rows_max"
+            )
             yield from _check_where("where", query.where)
             yield from _check_order(query.order_by)
         case Count():
@@ -271,15 +273,21 @@ def _problems(query: Query, limits: LimitConfig) -> Iterator[Problem]:
         case ShortestPath():
             yield from _check_digests("source", (query.source,), 1)
             yield from _check_digests("target", (query.target,), 1)
-            yield from _check_between("max_depth", query.max_depth, 0, limits.query_depth_max)
+            yield from _check_between(
+                "max_depth", query.max_depth, 0, limits.query_depth_max, "query_depth_max"
+            )
             yield from _check_edge_labels(query.edge_labels, limits)
         case Neighbours():
             yield from _check_digests("vertex", (query.vertex,), 1)
             yield from _check_label("label", query.label)
-            yield from _check_between("limit", query.limit, 1, limits.query_rows_max)
+            yield from _check_between(
+                "limit", query.limit, 1, limits.query_rows_max, "query_rows_max"
+            )
         case History():
             yield from _check_digests("digest", (query.digest,), 1)
-            yield from _check_between("limit", query.limit, 1, limits.query_rows_max)
+            yield from _check_between(
+                "limit", query.limit, 1, limits.query_rows_max, "query_rows_max"
+            )
         case Blocks():
             yield from _check_blocks(query, limits)
 
@@ -319,9 +327,11 @@ def _check_traverse(query: Traverse, limits: LimitConfig) -> Iterator[Problem]:
     if not query.start:
         yield "start", "must name at least one node"
     yield from _check_digests("start", query.start, limits.query_rows_max)
-    yield from _check_between("max_depth", query.max_depth, 0, limits.query_depth_max)
+    yield from _check_between(
+        "max_depth", query.max_depth, 0, limits.query_depth_max, "query_depth_max"
+    )
     yield from _check_between("min_depth", query.min_depth, 0, max(query.max_depth, 0))
-    yield from _check_between("limit", query.limit, 1, limits.query_rows_max)
+    yield from _check_between("limit", query.limit, 1, limits.query_rows_max, "query_rows_max")
     yield from _check_edge_labels(query.edge_labels, limits)
     yield from _check_where("where_node", query.where_node)
     yield from _check_where("where_edge", query.where_edge)
@@ -340,7 +350,7 @@ def _check_labels(query: FindNodes | FindEdges | Count, limits: LimitConfig) -> 
 
 def _check_several(where: str, labels: tuple[str, ...], limits: LimitConfig) -> Iterator[Problem]:
     if len(labels) > limits.label_count_max:
-        yield where, f"at most {limits.label_count_max} labels"
+        yield where, f"at most {limits.label_count_max} labels (label_count_max)"
         return
     for place, label in enumerate(labels):
         yield from _check_label(f"{where}.{place}", label)
@@ -356,14 +366,16 @@ def _check_label(where: str, label: str | None) -> Iterator[Problem]:
 
 def _check_digests(where: str, digests: tuple[Digest, ...], count_max: int) -> Iterator[Problem]:
     if len(digests) > count_max:
-        yield where, f"at most {count_max} CIDs"
+        yield where, f"at most {count_max} CIDs (query_rows_max)"
     if not {32}.issuperset(map(len, digests)):
         yield where, "not a CID of this database"
 
 
-def _check_between(where: str, value: int, low: int, high: int) -> Iterator[Problem]:
+def _check_between(
+    where: str, value: int, low: int, high: int, setting: str = ""
+) -> Iterator[Problem]:
     if not low <= value <= high:
-        yield where, f"must be {low} to {high}"
+        yield where, f"must be {low} to {high}" + (setting and f" ({setting})")
 
 
 def _check_order(order_by: tuple[OrderBy, ...]) -> Iterator[Problem]:

@@ -17,7 +17,7 @@ from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.entities import Edge, Entity
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import Value
-from cluster_core.scan.access_path import choose_access
+from cluster_core.scan.access_path import choose_access, labels_of
 from cluster_core.scan.cursor import encode_cursor, position_of
 from cluster_core.scan.local_scan import scan_position
 from cluster_core.scan.ordering import compile_order, order_key
@@ -261,7 +261,7 @@ class _ServerScan:
 
 def _access(query: FindNodes | FindEdges | Count, gather: ScatterGather) -> Access:
     timestamp = gather.point.timestamp
-    usable = [one for one in gather.host.indexes() if one.since <= timestamp]
+    usable = [one for one in gather.host.indexes(labels_of(query)) if one.since <= timestamp]
     return choose_access(query, usable)
 
 

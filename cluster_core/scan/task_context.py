@@ -128,7 +128,7 @@ class TaskContext:
         return Stored(id_of(name), *found)
 
     def read_live(self, partitions: list[int], names: list[Name], kind: int) -> list[Stored]:
-        """Read leading ids as :meth:`read_settled` does, while that takes no further check.
+        """Read leading names as :meth:`read_settled` does, while that takes no further check.
 
         It stops at an entity that is absent, large or of another kind, or that may need a wait.
         """
@@ -136,10 +136,12 @@ class TaskContext:
             return []
         record, timestamp, live = self.host.record_cache.record, self.timestamp, list[Stored]()
         for group, name in zip(map(group_of, partitions), names, strict=True):
-            found = record(group, name, timestamp) if len(name) == ID_BYTES else None
+            found = record(group, name, timestamp)
             if not found or not 0 < len(found[1]) < _PAIR_BYTES or record_kind(found[1]) != kind:
                 break
-            live.append(Stored(name, found[0], found[1]))
+            if len(name) != ID_BYTES and not is_named(name, found[1]):
+                break
+            live.append(Stored(name[:ID_BYTES], found[0], found[1]))
         return live
 
     def _is_of(self, partition: int, name: Name, record: bytes) -> bool:

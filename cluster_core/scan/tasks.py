@@ -208,9 +208,13 @@ class ExpandTask(msgspec.Struct, array_like=True, frozen=True, tag=5):
     weight: str | None = None
     labelled: bool = False
     """Return the entries' labels. Cannot be combined with ``where`` or ``weight``."""
+    targets: list[EntityId] = []
+    """For each vertex, the only neighbour to read. Needs ``labels``; vertices may then repeat."""
 
     def __post_init__(self) -> None:
         _require_pairs(self.partitions, self.vertices)
+        if self.targets and (len(self.targets) != len(self.vertices) or self.labels is None):
+            raise ValueError("targets need labels, and one vertex each")
 
 
 class HistoryTask(msgspec.Struct, array_like=True, frozen=True, tag=6):

@@ -68,15 +68,22 @@ async def enter(
 
     ``on_problem`` receives each obstacle on the way. Storage errors propagate.
     """
+
+    async def propose(initial_cluster: InitialCluster) -> None:
+        # The others may create the cluster as soon as the proposal is durable.
+        raise_format(initial_cluster.cluster_version)
+        await identity.propose(initial_cluster)
+
     while True:
         found = await form(
             bootstrap,
             config=config,
             transport=transport,
-            persist=identity.propose,
+            persist=propose,
             on_problem=on_problem,
         )
         if isinstance(found, InitialCluster):
+            raise_format(found.cluster_version)
             known = KnownMembers(initial_members(found))
             await identity.enter(found, known, first_records(found, own.node_id))
             return found

@@ -61,7 +61,7 @@ class Diagnostics:
         node, deadline = self._node, within(ANSWERS_S)
         rebalancing, indexes, told = await asyncio.gather(
             _in_time(node.progress.status(deadline), deadline),
-            _in_time(self._indexes(deadline), deadline),
+            _in_time(self._indexes(), deadline),
             self._ask_peers(deadline),
         )
         leaders, redundancy = leaders_of(node), redundancy_of(node)
@@ -97,13 +97,11 @@ class Diagnostics:
             history_retention_s=node.config.replication.history_retention_ms / 1000,
         )
 
-    async def _indexes(self, deadline: float) -> list[IndexStatus]:
-        """Fetch index statuses only if an index is unique: others cannot have duplicates, and the
-        request takes two round trips.
-        """
-        known = self._node.indexes.known()
-        return (
-            await self._node.indexes.statuses(deadline) if any(one.unique for one in known) else []
+    async def _indexes(self) -> list[IndexStatus]:
+        """Fetch the statuses of the unfinished unique indexes: others cannot have duplicates."""
+        table = self._node.indexes
+        return await table.progress.statuses(
+            [one for one in table.cache().changing.values() if one.unique]
         )
 
     async def _ask_peers(self, deadline: float) -> dict[NodeId, tuple[Report, tuple[int, int]]]:

@@ -13,6 +13,7 @@ from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.catalog.key_claims import KeyClaims
 from cluster_core.catalog.member_directory import Endpoints, MemberDirectory
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
@@ -31,6 +32,8 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.statements.activity import ActivityRegistry
+from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
 from cluster_core.coordinator.statements.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
@@ -158,6 +161,7 @@ class Server:
         owners = self._wire_indexes(meta, transactions)
         self._wire_reads(meta)
         self._wire_writes(delivery, owners)
+        self._wire_activity(first_number)
         self._wire_failure_detection()
         self._wire_rebalancing(meta, storage_was_full=storage_was_full)
         self._wire_change_feed()
@@ -218,7 +222,9 @@ class Server:
         self.follower_reads = FollowerReads(
             self.host, self.closed, self.initial_cluster.partition_count
         )
-        self.router = Router(self.host, self.rpc, self.tables)
+        self.router = Router(
+            self.host, self.rpc, self.tables, lambda: self.member_directory.members.cluster_version
+        )
         self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
         self.heartbeats = CoalescedHeartbeats(
             self.host,
@@ -327,15 +333,23 @@ class Server:
         """Create the index catalog and index backfill."""
         clock, config = self.clock, self.config
         count = self.initial_cluster.partition_count
-        self.indexes = IndexTable(meta, self.router, config, count)
-        owners = KeyOwners(self.router, count)
+        self.indexes = IndexTable(meta, self.router, self.engine, config, count)
+        owners, timeout_s = KeyOwners(self.router, count), config.limits.timeout_ms / 1000
         self._index_builder = IndexBackfill(
             self.indexes,
             self.router,
             self.engine,
             clock,
             config,
-            UniqueBackfill(owners, transactions, clock, count),
+            UniqueBackfill(
+                KeyClaims(self.router, clock, timeout_s),
+                owners,
+                transactions,
+                engine=self.engine,
+                clock=clock,
+                partition_count=count,
+                timeout_s=timeout_s,
+            ),
         )
         return owners
 
@@ -350,7 +364,7 @@ class Server:
             clock,
             config,
             count,
-            self.indexes.ready,
+            self.indexes.scannable_on,
             self._wall.steady_s,
             self.closed,
         )
@@ -390,6 +404,15 @@ class Server:
             ),
         )
         self.clearing = BulkDelete(self.queries, self.writes)
+
+    def _wire_activity(self, incarnation: int) -> None:
+        """Create the registry of running Cypher transactions."""
+        slow_ms = self.config.limits.slow_statement_ms
+        self.activity = ClusterActivity(
+            ActivityRegistry(self.node_id, incarnation, self._wall, slow_ms),
+            self.rpc,
+            lambda: self.member_directory.members.present,
+        )
 
     def _wire_failure_detection(self) -> None:
         """Create the liveness and clock skew monitors, and the join that waits for them."""
@@ -550,6 +573,7 @@ class Server:
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
             ),
+            self.activity,
         )
         return Statements(context)
 
@@ -573,6 +597,7 @@ class Server:
             "change feed": self.feed.run,
             "index table": self.indexes.run,
             "API keys": self.api_keys.run,
+            "index starter": self._index_builder.run_starts,
             "index builder": self._index_builder.run,
             "replica placement": self._local_replicas.run,
             "replica mover": self._replica_mover.run,

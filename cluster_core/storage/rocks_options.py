@@ -100,7 +100,6 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options = _family_options(cache, write_buffer_bytes, _DATA_BLOCK_BYTES)
     options.set_prefix_extractor(SliceTransform.create_fixed_prefix(PREFIX_BYTES))
     options.set_memtable_prefix_bloom_ratio(0.05)
-    options.set_memtable_whole_key_filtering(True)
     # Compaction then fills levels from the top and leaves the lowest to ingested SST files.
     # Otherwise a small store would have one bottommost file that spans all partitions.
     options.set_level_compaction_dynamic_level_bytes(False)

@@ -30,7 +30,7 @@ from cluster_core.graph.decompose_transaction import (
 )
 from cluster_core.graph.evaluate_transaction import Evaluated, evaluate_transaction, locks_of_parts
 from cluster_core.graph.operations import TransactionResult
-from cluster_core.graph.parts import Part, encode_change, guards_of
+from cluster_core.graph.parts import HoldEdges, Part, encode_change, guards_of
 from cluster_core.graph.unique import UniqueIndexes
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
@@ -129,6 +129,8 @@ class AtomicExecutor:
         that begins the transaction. A large statement is decomposed in advance instead, and
         evaluation detects if its parts have become stale.
         """
+        if item.write_sets:
+            return lambda: [(0, partition, part) for partition, part in item.write_sets]
         count, home = self._partition_count, group_of(item.partition)
         is_large = len(item.operations) > PARTS_PER_TURN or any(one.detached for one in looks)
         if item.answer is not None and is_large:
@@ -202,17 +204,21 @@ class AtomicExecutor:
                 return _when_confirmed(replica, TransactionResult([], self._clock.now()))
             require_record_quota(replica, item.dedupe)
         replica.require_open()
-        if not item.operations:
+        if not (item.operations or item.write_sets):
             return self._remember(item, replica, draft, deadline)
         parts: Parts = [(0, partition, read_set) for partition, read_set in item.read_set]
         parts += decomposed()
-        if any(partition != item.partition for _, partition, _ in parts):
+        for hub in item.hubs:
+            parts += [(0, partition, HoldEdges(hub)) for partition in range(self._partition_count)]
+        if item.segmented or any(partition != item.partition for _, partition, _ in parts):
             request = Request(
                 item.partition,
                 item.places(),
                 item.dedupe,
                 item.fingerprint,
                 indexed=True,
+                detach=b"".join(item.hubs),
+                segmented=item.segmented,
                 answer=item.answer or b"",
             )
             return self._transactions.begin(request, parts, begin or self._clock.now())

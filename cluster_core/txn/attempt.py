@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.common.types import EntityId, GroupId, Timestamp, group_of
+from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.errors import Conflict, KotobaError, NoLeader, Outdated, RequestError
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.parts import Answer, Part
@@ -30,14 +30,16 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     dedupe: bytes = b""
     fingerprint: bytes = b""
     indexed: bool = False
-    detach: EntityId = b""
-    """The vertex being deleted, if its edges are deleted in chunks."""
+    detach: bytes = b""
+    """The vertices whose edges are deleted in chunks, as in the transaction record."""
     batch: bytes = b""
     """The name of the idempotency record that the operations of a batch share."""
     bundle: bool = False
     """The operations are independent edge creations (``edge_batches.py``)."""
     answer: bytes = b""
     """A statement's response, to be stored in the idempotency record."""
+    segmented: bool = False
+    """The parts are prepared in segments (``segmented_prepare.py``)."""
 
 
 class _Share:
@@ -106,6 +108,11 @@ class Transaction:
             share = self.remote[group_of(partition)] = _Share()
         share.parts.append(part)
         share.operations.append(index)
+
+    def make_home_participant(self) -> None:
+        """Have the home's parts prepared and resolved like those of any other group."""
+        if self.own.parts:
+            self.remote[self.home], self.own = self.own, _Share()
 
     def refuse(self, group: GroupId, error: KotobaError) -> None:
         """Record that ``group`` failed its prepare with ``error``.

@@ -13,6 +13,9 @@ the edges there as well, and the home's leader walks the adjacency page by page:
    and any later leader can resume from it.
 3. When no edge is left, the intents are resolved and the record is deleted (``resolution.py``).
 
+A statement may delete several such vertices, in any partitions. They are handled one after another,
+each by the leader of its own partition.
+
 A chunk may arrive twice or late. It is evaluated only while its partition holds the intent, and
 only for edges that still exist. A log entry has at most ``detach_chunk_keys_max`` keys plus those
 of one edge, and at most one page is held in memory.
@@ -32,7 +35,15 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, group_of, partition_of
+from cluster_core.common.types import (
+    ID_BYTES,
+    EntityId,
+    GroupId,
+    NodeId,
+    Timestamp,
+    group_of,
+    partition_of,
+)
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.graph.decompose import too_many_edges
 from cluster_core.graph.evaluate import evaluate
@@ -40,7 +51,7 @@ from cluster_core.graph.parts import DropEdge, DropEdgeIn, Part, encode_change
 from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["EdgeDeletion"]
@@ -62,6 +73,9 @@ LOOK_ENTRIES: Final = 1_000
 million, which remain as long as history is retained.
 """
 
+DETACH_WAIT_MS: Final = 20_000
+"""Wait for another server to delete a vertex's edges. It continues, and the sweep asks again."""
+
 REMEMBERED_MAX: Final = 64
 """Maximum number of resume positions that this server keeps."""
 
@@ -77,6 +91,15 @@ class EdgesRequest(msgspec.Struct, array_like=True, frozen=True):
     parts: list[Part]
 
 
+class DetachRequest(msgspec.Struct, array_like=True, frozen=True):
+    """Request that the leader of the partition of ``vertex`` delete all its edges."""
+
+    transaction: bytes
+    vertex: EntityId
+    commit: Timestamp
+
+
+_decode_detach = message_decoder(DetachRequest)
 _decode_request = message_decoder(EdgesRequest)
 
 
@@ -98,8 +121,11 @@ class EdgeDeletion:
         self._partition_count = partition_count
         self._running: set[bytes] = set()
         self._reached: dict[tuple[bytes, bytes], bytes] = {}
-        """Resume position by transaction and table. All edges up to it are deleted."""
+        """Resume position by transaction and list. All edges up to it are deleted. It outlives
+        the deletion, so that a repeated request need not read all the tombstones.
+        """
         router.rpc.handle("txn.edges", self._serve_edges)
+        router.rpc.handle("txn.detach", self._serve_detach)
 
     async def check_edge_count(self, home: GroupId, vertex: EntityId) -> None:
         """Raise TooLarge if the vertex has more than ``detach_edges_max`` edges during this
@@ -118,24 +144,55 @@ class EdgeDeletion:
                 await asyncio.sleep(0)
 
     async def delete_edges(
-        self, home: GroupId, transaction: bytes, vertex: EntityId, commit: Timestamp
+        self, home: GroupId, transaction: bytes, vertices: bytes, commit: Timestamp
     ) -> bool:
-        """Delete all edges of ``vertex``, whose deletion is COMMITTED. Return True if none remain.
+        """Delete all edges of ``vertices``, the ``detach`` of a COMMITTED record in ``home``.
+        Return True if none remain.
 
         Failures are left to the next sweep, here or at the next leader.
         """
-        if transaction in self._running:
-            return False
-        self._running.add(transaction)
         try:
-            for prefix in (keys.out_prefix(home, vertex), keys.in_prefix(home, vertex)):
-                await self._delete_listed(home, transaction, vertex, commit, prefix)
+            for at in range(0, len(vertices), ID_BYTES):
+                request = DetachRequest(transaction, vertices[at : at + ID_BYTES], commit)
+                is_home = self._group_of(request.vertex) == home
+                await (self._detach_here(request) if is_home else self._detach_at_leader(request))
         except KotobaError as error:
             log.debug("chunked edge deletion failed, will retry: %s", error.detail)
             return False
+        return True
+
+    def _group_of(self, vertex: EntityId) -> GroupId:
+        return group_of(partition_of(vertex, self._partition_count))
+
+    async def _detach_at_leader(self, request: DetachRequest) -> None:
+        async def ask(node: NodeId) -> bytes:
+            body, deadline = encode_message(request), in_ms(DETACH_WAIT_MS)
+            if node == self._router.node_id:
+                return await self._serve_detach(node, body)
+            return await self._router.rpc.request(node, "txn.detach", body, deadline=deadline)
+
+        await self._router.at_leader(self._group_of(request.vertex), self._deadline(), ask)
+
+    async def _serve_detach(self, peer: NodeId, body: bytes) -> bytes:
+        request, deadline = _decode_detach(body), in_ms(DETACH_WAIT_MS)
+        while request.transaction in self._running and self._router.may_try_again(deadline):  # noqa: ASYNC110
+            await asyncio.sleep(RETRY_DELAY_S)
+        replica, _ = self._router.leading(self._group_of(request.vertex))
+        await confirm(replica)  # a deposed leader may not know all edges
+        await self._detach_here(request)
+        return b""
+
+    async def _detach_here(self, request: DetachRequest) -> None:
+        transaction, vertex = request.transaction, request.vertex
+        group = self._group_of(vertex)
+        if transaction in self._running:
+            raise Conflict("the edges are already being deleted")
+        self._running.add(transaction)
+        try:
+            for prefix in (keys.out_prefix(group, vertex), keys.in_prefix(group, vertex)):
+                await self._delete_listed(group, transaction, vertex, request.commit, prefix)
         finally:
             self._running.discard(transaction)
-        return True
 
     async def _delete_listed(
         self,
@@ -145,16 +202,15 @@ class EdgeDeletion:
         commit: Timestamp,
         prefix: bytes,
     ) -> None:
-        table = prefix[2:3]
-        outward = table == keys.OUT
-        after = self._reached.get((transaction, table), b"")
+        outward = prefix[2:3] == keys.OUT
+        after = self._reached.get((transaction, prefix), b"")
         page_edges = PAGE_CHUNKS * self._limits.detach_chunk_keys_max
         turns = asyncio.Semaphore(PARTITIONS_AT_ONCE)
-        while True:
+        while after != keys.after(prefix):
             self._router.leading(home)
             page = await self._page(prefix, after, page_edges)
             if not page:
-                self._reached.pop((transaction, table), None)
+                self._remember(transaction, prefix, keys.after(prefix))
                 return
             after = page[-1]
             here, elsewhere = self._halves(home, vertex, page, outward=outward)
@@ -165,10 +221,10 @@ class EdgeDeletion:
                 )
             )
             await self._delete_here(EdgesRequest(home, transaction, commit, here))
-            self._remember(transaction, table, after)
+            self._remember(transaction, prefix, after)
 
-    def _remember(self, transaction: bytes, table: bytes, after: bytes) -> None:
-        self._reached[transaction, table] = after
+    def _remember(self, transaction: bytes, prefix: bytes, after: bytes) -> None:
+        self._reached[transaction, prefix] = after
         if len(self._reached) > REMEMBERED_MAX:
             del self._reached[next(iter(self._reached))]
 
@@ -244,7 +300,8 @@ class EdgeDeletion:
         more = bool(request.parts)
         while more:
             replica, evaluation = self._router.leading(request.group)
-            if evaluation.intent(request.transaction) is None:
+            transaction = request.transaction
+            if evaluation.intent(transaction) is None and transaction not in evaluation.segments:
                 await confirm(replica)  # the intent is resolved, so the deletion is complete
                 return
             self._require_room(replica)
@@ -286,16 +343,13 @@ class EdgeDeletion:
             outcome = evaluate(part, evaluation, self._limits)
         except Conflict:
             return 0
-        live = [
-            (key, value)
-            for key, value in outcome.writes
-            if (found := evaluation.newest(key)) is not None and found[1]
-        ]
-        for key, value in live:
+        if isinstance(part, DropEdgeIn) and not evaluation.record(outcome.writes[0][0]):
+            return 0  # evaluation checks only the half that has the record
+        for key, value in outcome.writes:
             draft.write(key, value, commit)
         if outcome.change is not None:
             draft.change(outcome.change.entity, encode_change(outcome.change), commit)
-        return len(live) + (outcome.change is not None)
+        return len(outcome.writes) + (outcome.change is not None)
 
     def _deadline(self) -> float:
         return in_ms(self._limits.timeout_ms)

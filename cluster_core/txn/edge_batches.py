@@ -13,7 +13,7 @@ retried without them. After any other failure, all its edges are executed indivi
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -23,7 +23,6 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import (
-    Digest,
     EntityId,
     group_of,
     id_of,
@@ -46,8 +45,8 @@ __all__ = ["Bundled", "Bundles"]
 EDGES_MIN: Final = 8
 """A smaller bundle saves less than its extra round of consensus costs."""
 
-EDGES_MAX: Final = 2_500
-"""A server evaluates its share of this many edges in about 20 ms, and applies all in 50 ms."""
+EDGES_MAX: Final = 5_000
+"""If all have the same source, its partition evaluates them in one turn of about 50 ms."""
 
 BYTES_MAX: Final = 1 << 20
 """Total block size that ends a bundle, since all its blocks may land in one log entry."""
@@ -73,10 +72,11 @@ class Bundled:
 
 class _Edge(msgspec.Struct, frozen=True, gc=False):
     position: int
-    digest: Digest
+    put: PutEdge
     partition: int
-    parts: list[tuple[int, int, Part]]
-    """(position, partition, part) triples."""
+    target_partition: int
+    kept_keys: Sequence[tuple[int, KeepKey]]
+    """The unique keys by which its ends were found, each with its partition."""
 
 
 class _EdgeDependencies:
@@ -88,10 +88,10 @@ class _EdgeDependencies:
 
     def __init__(self) -> None:
         self._ids: set[EntityId] = set()
-        self._ends: set[tuple[str, Digest, Digest]] = set()
+        self._ends: set[bytes] = set()
 
     def admits(self, edge: PutEdge) -> bool:
-        name, ends = id_of(edge.digest), (edge.label, edge.source, edge.target)
+        name, ends = id_of(edge.digest), edge.source + edge.target + edge.label.encode()
         depends = name in self._ids or (edge.only and ends in self._ends)
         self._ids.add(name)
         self._ends.add(ends)
@@ -157,14 +157,10 @@ class Bundles:
 
     def _edge(self, position: int, item: Item, put: PutEdge) -> _Edge:
         count = self._partition_count
-        entry = PutEdgeIn(put.digest, put.label, put.source, put.target)
-        parts: list[tuple[int, int, Part]] = [
-            (position, item.partition, put),
-            (position, partition_of(put.target, count), entry),
-        ]
-        for key, owner in item.found:
-            parts.append((position, partition_of_key(key, count), KeepKey(key, owner)))
-        return _Edge(position, put.digest, item.partition, parts)
+        kept: Sequence[tuple[int, KeepKey]] = ()
+        if item.found:
+            kept = [(partition_of_key(key, count), KeepKey(key, by)) for key, by in item.found]
+        return _Edge(position, put, item.partition, partition_of(put.target, count), kept)
 
     async def _commit(self, edges: list[_Edge], done: Bundled, deadline: float) -> bool:
         """Commit one bundle. Return False after a failure that would also hit the next bundle."""
@@ -202,7 +198,7 @@ class Bundles:
         except ClockCeiling:
             return None
         home = next((edge.partition for edge in edges if edge.partition in homes), homes[0])
-        parts = [part for edge in edges for part in edge.parts]
+        parts = _parts_of(edges)
         return self._transactions.begin(Request(home, [], indexed=True, bundle=True), parts, begin)
 
 
@@ -220,14 +216,26 @@ def _source_half(edge: CreateEdge, nonce: bytes) -> PutEdge:
 
 
 def _partitions_of(edges: list[_Edge]) -> set[int]:
-    return {partition for edge in edges for _, partition, _ in edge.parts}
+    ends = {edge.partition for edge in edges} | {edge.target_partition for edge in edges}
+    return ends | {partition for edge in edges for partition, _ in edge.kept_keys}
+
+
+def _parts_of(edges: list[_Edge]) -> Iterator[tuple[int, int, Part]]:
+    """Yield (position, partition, part) triples."""
+    for edge in edges:
+        position, put = edge.position, edge.put
+        entry = PutEdgeIn(put.digest, put.label, put.source, put.target)
+        yield position, edge.partition, put
+        yield position, edge.target_partition, entry
+        for partition, kept in edge.kept_keys:
+            yield position, partition, kept
 
 
 def _note(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:
     commit = transaction.commit
     if transaction.open:
         for edge in edges:
-            result = OperationResult(edge.digest, edge.digest, edge.partition, commit, True)
+            result = OperationResult(edge.put.digest, edge.put.digest, edge.partition, commit, True)
             done.results[edge.position] = result
     elif commit and not transaction.again:  # its record was proposed and may be in the log
         done.unsure.update(edge.position for edge in edges)

@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.common.types import Digest, Partition, Timestamp
+from cluster_core.common.types import Digest, EntityId, Partition, Timestamp
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.operations import Operation, OperationResult, TransactionResult
-from cluster_core.graph.parts import Answer, Outcome
+from cluster_core.graph.parts import Answer, Outcome, WriteSet
 from cluster_core.graph.read_set import ReadSet
 from cluster_core.graph.unique import UniqueKey
 
@@ -24,7 +24,7 @@ __all__ = [
 ]
 
 
-class Item(msgspec.Struct, array_like=True, frozen=True):
+class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """One operation, routed to its home partition.
 
     ``nonce`` is set for a creation. ``digest`` and ``block`` are set if the sender has already
@@ -60,7 +60,7 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     separately. With ``asks``, the item only reads the record.
 
     A statement has a ``read_set``, and its own response in ``answer`` in place of results. The
-    response is empty unless it is to be stored.
+    response is empty unless it is to be stored. It may have ``write_sets`` in place of operations.
     """
 
     partition: Partition
@@ -72,10 +72,20 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     asks: bool = False
     read_set: list[tuple[Partition, ReadSet]] = []
     answer: bytes | None = None
+    write_sets: list[tuple[Partition, WriteSet]] = []
+    segmented: bool = False
+    """The write sets are prepared in segments (``segmented_prepare.py``)."""
+    hubs: list[EntityId] = []
+    """Vertices that the write sets delete, and whose remaining edges are deleted in chunks."""
 
     def __post_init__(self) -> None:
-        if not self.operations and not self.dedupe:
+        if not (self.operations or self.write_sets or self.segmented or self.dedupe):
             raise ValueError("the transaction has no operations")
+
+    def operation_count(self) -> int:
+        """Count the operations, or the entities that the write sets change."""
+        packed = sum(len(one.changes) + len(one.deleted_edges) for _, one in self.write_sets)
+        return len(self.operations) + packed
 
     def places(self) -> list[tuple[int, Partition]]:
         """Return the operation index and the entity's partition for each result."""

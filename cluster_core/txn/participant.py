@@ -23,8 +23,8 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
 from cluster_core.graph.decompose_transaction import FetchedState, StateRequest, show
+from cluster_core.graph.evaluate_bundle import evaluate_independent, locks_of_bundle
 from cluster_core.graph.evaluate_transaction import (
-    evaluate_independent,
     evaluate_transaction,
     locks_of_parts,
 )
@@ -33,6 +33,7 @@ from cluster_core.graph.parts import (
     DropVertex,
     HoldEdges,
     Part,
+    WriteSet,
     encode_change,
     guards_of,
     locks_of,
@@ -43,12 +44,14 @@ from cluster_core.replication.intents import Intent
 from cluster_core.replication.locks import Priority
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.segments import is_segment, transaction_of
 from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.txn.read_validation import (
     conflicting_reader,
     conflicting_writer,
     read_set_among,
+    validate_except_lists,
     validate_read_set,
 )
 from cluster_core.txn.records import (
@@ -84,6 +87,9 @@ request share one response, so a long wait would delay or even block the others.
 
 PARTS_PER_TURN: Final = 1_000
 """Parts evaluated between yields, at about 10 µs each. The parts of one group are never split."""
+
+RESOLUTIONS_IN_FLIGHT: Final = 2
+"""Segments whose resolution this server has proposed and not yet applied."""
 
 FIND_LEADER_S: Final = 0.5
 """Maximum wait for a participant's leader before the whole transaction is retried."""
@@ -148,11 +154,16 @@ def make_intent(
     """
     read_set, priority = read_set_among(parts), (begin, transaction)
     detach = b"" if bundle else _detached(parts)
+    owner, in_segments = transaction_of(transaction), is_segment(transaction)
     if read_set is not None:
-        validate_read_set(evaluation, read_set)
+        (validate_except_lists if in_segments else validate_read_set)(evaluation, read_set)
         wait_or_die_for(conflicting_writer(evaluation, read_set), priority)
-    locks = locks_of_parts(parts) + guards_of(parts, evaluation)
-    conflict = evaluation.locks.conflict(locks, transaction)
+    locks = (
+        locks_of_bundle(parts, evaluation)
+        if bundle
+        else locks_of_parts(parts) + guards_of(parts, evaluation)
+    )
+    conflict = evaluation.locks.conflict(locks, owner)
     if bundle:
         evaluated, failed = evaluate_independent(parts, evaluation, limits)
         if conflict is not None:
@@ -166,7 +177,8 @@ def make_intent(
     else:
         evaluated = evaluate_transaction(parts, evaluation, limits, operations)
         if evaluation.held:
-            wait_or_die_for(conflicting_reader(evaluation, evaluated.writes, detach), priority)
+            reader = conflicting_reader(evaluation, evaluated.writes, detach, owner)
+            wait_or_die_for(reader, priority)
     intent = Intent(
         transaction=transaction,
         begin=begin,
@@ -229,10 +241,11 @@ def _detached(parts: Sequence[Part]) -> EntityId:
 def _work_of(parts: Sequence[Part]) -> int:
     """Estimate the work in units of parts. Predicate reads get a fixed estimate."""
     read_set = read_set_among(parts)
+    work = sum(part.weight if type(part) is WriteSet else 1 for part in parts)
     if read_set is None:
-        return len(parts)
+        return work
     sifting = PARTS_PER_TURN // 4 if read_set.sieves else 0
-    return len(parts) + len(read_set.entries) + len(read_set.lists) + sifting
+    return work + len(read_set.entries) + len(read_set.lists) + sifting
 
 
 @dataclass
@@ -252,6 +265,7 @@ class Participant:
         self._clock = clock
         self._config = config
         self._tasks: set[asyncio.Task[None]] = set()
+        self._resolving = asyncio.Semaphore(RESOLUTIONS_IN_FLIGHT)
         router.rpc.handle("txn.prepare", self._serve_prepare)
         router.rpc.handle("txn.resolve", self._serve_resolve)
         router.rpc.handle("txn.check", self._serve_check)
@@ -312,7 +326,7 @@ class Participant:
             draft = replica.draft()
             for position in positions:
                 try:
-                    round_.answers[position] = self._prepare_item(
+                    round_.answers[position] = self.prepare_item(
                         replica, evaluation, draft, items[position]
                     )
                 except LocksHeld as held:
@@ -341,13 +355,14 @@ class Participant:
         for position, failure in failed.items():
             round_.answers[position] = Prepared(0, failure.fields())
 
-    def _prepare_item(
+    def prepare_item(
         self, replica: Replica, evaluation: Evaluation, draft: Draft, item: PrepareItem
     ) -> Prepared:
+        """Add the intent of ``item`` to ``draft``. Raises as :func:`make_intent` does."""
         known = evaluation.intent(item.transaction)
         if known is not None:
             return Prepared(known.prepared)
-        if evaluation.plain(keys.refusal(item.group, item.transaction)) is not None:
+        if evaluation.plain(keys.refusal(item.group, transaction_of(item.transaction))) is not None:
             raise Conflict("this transaction was aborted; try again")
         if item.begin <= begin_floor(evaluation):
             raise Conflict("this transaction began too long ago; try again")
@@ -448,6 +463,7 @@ class Participant:
             intent = evaluation.intent(transaction)
             if intent is not None and 0 < commit < intent.prepared:
                 raise InternalError("the commit timestamp precedes the prepare timestamp")
+        segmented = [(one, commit) for one, _, commit in decided if one in evaluation.segments]
         draft = replica.draft()
         draft.advance(self._clock.now())
         for transaction, begin, commit in decided:
@@ -460,6 +476,8 @@ class Participant:
             await replica.propose(draft, deadline)
         else:
             await confirm(replica)
+        for transaction, commit in segmented:
+            await self._resolve_segments(group, transaction, commit, holding=False)
 
     async def _resolve_writes(
         self, group: GroupId, decided: list[tuple[bytes, Timestamp, Timestamp]], deadline: float
@@ -473,6 +491,31 @@ class Participant:
                 draft.resolve_writes(intent, commit)
         if draft:
             await replica.propose(draft, deadline)
+        for transaction, _, commit in decided:
+            if transaction in evaluation.segments:
+                await self._resolve_segments(group, transaction, commit, holding=True)
+
+    async def _resolve_segments(
+        self, group: GroupId, transaction: bytes, commit: Timestamp, *, holding: bool
+    ) -> None:
+        """Resolve a transaction's segments, each in a log entry of its own.
+
+        This continues after the caller has timed out. Concurrent calls share the work. With
+        ``holding``, the segments that lock the edges of a hub remain. They have no writes.
+        """
+        while True:
+            async with self._resolving:
+                replica, evaluation = self._router.leading(group)
+                segments = evaluation.segments.of(transaction)
+                todo = (one for one in segments if not (holding and one.detach))
+                segment = next(todo, None)
+                if segment is None:
+                    break
+                draft = replica.draft()
+                draft.advance(self._clock.now())
+                draft.resolve(segment, commit)
+                await replica.propose(draft, in_ms(self._config.limits.timeout_ms))
+        await confirm(replica)  # another call's last entry may still be in flight
 
     def _refuse(
         self, evaluation: Evaluation, draft: Draft, transaction: bytes, begin: Timestamp

@@ -14,17 +14,20 @@ held, a write pays for a single check.
 
 Validation runs in one event-loop turn, so its work is bounded. The cost of a predicate read is the
 number of changes in the partition since the snapshot, regardless of how much it matched. The cost
-of an adjacency list is its length.
+of an adjacency list is its length. A partition without a write since the snapshot skips step 1.
+A segment of a large transaction locks its lists first, and checks them for past writes afterwards,
+over any number of turns.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final
 
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
-from cluster_core.errors import Conflict, Outdated
+from cluster_core.errors import Conflict, NoLeader, Outdated
 from cluster_core.graph.indexes import IndexState
 from cluster_core.graph.parts import Part, decode_change
 from cluster_core.graph.read_set import ReadSet, ReadSetMatcher
@@ -32,12 +35,27 @@ from cluster_core.graph.records import EDGE, VERTEX, edge_ends
 from cluster_core.graph.unique import index_of
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import Intent
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.segments import is_segment, transaction_of
 from cluster_core.storage import keys
 
-__all__ = ["conflicting_reader", "conflicting_writer", "read_set_among", "validate_read_set"]
+__all__ = [
+    "conflicting_reader",
+    "conflicting_writer",
+    "read_set_among",
+    "validate_except_lists",
+    "validate_locked_lists",
+    "validate_read_set",
+]
 
 WALKED_MAX: Final = 10_000
 """Maximum adjacency entries, and maximum changes, examined in a validation, at 1 to 10 µs each."""
+
+WALKED_PER_TURN: Final = 2_000
+"""Adjacency entries of locked lists that are examined between yields."""
+
+_SEEK_ENTRIES: Final = 8
+"""Starting a scan takes as long as reading this many entries."""
 
 Writes = Sequence[tuple[bytes, bytes]]
 
@@ -51,28 +69,70 @@ def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
 
 def validate_read_set(evaluation: Evaluation, read_set: ReadSet) -> None:
     """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
-    if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
-        raise Outdated("the history since the statement's snapshot is no longer retained")
+    validate_except_lists(evaluation, read_set)
+    if evaluation.is_written_after(read_set.since) and _has_newer_list(evaluation, read_set):
+        raise _changed()
+
+
+def validate_except_lists(evaluation: Evaluation, read_set: ReadSet) -> None:
+    """Like :func:`validate_read_set`, but leave out the applied entries of adjacency lists."""
+    _require_history(evaluation, read_set)
+    if _has_dropped_index(evaluation, read_set):
+        raise Outdated("a unique index that the statement read is no longer maintained")
+    if not evaluation.is_written_after(read_set.since):
+        return
     footprint = ReadSetMatcher(read_set)
     if (
         _has_newer_entry(evaluation, read_set)
-        or _has_newer_list(evaluation, read_set)
         or _has_newer_change(evaluation, footprint)
         or _has_newer_in_flight(evaluation, footprint)
     ):
-        raise Outdated("data that the statement read has changed")
+        raise _changed()
+
+
+async def validate_locked_lists(
+    replica: Replica, evaluation: Evaluation, read_set: ReadSet
+) -> None:
+    """Raise Outdated if a list is stale. An applied intent must hold ``read_set``, so that the
+    lists cannot change meanwhile. Raises NoLeader if ``evaluation`` ends.
+    """
+    if not (read_set.lists and evaluation.is_written_after(read_set.since)):
+        return
+    walked = 0
+    for prefix in read_set.lists:
+        begin, end = prefix, keys.after(prefix)
+        while begin < end:
+            if walked >= WALKED_PER_TURN:
+                walked = 0
+                await asyncio.sleep(0)
+            if replica.evaluation is not evaluation:
+                raise NoLeader("leadership was lost; ask again")
+            page = [key for key, _ in islice(evaluation.stored(begin, end), WALKED_PER_TURN)]
+            if any(keys.split_version(key)[1] > read_set.since for key in page):
+                raise _changed()
+            walked += _SEEK_ENTRIES + len(page)
+            begin = page[-1] + b"\0" if len(page) == WALKED_PER_TURN else end
+    _require_history(evaluation, read_set)  # a tombstone may have been collected meanwhile
+
+
+def _require_history(evaluation: Evaluation, read_set: ReadSet) -> None:
+    if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
+        raise Outdated("the history since the statement's snapshot is no longer retained")
+
+
+def _changed() -> Outdated:
+    return Outdated("data that the statement read has changed")
+
+
+def _has_dropped_index(evaluation: Evaluation, read_set: ReadSet) -> bool:
+    read = {index_of(key[3:]) for key in read_set.entries if key[2:3] == keys.UNIQUE}
+    indexes = map(evaluation.definition, read)
+    return any(one is not None and one.state >= IndexState.DROPPING for one in indexes)
 
 
 def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
-    for user_key in read_set.entries:
-        found = evaluation.newest(user_key)
-        if found is not None and found[0] > read_set.since:
-            return True
-        if not keys.is_entity(user_key):
-            index = evaluation.definition(index_of(user_key[3:]))
-            if index is not None and index.state >= IndexState.DROPPING:
-                return True  # the index is no longer maintained
-    return False
+    found = evaluation.newest_each(read_set.entries)
+    return any(timestamp > read_set.since for timestamp, _ in found.values())
 
 
 def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
@@ -129,25 +189,31 @@ def _differs(
 
 
 def conflicting_writer(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
-    """Return the oldest undecided intent whose writes would touch ``read_set``."""
+    """Return the oldest undecided intent whose writes would touch ``read_set``.
+
+    The writes of a large transaction are too many to decode, so they count as touching every
+    predicate read.
+    """
     footprint = ReadSetMatcher(read_set)
     return _oldest(
         intent
         for intent in evaluation.intents()
-        if _would_touch(evaluation, footprint, intent.writes, intent.detach)
+        if (read_set.sieves and intent.writes and is_segment(intent.transaction))
+        or _would_touch(evaluation, footprint, intent.writes, intent.detach)
     )
 
 
 def conflicting_reader(
-    evaluation: Evaluation, writes: Writes, detach: EntityId = b""
+    evaluation: Evaluation, writes: Writes, detach: EntityId = b"", writer: bytes = b""
 ) -> Intent | None:
     """Return the oldest undecided intent whose read set would be touched by ``writes``, or by
-    deleting all edges of the vertex ``detach``.
+    deleting all edges of the vertex ``detach``. The transaction ``writer`` is exempt.
     """
     return _oldest(
         intent
         for intent, footprint in evaluation.held.values()
-        if _would_touch(evaluation, footprint, writes, detach)
+        if transaction_of(intent.transaction) != writer
+        and _would_touch(evaluation, footprint, writes, detach)
     )
 
 
@@ -160,7 +226,7 @@ def _would_touch(
 ) -> bool:
     if detach and _has_edge_of(evaluation, footprint.read_set, detach):
         return True
-    return any(footprint.is_touched(key, value, evaluation.record) for key, value in writes)
+    return footprint.is_touched_by_any(writes, evaluation.record)
 
 
 def _has_edge_of(evaluation: Evaluation, read_set: ReadSet, vertex: EntityId) -> bool:
@@ -170,8 +236,12 @@ def _has_edge_of(evaluation: Evaluation, read_set: ReadSet, vertex: EntityId) ->
     """
     if read_set.has_edge_predicate:
         return True
+    left = WALKED_MAX
     for prefix in read_set.lists:
-        for user_key in evaluation.edges(prefix, WALKED_MAX):
+        edges = evaluation.edges(prefix, left + 1)
+        if (left := left - len(edges)) < 0:
+            return True
+        for user_key in edges:
             if vertex in (keys.entity_id(user_key), keys.split_adjacency(user_key)[1]):
                 return True
     entities = filter(keys.is_entity, read_set.entries)

@@ -12,6 +12,9 @@ A STAGING transaction whose participants have all prepared at or below its commi
 the record becomes COMMITTED later. For this reason a participant's intent may be resolved only
 after the record is COMMITTED, and recovery makes a participant log a durable refusal before it
 aborts a staged record.
+
+A large transaction skips STAGING. Its record is created as COMMITTED once all its segments are
+applied (``segmented_prepare.py``).
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from typing import Annotated
 import msgspec
 
 from cluster_core.common.deadlines import Milliseconds
-from cluster_core.common.types import EntityId, GroupId, Timestamp
+from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.graph.parts import Answer, Part
 
 __all__ = [
@@ -51,7 +54,8 @@ class TransactionRecord(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     ``commit`` is 0 if ABORTED. ``participants`` are the groups other than the home. ``dedupe``
     names the idempotency record, which an abort deletes. ``detach`` is a vertex whose edges are
-    deleted in chunks between COMMITTED and intent resolution.
+    deleted in chunks between COMMITTED and intent resolution. A segmented transaction may have the
+    home among its participants, and the concatenated ids of several vertices in ``detach``.
     """
 
     state: RecordState
@@ -59,7 +63,7 @@ class TransactionRecord(msgspec.Struct, array_like=True, frozen=True, gc=False):
     commit: Timestamp
     participants: list[GroupId]
     dedupe: bytes = b""
-    detach: EntityId = b""
+    detach: bytes = b""
 
 
 encode_transaction = msgspec.msgpack.Encoder().encode

@@ -31,9 +31,10 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.intents import Intent
+from cluster_core.replication.intents import StoredIntent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.segments import is_segment, transaction_of
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import forget
 from cluster_core.txn.participant import Participant, begin_floor, find_leaders
@@ -274,13 +275,17 @@ class Recovery:
         ]
         if silent:
             orphans = await self._orphans(replica, silent)
-            await self._in_turn(partial(self._recover_intent, replica), orphans)
+            one_each = {transaction_of(intent.transaction): intent for intent in orphans}
+            await self._in_turn(partial(self._recover_intent, replica), list(one_each.values()))
 
-    def _is_active(self, transaction: bytes) -> bool:
-        """Return True if this server is coordinating or finishing the transaction."""
+    def _is_active(self, intent_id: bytes) -> bool:
+        """Return True if this server is coordinating or finishing the intent's transaction."""
+        transaction = transaction_of(intent_id)
         return transaction in self._coordinated or self._resolver.is_under_way(transaction)
 
-    async def _orphans(self, replica: Replica, silent: Sequence[Intent]) -> list[Intent]:
+    async def _orphans(
+        self, replica: Replica, silent: Sequence[StoredIntent]
+    ) -> list[StoredIntent]:
         """Return the intents whose home's leader is reachable and is not working on them.
 
         Intents that a remote leader is working on have their silence timer reset. Under load most
@@ -288,7 +293,7 @@ class Recovery:
         """
         homes = {intent.record_group for intent in silent}
         leaders = await find_leaders(self._router, homes, self._deadline())
-        by_node: dict[NodeId, list[Intent]] = {}
+        by_node: dict[NodeId, list[StoredIntent]] = {}
         for intent in silent:
             node = leaders[intent.record_group]
             if node is not None:
@@ -299,8 +304,8 @@ class Recovery:
         return [intent for intents in found for intent in intents]
 
     async def _orphans_at(
-        self, node: NodeId, intents: list[Intent], replica: Replica
-    ) -> list[Intent]:
+        self, node: NodeId, intents: list[StoredIntent], replica: Replica
+    ) -> list[StoredIntent]:
         if node == self._router.node_id:
             return intents
         body = msgspec.msgpack.encode([intent.transaction for intent in intents])
@@ -346,17 +351,18 @@ class Recovery:
 
         await asyncio.gather(*(work() for _ in range(min(RECOVER_AT_ONCE, len(waiting)))))
 
-    async def _recover_intent(self, replica: Replica, intent: Intent) -> None:
+    async def _recover_intent(self, replica: Replica, intent: StoredIntent) -> None:
         deadline = self._deadline()
-        transaction, begin = intent.transaction, intent.begin
+        transaction, begin = transaction_of(intent.transaction), intent.begin
         try:
             commit = await self.decide(intent.record_group, transaction, begin, deadline)
-            if commit and intent.detach:
+            holding = bool(commit) and is_segment(intent.transaction)
+            if commit and intent.detach and not holding:
                 # Only the home knows when all edges are deleted, so it resolves this intent.
                 replica.intents.heard_of(transaction, asyncio.get_running_loop().time())
                 return
             item = (replica.group, transaction, begin, commit)
-            await self._participant.resolve([item], deadline)
+            await self._participant.resolve([item], deadline, holding=holding)
         except KotobaError as error:
             log.debug(
                 "intent recovery in group %d failed, will retry: %s", replica.group, error.detail

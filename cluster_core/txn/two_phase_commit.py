@@ -15,7 +15,7 @@ consensus:
    transaction is committed either way.
 
 An uncertain outcome is decided by the same procedure as after a coordinator failure
-(``recovery.py``).
+(``recovery.py``). A large transaction takes more rounds (``segmented_prepare.py``).
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.replication.rpc import decoded
 from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
@@ -66,6 +66,7 @@ from cluster_core.txn.records import (
 )
 from cluster_core.txn.recovery import Recovery
 from cluster_core.txn.resolution import IntentResolver
+from cluster_core.txn.segmented_prepare import SegmentedPrepare
 
 __all__ = ["TwoPhaseCommit"]
 
@@ -73,6 +74,9 @@ BUNDLE_WAIT_FRACTION: Final = 0.3
 """The fraction of its remaining time that a bundle waits for participants to prepare, and again to
 release. If a partition is unresponsive, about half is left to execute the edges individually.
 """
+
+FINISH_WAIT_S_MAX: Final = 30.0
+"""The longest that the response to a committed transaction waits for its background work."""
 
 _decode_answers = message_decoder(list[Prepared])
 
@@ -99,6 +103,7 @@ class TwoPhaseCommit:
         self._clock = clock
         self._config = config
         self._random = random
+        self._segmented = SegmentedPrepare(router, participant, config.limits)
 
     # Begin and run.
 
@@ -134,13 +139,29 @@ class TwoPhaseCommit:
         """Run one attempt of each transaction."""
         fresh = [transaction for transaction in transactions if not transaction.resumed]
         resumed = [self._resume(one, deadline) for one in transactions if one.resumed]
-        await asyncio.gather(*(self._check_edge_count(one) for one in fresh if one.request.detach))
+        uncounted = [one for one in fresh if one.request.detach and not one.request.segmented]
+        await asyncio.gather(*map(self._check_edge_count, uncounted))
         fresh = [one for one in fresh if one.open]
         await asyncio.gather(self._run_fresh(fresh, deadline), *resumed)
         finishing = [one.finishing for one in fresh if one.finishing is not None]
         if finishing:
             remaining = max(0.0, deadline - asyncio.get_running_loop().time())
-            await asyncio.wait(finishing, timeout=remaining / 2)
+            patience = within(min(remaining / 2, FINISH_WAIT_S_MAX))
+            await asyncio.wait(finishing, timeout=min(remaining / 2, FINISH_WAIT_S_MAX))
+            for transaction in fresh:
+                if transaction.open and transaction.request.segmented:
+                    await self._until_finished(transaction, patience)
+
+    async def _until_finished(self, transaction: Transaction, deadline: float) -> None:
+        """Wait for the record's deletion, which is left to the sweep if resolving takes long.
+
+        This is backpressure: a client's next large transaction does not add to these intents.
+        """
+        key, replicas = keys.record(transaction.home, transaction.id), self._router.host.replicas
+        while (replica := replicas.get(transaction.home)) and key in replica.records:
+            if not self._router.may_try_again(deadline):
+                return
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def run_bundle(self, bundle: Transaction, deadline: float) -> None:
         """Run one attempt of a bundle (``edge_batches.py``).
@@ -187,7 +208,9 @@ class TwoPhaseCommit:
             staged = self._stage([one for one in transactions if one.open], deadline)
             for transaction in transactions:
                 if not transaction.open:
-                    self._abandon(transaction)
+                    released = self._abandon(transaction)
+                    if transaction.request.segmented:  # a retry would run into its locks
+                        transaction.finishing = released
             refused = [one for one in transactions if one.error and one.request.indexed]
             await asyncio.gather(*staged, *(self._look_for_earlier(one) for one in refused))
             unsure = [one for one in transactions if one.open and not _prepared(one)]
@@ -199,6 +222,10 @@ class TwoPhaseCommit:
     # 1. Prepare.
 
     async def _prepare(self, transactions: Sequence[Transaction], deadline: float) -> None:
+        if any(one.request.segmented for one in transactions):
+            (large,) = transactions
+            await self._segmented.prepare(large, deadline)
+            return
         groups = {group for transaction in transactions for group in transaction.remote}
         leaders = await find_leaders(self._router, groups, deadline)
         by_node: dict[NodeId, list[tuple[Transaction, PrepareItem]]] = {}
@@ -319,8 +346,11 @@ class TwoPhaseCommit:
         transaction.commit = commit
         transaction.result = transaction.answer()
         draft.advance(commit)
-        draft.prepare(intent)
-        draft.put(key, transaction.record(RecordState.STAGING))
+        if request.segmented:  # its only intents are its segments, which are all applied
+            draft.put(key, transaction.record(RecordState.COMMITTED))
+        else:
+            draft.prepare(intent)
+            draft.put(key, transaction.record(RecordState.STAGING))
         if request.dedupe:
             results = transaction.result.results
             entry = IdempotencyRecord(
@@ -422,7 +452,7 @@ class TwoPhaseCommit:
     def _finish_later(self, transaction: Transaction) -> None:
         record = transaction.record(RecordState.COMMITTED)
         committed = (transaction.home, transaction.id, record)
-        if transaction.request.detach:
+        if transaction.request.detach or transaction.request.segmented:
             transaction.finishing = self._resolver.finish_alone(committed)
         else:
             self._resolver.finish_later(committed)

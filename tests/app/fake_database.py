@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, Role
+from cluster_core.common.activity import RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.status import (
@@ -297,6 +298,14 @@ class FakeDatabase:
         self._note("begin", **how)
         return FakeTransaction(self)
 
+    async def running_transactions(self, **how: Any) -> RunningTransactions:
+        self._note("running", **how)
+        return RunningTransactions([], ["node2"])
+
+    async def terminate_transaction(self, id: str, **how: Any) -> Termination:
+        self._note(("terminate", id), **how)
+        return Termination(id, "shop", "terminated")
+
     def bolt_addresses(self) -> list[str]:
         return ["node1:7687"]
 
@@ -310,6 +319,7 @@ class FakeDatabase:
             property=names[0],
             state="building",
             partitions_done=3,
+            population_percent=5.5,
             partition_count=64,
             unique=unique,
             properties=names if unique else (),

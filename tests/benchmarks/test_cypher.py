@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.cypher.report import report
+from benchmarks.cypher.report import report, write_report
 from benchmarks.cypher.run import OURS, Plan, Results, Series, are_equal, run
 from benchmarks.cypher.statements import STATEMENTS, Statement
+from benchmarks.cypher.writes import BATCHES, WritePlan, run_writes
 
 SORTED, UNSORTED = Statement("scan", "a", "ORDER BY"), Statement("scan", "b", "")
 
@@ -36,3 +37,11 @@ def test_every_statement_runs_on_a_tiny_graph(tmp_path) -> None:
     assert results.build_s
     assert results.cache["hits_total"]
     assert any(results.writes)
+
+
+@pytest.mark.slow
+def test_every_batch_of_writes_leaves_what_it_should(tmp_path) -> None:
+    results = run_writes(WritePlan(scale=0.002, rows=3, rounds=1), tmp_path, {}, print)
+    lines = list(write_report(results))
+    assert results.is_correct, lines
+    assert len(lines) == 3 + len(BATCHES)

@@ -45,6 +45,8 @@ LIMITS = LimitConfig(
     transaction_detach_edges_max=4,
     inflight_requests_max=8,
     inflight_reads_max=2,
+    cypher_characters_max=200,
+    cypher_tokens_max=40,
 )
 
 
@@ -182,3 +184,18 @@ async def test_fingerprinting_a_large_keyed_batch_yields_the_event_loop() -> Non
     large = BatchOperation(CreateNode((), {"a": [1] * 9_000}))
     print_ = await while_others_run(fingerprint_in_pauses([large] * 20), turns_min=20)
     assert print_ == transaction_fingerprint([fingerprint_with_refs(large)] * 20)
+
+
+@pytest.mark.parametrize(
+    ("items", "name"), [("1," * 20, "cypher_tokens_max"), (" " * 200, "cypher_characters_max")]
+)
+async def test_the_text_of_a_statement_is_limited(cluster: KotobaCluster, items, name) -> None:
+    with pytest.raises(TooLarge, match="as parameters") as caught:
+        await cluster.execute_cypher(f"RETURN [{items} 1]")
+    check_bound(caught.value, name)
+
+
+async def test_a_parameter_may_be_larger_than_a_value(cluster: KotobaCluster) -> None:
+    parameters = {"data": {"rows": [[0.5] * 1_536] * 700}}
+    statement = "WITH $data.rows AS rows CREATE () WITH rows UNWIND rows AS row RETURN count(*)"
+    assert (await cluster.execute_cypher(statement, parameters)).rows == [[700]]

@@ -170,11 +170,18 @@ async def read_all(node: KotobaCluster) -> dict[str, Any]:
         "histories": [await _rows(node, History(digest=one)) for one in entities],
         "blocks": await _rows(node, Blocks(cids=blocks)),
         "changes": changes,
-        "indexes": await node.indexes(),
+        "indexes": await _indexes(node),
         "keys": await node.keys(),
         "asked again": await ask_again(node),
         "by key": await _by_key(node),
     }
+
+
+async def _indexes(node: KotobaCluster) -> list[Any]:
+    """Return the statuses without the progress, which is not stored and which old records lack."""
+    found = [msgspec.structs.asdict(one) for one in await node.indexes()]
+    assert {one.pop("population_percent") for one in found} == {100}
+    return found
 
 
 async def _by_key(node: KotobaCluster) -> list[Any]:

@@ -11,7 +11,7 @@ from cluster_core.common.ports import DATA
 from cluster_core.storage import RocksEngine, keys
 from tests.formats.folder import KEPT, as_text, opened, read_all, unpack
 
-FORMATS = ["format-2", "format-3", "format-4", "format-5", "format-6"]
+FORMATS = ["format-2", "format-3", "format-4", "format-5", "format-6", "format-7"]
 """The formats that this version opens. Dropping one requires a way out: export and import."""
 
 TABLES = (

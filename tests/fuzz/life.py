@@ -45,13 +45,13 @@ from tests.simulation.schedules.steps import (
     transact,
     write,
 )
-from tests.simulation.schedules.unique_keys import until_index_is
+from tests.simulation.schedules.unique_keys import person, until_index_is
 
 __all__ = ["LIFE", "be_restored_and_followed", "live"]
 
 LIFE: Final = replace(
     SIM_CONFIG,
-    limits=HUB_LIMITS,
+    limits=replace(HUB_LIMITS, segment_parts_max=4, transaction_detach_edges_max=8),
     replication=replace(SIM_CONFIG.replication, consistency_check_interval_ms=1_000),
 )
 
@@ -63,6 +63,8 @@ async def live(world: World) -> None:
         await _use_the_graph(node, vertices)
         await _administer(node)
         await node.ask(_read_versions)
+        await node.ask(_commit_large_transactions)
+        await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
     await _use_unique_keys(world)
     await _back_up(world)
     await _follow_piece_by_piece(world)
@@ -99,6 +101,8 @@ async def be_restored_and_followed(world: World) -> World:
     await world.nodes[0].ask(lambda cluster: cluster.declare_index("Thing", "n"))
     for node in world.nodes:
         await create(node, n=0)
+        await create(node, key=node.name)
+    await world.nodes[0].ask(lambda cluster: cluster.declare_index("Thing", "key", unique=True))
     await asyncio.sleep(3)
     await caught_up(world, pair.second)
     await other.ask(KotobaCluster.switch)
@@ -110,6 +114,22 @@ def _not_leading(world: World) -> SimNode:
     """Return a server that must forward requests to the meta group's leader."""
     leader, _ = leading(world, META_GROUP)
     return next(node for node in world.nodes if node is not leader)
+
+
+async def _commit_large_transactions(cluster: KotobaCluster) -> None:
+    """Commit in segments. The keys move the home partitions to other servers."""
+    statements = (
+        "CREATE (hub:Hub) WITH hub UNWIND range(1, 20) AS i CREATE (hub)-[:TO]->(:Spoke)",
+        "MATCH (hub:Hub) DETACH DELETE hub",
+    )
+    for number, statement in enumerate(statements):
+        await cluster.execute_cypher(statement, idempotency_key=f"{cluster.node.node_id}-{number}")
+
+
+async def _terminate(cluster: KotobaCluster, *, servers: list[NodeName]) -> None:
+    await cluster.running_transactions()
+    ids = [f"{server}-transaction-0" for server in servers]
+    await cluster.execute_cypher("TERMINATE TRANSACTIONS $ids", {"ids": ids})
 
 
 async def _read_versions(cluster: KotobaCluster) -> None:
@@ -216,6 +236,9 @@ async def _administer(node: SimNode) -> None:
 async def _use_unique_keys(world: World) -> None:
     """Build a unique index, which asks all servers about duplicates, and merge by its key."""
     first = world.nodes[0]
+    for node in world.nodes:
+        for number in range(3):
+            await execute(node, person(f"{number}@{node.name}"))
     await first.ask(lambda cluster: cluster.declare_index("Person", "email", unique=True))
     await until_index_is(first, "ready")
     for node in world.nodes:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.api_keys import ApiKey, id_of
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.jobs.standby.protocol import PrimaryResponse, encode
@@ -33,7 +34,7 @@ LIES: Final[list[dict[str, Any]]] = [
     {"indexes": [replace(INDEX, label="a\0b")]},
     {"indexes": [replace(INDEX, unique=("other",))]},
     {"indexes": [INDEX, replace(INDEX, name="twice")]},
-    {"indexes": [replace(INDEX, property=str(number)) for number in range(999)]},
+    {"indexes": [replace(INDEX, property=str(number)) for number in range(INDEXES_CEILING + 1)]},
     {"api_keys": [replace(KEY, id="a b")]},
     {"api_keys": [replace(KEY, name="a" * (1 << 20))]},
     {"api_keys": [replace(KEY, created_at=-(1 << 63))]},

@@ -25,6 +25,7 @@ from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler
 from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import State
 from kotoba_server.gateway.main import Gateway
+from kotoba_server.gateway.parameter_memory import Claim
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
 from kotoba_server.http.protocol import CoalescingTransport
 
@@ -62,6 +63,8 @@ class BoltConnection(asyncio.Protocol):
         self._handler: BoltHandler | None = None
         self._chunks = Chunks()
         self._waiting: deque[bytes] = deque()
+        self._claim = Claim(gateway.parameter_memory)
+        """The memory of the input that the handler has not taken yet."""
         self._refused: KotobaError | None = None
         """An error in the input, reported after the messages queued before it."""
         self._working: asyncio.Task[None] | None = None
@@ -117,6 +120,8 @@ class BoltConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.connections.discard(self)
         self._connections.remove(self)
+        self._chunks = Chunks()
+        self._claim.close()
         if self._keep_alive is not None:
             self._keep_alive.cancel()
         if self._handler is not None:
@@ -169,15 +174,20 @@ class BoltConnection(asyncio.Protocol):
         """Queue complete messages while there is room. ``size`` bytes have just arrived."""
         is_authenticated = handler.session.is_authenticated
         limits = self._gateway.database.config.limits
-        bytes_max = limits.body_bytes_max if is_authenticated else GREETING_BYTES_MAX
+        bytes_max = limits.cypher_body_bytes_max if is_authenticated else GREETING_BYTES_MAX
+        setting = "cypher_body_bytes_max" if is_authenticated else None
         try:
             handler.receives(size, may_refuse=len(self._chunks) > AHEAD_BYTES_MAX)
-            while self._has_room() and (message := self._chunks.next(bytes_max)):
+            while self._has_room() and (message := self._chunks.next(bytes_max, setting)):
                 self._waiting.append(message)
                 if message == RESET:
                     handler.interrupt()
+            if not self.transport.is_closing():
+                self._claim.resize(len(self._chunks) + sum(map(len, self._waiting)))
         except KotobaError as error:
             self._refused = error
+            self._chunks = Chunks()
+            self._claim.close()
         self._resume_reading()
 
     def _has_room(self) -> bool:

@@ -29,6 +29,7 @@ from cluster_core.errors import (
     ReadOnly,
     RequestError,
     RetryError,
+    Terminated,
     Unreachable,
 )
 from kotoba_server.bolt.framing import Version, Violation
@@ -37,7 +38,17 @@ from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized,
 __all__ = ["BadBookmark", "Interrupted", "NoDatabase", "WriteInReadMode", "failure_of"]
 
 _WITH_GQL: Final = Version(5, 7)
-_PROBLEM_FIELDS: Final = ("code", "cypher", "limit", "name", "setting", "existing", "id")
+_PROBLEM_FIELDS: Final = (
+    "code",
+    "cypher",
+    "limit",
+    "name",
+    "setting",
+    "existing",
+    "id",
+    "committed",
+    "in_doubt",
+)
 """Fields of the problem document that are passed to the client."""
 
 
@@ -104,6 +115,7 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     WriteInReadMode: _Code("ClientError.Statement.AccessMode", _RULE),
     NoDatabase: _Code("ClientError.Database.DatabaseNotFound", _RULE),
     Interrupted: _Code("ClientError.Transaction.Terminated", _ROLLBACK),
+    Terminated: _Code("ClientError.Transaction.Terminated", _ROLLBACK),
     NeedsImplicitTransaction: _Code("DatabaseError.Transaction.TransactionStartFailed", _RULE),
     BadBookmark: _BOOKMARK,
     HistoryLost: _BOOKMARK,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from cluster_core.errors import RequestError, TooLarge
+from kotoba_server.gateway.parameter_memory import SPLIT_ADVICE
 
 __all__ = [
     "CHUNK_BYTES_MAX",
@@ -87,11 +88,11 @@ class Chunks:
         """Return the number of buffered bytes."""
         return len(self._buffer) + len(self._message)
 
-    def next(self, bytes_max: int) -> bytes | None:
+    def next(self, bytes_max: int, setting: str | None = None) -> bytes | None:
         """Return the next message, or None if it is incomplete.
 
         Raises TooLarge as soon as a chunk header exceeds ``bytes_max``, and Violation for a flood
-        of tiny chunks.
+        of tiny chunks. ``setting`` names the limit.
         """
         come, message = self._buffer, self._message
         for _ in range(min(CHUNKS_AT_ONCE_MAX, 16 + bytes_max // 1_000)):
@@ -99,7 +100,7 @@ class Chunks:
                 return None
             size = come[0] << 8 | come[1]
             if len(message) + size > bytes_max:
-                raise TooLarge(f"The message exceeds {bytes_max} bytes", limit=bytes_max)
+                raise _too_large(bytes_max, setting)
             if len(come) < 2 + size:
                 return None
             message += come[2 : 2 + size]
@@ -108,3 +109,10 @@ class Chunks:
                 self._message = bytearray()
                 return bytes(message)
         raise Violation("The message has too many small chunks")
+
+
+def _too_large(bytes_max: int, setting: str | None) -> TooLarge:
+    detail = f"The message exceeds {bytes_max} bytes"
+    if setting is None:
+        return TooLarge(detail, limit=bytes_max)
+    return TooLarge.beyond(setting, bytes_max, f"{detail}. {SPLIT_ADVICE}")

@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
+from math import inf
 from secrets import token_hex
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.common.activity import ClientInfo
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
@@ -33,9 +35,10 @@ from kotoba_server.bolt.summaries import (
     summary_of,
 )
 from kotoba_server.bolt.values import revive, structure_of
-from kotoba_server.gateway.access import READ
+from kotoba_server.gateway.access import READ, client_of
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.nested_json import write_nested
+from kotoba_server.gateway.parameter_memory import Claim
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
 from kotoba_server.gateway.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
@@ -44,10 +47,8 @@ if TYPE_CHECKING:
 
 __all__ = ["OUT_BYTES", "BoltHandler"]
 
-VALUES_MAX: Final = 200_000
-"""Values allowed in one message: ten thousand rows of twenty fields."""
 GREETING_VALUES_MAX: Final = 200
-"""The same limit before authentication."""
+"""Values allowed in one message before authentication."""
 OUT_BYTES: Final = 64 << 10
 """Responses are buffered until no request is left or the buffer has this size."""
 
@@ -69,7 +70,7 @@ class BoltHandler:
         client: tuple[str, int],
         flush: Callable[[], Awaitable[None]],
     ) -> None:
-        self.session: Final = Session(version)
+        self.session: Final = Session(version, gateway.database.config.limits.open_results_max)
         self.out: Final = bytearray()
         self._flush = flush
         self._response_start = 0
@@ -78,6 +79,8 @@ class BoltHandler:
         self._access = gateway.access
         self._metrics = gateway.metrics
         self._pace = gateway.time_slice()
+        self._claim = Claim(gateway.parameter_memory)
+        """The memory of the current message. An open result takes over that of its RUN."""
         self._scope: dict[str, Any] = {
             "type": "bolt",
             "method": "BOLT",
@@ -96,6 +99,8 @@ class BoltHandler:
         self._has_committed = False
         """True if the streaming statement has committed. No later error may suggest otherwise."""
         self._cancel_scope: asyncio.Timeout | None = None
+        self._connection_id = f"bolt-{token_hex(4)}"
+        self._client: ClientInfo | None = None
 
     async def answer(self, data: bytes) -> None:
         """Execute the message in ``data`` and buffer its response."""
@@ -121,6 +126,7 @@ class BoltHandler:
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
         if self.session.is_authenticated:
             self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
+        self._claim.close()
         if not self.session.holds:
             self._release()
 
@@ -133,8 +139,10 @@ class BoltHandler:
         self._access.charge_bytes(self._scope, size)
 
     def interrupt(self) -> None:
-        """Cancel the running statement, unless it commits, because the client stopped waiting."""
+        """Stop the running statement, because the client stopped waiting. A commit goes on."""
         self.session.interrupt()
+        if self._commits and self._client is not None:
+            self._client.leave()
         if self._cancel_scope is not None and not self._cancel_scope.expired():
             self._cancel_scope.reschedule(0)
 
@@ -146,12 +154,13 @@ class BoltHandler:
 
     def end(self) -> None:
         self.session.fail(fatal=True)
+        self._claim.close()
         self._release()
 
     async def _read(self, data: bytes) -> Request:
-        reading = unpack(
-            data, revive, VALUES_MAX if self.session.is_authenticated else GREETING_VALUES_MAX
-        )
+        self._claim.add(len(data))
+        values_max = inf if self.session.is_authenticated else GREETING_VALUES_MAX
+        reading = unpack(data, revive, self._claim.add, values_max)
         try:
             while True:
                 next(reading)
@@ -175,7 +184,7 @@ class BoltHandler:
             case messages.Hello(token):
                 if not self.session.has_logon:
                     self._log_on(token)
-                return greeting(f"bolt-{token_hex(4)}")
+                return greeting(self._connection_id)
             case messages.Logon(token):
                 self._log_on(token)
         return {}
@@ -223,7 +232,13 @@ class BoltHandler:
             eager_constraints=True,
             integer_ids=True,
             stream=True,
+            client=self._new_client(options),
         )
+
+    def _new_client(self, options: Options) -> ClientInfo:
+        client = self._client = client_of(self._scope)
+        client.connection_id, client.metadata = self._connection_id, options.tx_metadata
+        return client
 
     async def _run(self, run: messages.Run) -> dict[str, Any]:
         self._admit()
@@ -233,7 +248,7 @@ class BoltHandler:
         assert not result.truncated
         bookmark = bookmark_of(result.session) if self._transaction is None else None
         self._has_committed = self._commits and self._transaction is None
-        number = self.session.open(OpenResult(result, bookmark))
+        number = self.session.open(OpenResult(result, bookmark, self._claim.hand_over()))
         took_ms = round(result.elapsed_ms)
         return {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
 
@@ -258,6 +273,7 @@ class BoltHandler:
                     timeout_ms=self._timeout_of(run.options),
                     integer_ids=True,
                     stream=True,
+                    client=self._new_client(run.options),
                 )
 
     async def _commit(self) -> dict[str, Any]:
@@ -347,12 +363,12 @@ class BoltHandler:
         self._only_reads = options.mode == "r"
 
     def _timeout_of(self, options: Options) -> int | None:
-        longest = self._database.config.limits.timeout_ms_max
+        longest = self._database.config.limits.cypher_timeout_ms_max
         return None if options.tx_timeout is None else min(options.tx_timeout or longest, longest)
 
     @asynccontextmanager
     async def _interruptible(self) -> AsyncIterator[None]:
-        """Raise Interrupted after :meth:`interrupt`. A statement that commits runs to its end."""
+        """Raise Interrupted after :meth:`interrupt`. A statement that commits stops itself."""
         if self.session.ignores:
             raise Interrupted("The client cancelled the statement before it started")
         patience = asyncio.timeout(None)

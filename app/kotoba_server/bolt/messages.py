@@ -60,6 +60,7 @@ class Options(msgspec.Struct, frozen=True):
     mode: Literal["r", "w"] | None = None
     db: str | None = None
     imp_user: str | None = None
+    tx_metadata: dict[str, Any] | None = None
 
 
 class RowRange(msgspec.Struct, frozen=True):

@@ -10,12 +10,20 @@ import struct
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain, repeat
+from math import inf
 from operator import add
 from typing import Any, Final, NamedTuple
 
 from cluster_core.errors import TooLarge
+from cluster_core.graph.float_lists import (
+    FLOAT_BYTES,
+    PACKED_ITEMS_MIN,
+    is_float_list,
+    pack_floats,
+    unpack_floats,
+)
 from kotoba_server.bolt.framing import Violation
-from kotoba_server.gateway.nested_json import Write
+from kotoba_server.gateway.nested_json import BYTES_PER_TURN, Write
 
 __all__ = [
     "DEPTH_MAX",
@@ -31,6 +39,14 @@ VALUES_PER_TURN: Final = 2_000
 """Values between yields, at one to ten microseconds each."""
 DEPTH_MAX: Final = 32
 """Nesting limit for lists and maps from a client."""
+_FLOATS_AT_ONCE: Final = 4_096
+_FLOATS_PER_VALUE: Final = 16
+_BYTES_PER_VALUE: Final = 512
+"""So many packed floats, or bytes of text, take as long as one other value."""
+_ITEM_BYTES: Final = 32
+_STRING_BYTES: Final = 32
+_CONTAINER_BYTES: Final = 160
+"""Approximate memory of any value, and the extra memory of a short string and of a container."""
 
 _NULL, _FLOAT, _FALSE, _TRUE = 0xC0, 0xC1, 0xC2, 0xC3
 _TINY_STRING, _TINY_LIST, _TINY_MAP, _STRUCTURE = 0x80, 0x90, 0xA0, 0xB0
@@ -81,7 +97,7 @@ def _write(convert: Callable[[Any], object], value: Any, out: bytearray) -> Iter
         out += _integer(value)
     elif kind is list or kind is tuple:
         out += list_head(len(value))
-        inner = value
+        inner = _write_items(value, out)
     elif kind is dict:
         out += _head(_TINY_MAP, _MAP, len(value))
         inner = chain.from_iterable(value.items())
@@ -99,6 +115,14 @@ def _write(convert: Callable[[Any], object], value: Any, out: bytearray) -> Iter
     else:
         inner = (convert(value),)
     return None if inner is None else iter(inner)
+
+
+def _write_items(items: Sequence[Any], out: bytearray) -> Sequence[Any] | None:
+    """Write a list of floats at once. Return any other list, to be written item by item."""
+    if not is_float_list(items):
+        return items
+    out += pack_floats(items, _FLOAT)
+    return None
 
 
 def list_head(size: int) -> bytes:
@@ -160,24 +184,29 @@ def _width(value: int) -> int:
     return 0 if bits < 8 else 1 if bits < 16 else 2 if bits < 32 else 3
 
 
-class _Open(NamedTuple):
-    """A partly decoded list, map or structure."""
+class _Header(NamedTuple):
+    """The start of a list, map or structure. The ``size`` of a map counts keys and values."""
 
     kind: int
     tag: int
     size: int
-    items: list[Any]
 
 
 def unpack(
-    data: bytes, revive: Callable[[Structure], object], values_max: int
+    data: bytes,
+    revive: Callable[[Structure], object],
+    claim: Callable[[int], None],
+    values_max: float = inf,
 ) -> Generator[None, None, Structure]:
     """Decode the message in ``data``. ``revive`` converts nested structures to values.
 
-    Raises Violation, and TooLarge for more than ``values_max`` values or :data:`DEPTH_MAX` levels.
+    ``claim`` is called with the memory that each time slice has taken, and may raise. Raises
+    Violation, and TooLarge for more than ``values_max`` values or :data:`DEPTH_MAX` levels.
     """
     try:
-        return (yield from _unpack(data, revive, values_max))
+        if data[0] & 0xF0 != _STRUCTURE:
+            raise Violation("A message must be a structure")
+        return (yield from _unpack(_Reader(data), revive, claim, values_max))
     except (IndexError, struct.error):
         raise Violation("A message ends in the middle of a value") from None
     except UnicodeDecodeError:
@@ -185,73 +214,140 @@ def unpack(
 
 
 def _unpack(
-    data: bytes, revive: Callable[[Structure], object], values_max: int
+    reader: _Reader,
+    revive: Callable[[Structure], object],
+    claim: Callable[[int], None],
+    values_max: float,
 ) -> Generator[None, None, Structure]:
-    if data[0] & 0xF0 != _STRUCTURE:
-        raise Violation("A message must be a structure")
-    stack: list[_Open] = []
-    at = read = announced = 0
-    while True:
-        read += 1
-        if read % VALUES_PER_TURN == 0:
+    header, reader.at = _read(reader.data, 0)
+    items: list[Any] = []
+    outer: list[tuple[_Header, list[Any]]] = []
+    announced = header.size
+    while outer or len(items) < header.size:
+        if reader.work >= VALUES_PER_TURN:
+            claim(reader.end_slice())
             yield
-        value, at = _read(data, at)
-        if type(value) is _Open:
-            announced += value.size // 2 if value.kind == _MAP else value.size
-            _check_bounds(announced, values_max, len(stack))
-            stack.append(value)
-        else:
-            stack[-1].items.append(value)
-        while len(stack[-1].items) == stack[-1].size:
-            whole = stack.pop()
-            if stack:
-                stack[-1].items.append(_closed(whole, revive))
-            elif at == len(data):
-                return Structure(whole.tag, whole.items)
-            else:
-                raise Violation("The message has trailing bytes")
+        if inner := reader.scalars(items, header.size):
+            outer.append((header, items))
+            header, items = inner, []
+            announced += header.size // 2 if header.kind == _MAP else header.size
+            _check_bounds(announced, values_max, len(outer))
+        elif outer and len(items) == header.size:
+            value: object = items
+            if header.kind == _MAP:
+                value = yield from _map_of(items)
+            elif header.kind == _STRUCTURE:
+                value = revive(Structure(header.tag, items))
+            header, items = outer.pop()
+            items.append(value)
+    if reader.at > len(reader.data):
+        raise IndexError
+    if reader.at < len(reader.data):
+        raise Violation("The message has trailing bytes")
+    claim(reader.end_slice())
+    return Structure(header.tag, items)
 
 
-def _check_bounds(values: int, values_max: int, depth: int) -> None:
+def _check_bounds(values: int, values_max: float, depth: int) -> None:
     if values > values_max:
         raise TooLarge(f"The message has more than {values_max} values", limit=values_max)
     if depth >= DEPTH_MAX:
         raise TooLarge(f"The message is nested more than {DEPTH_MAX} deep", limit=DEPTH_MAX)
 
 
+class _Reader:
+    """The position in a message, and the work and memory of the current time slice."""
+
+    __slots__ = ("_memory", "_strings", "at", "data", "work")
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        self.at = self.work = self._memory = 0
+        self._strings: dict[bytes, str] = {}
+        """Short strings by their encoding, so that rows share their keys."""
+
+    def end_slice(self) -> int:
+        """Start a new time slice, and return the memory of the last."""
+        memory, self._memory, self.work = self._memory, 0, 0
+        self._strings.clear()
+        return memory
+
+    def scalars(self, items: list[Any], size: int) -> _Header | None:
+        """Append values until ``items`` has ``size``, the time slice ends or a container starts.
+
+        A container's memory is counted by its header, so an excessive one is refused early.
+        """
+        data, at, strings, before = self.data, self.at, self._strings, len(items)
+        left = size - before
+        if left >= PACKED_ITEMS_MIN and data[at] == _FLOAT:
+            items += (floats := unpack_floats(data, at, min(left, _FLOATS_AT_ONCE)))
+            self.at += FLOAT_BYTES * len(floats)
+            self.work += 1 + len(floats) // _FLOATS_PER_VALUE
+            return None
+        header = None
+        for _ in range(min(left, VALUES_PER_TURN - self.work)):
+            marker = data[at]
+            if marker < _TINY_STRING:
+                value: Any = marker
+                at += 1
+            elif marker < _TINY_LIST:
+                encoded = data[at + 1 : (at := at + 1 + marker - _TINY_STRING)]
+                if (value := strings.get(encoded)) is None:
+                    value = strings[encoded] = encoded.decode()
+                    self._memory += _STRING_BYTES
+            elif number := _NUMBERS.get(marker):
+                (value,) = number.unpack_from(data, at + 1)
+                at += 1 + number.size
+            else:
+                value, at = _read(data, at)
+                if type(value) is _Header:
+                    header = value
+                    self._memory += _CONTAINER_BYTES + _ITEM_BYTES * header.size
+                    break
+                self._memory += value.__sizeof__()
+                if at - self.at > BYTES_PER_TURN:
+                    items.append(value)
+                    break
+            items.append(value)
+        self.work += 1 + len(items) - before + (at - self.at) // _BYTES_PER_VALUE
+        self.at = at
+        return header
+
+
 def _read(data: bytes, at: int) -> tuple[Any, int]:
-    """Return the value or container header at ``at``, and the next offset."""
+    """Return the container header or less common value at ``at``, and the next offset."""
     marker = data[at]
     at += 1
-    if marker < 0x80 or marker >= 0xF0:
-        return marker if marker < 0x80 else marker - 0x100, at
+    if marker >= 0xF0:
+        return marker - 0x100, at
     if marker < _NULL:
         kind, size = _TINY[marker & 0xF0], marker & 0x0F
     elif marker in _CONSTANTS:
         return _CONSTANTS[marker], at
-    elif number := _NUMBERS.get(marker):
-        return number.unpack_from(data, at)[0], at + number.size
     elif marker in _SIZES:
         kind, number = _SIZES[marker]
         size, at = number.unpack_from(data, at)[0], at + number.size
     else:
         raise Violation(f"Unknown PackStream marker {marker:02X}")
     if kind == _STRUCTURE:
-        return _Open(kind, data[at], size, []), at + 1
+        return _Header(kind, data[at], size), at + 1
     if kind in (_LIST, _MAP):
-        return _Open(kind, 0, 2 * size if kind == _MAP else size, []), at
+        return _Header(kind, 0, 2 * size if kind == _MAP else size), at
     content = data[at : at + size]
     if len(content) < size:
         raise IndexError
     return content.decode() if kind == _STRING else content, at + size
 
 
-def _closed(whole: _Open, revive: Callable[[Structure], object]) -> object:
-    if whole.kind == _LIST:
-        return whole.items
-    if whole.kind == _STRUCTURE:
-        return revive(Structure(whole.tag, whole.items))
-    keys = whole.items[::2]
-    if not {str}.issuperset(map(type, keys)):
-        raise Violation("The keys of a map must be strings")
-    return dict(zip(keys, whole.items[1::2], strict=True))
+def _map_of(items: list[Any]) -> Generator[None, None, dict[str, Any]]:
+    """Build a map from alternating keys and values."""
+    entries: dict[str, Any] = {}
+    step = 2 * VALUES_PER_TURN
+    for start in range(0, len(items), step):
+        if start:
+            yield
+        keys = items[start : start + step : 2]
+        if not {str}.issuperset(map(type, keys)):
+            raise Violation("The keys of a map must be strings")
+        entries.update(zip(keys, items[start + 1 : start + step : 2], strict=True))
+    return entries

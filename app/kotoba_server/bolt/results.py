@@ -14,6 +14,7 @@ from kotoba_server.gateway.row_chunks import Column
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
+    from kotoba_server.gateway.parameter_memory import Claim
 
 __all__ = ["OpenResult", "scalar_records"]
 
@@ -24,10 +25,14 @@ _CHUNK_SIZE: Final = struct.Struct(">H")
 class OpenResult:
     """A cursor over a result, or over the current ``part`` of a streamed result.
 
-    ``bookmark`` goes into the summary. A statement in a transaction has none.
+    ``bookmark`` goes into the summary. A statement in a transaction has none. ``claim`` is the
+    memory of its parameters.
     """
 
-    def __init__(self, part: CypherResult, bookmark: str | None = None) -> None:
+    def __init__(
+        self, part: CypherResult, bookmark: str | None = None, claim: Claim | None = None
+    ) -> None:
+        self._claim = claim
         self.part = part
         self.bookmark: Final = bookmark
         self._taken = 0
@@ -52,6 +57,8 @@ class OpenResult:
         self.part, self._taken = await self.part.rest.next(), 0
 
     def close(self) -> None:
+        if self._claim is not None:
+            self._claim.close()
         if self.part.rest is not None:
             self.part.rest.close()
 

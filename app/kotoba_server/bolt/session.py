@@ -20,6 +20,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.bolt.messages import (
@@ -41,8 +42,7 @@ from kotoba_server.bolt.results import OpenResult
 
 __all__ = ["OPEN_RESULTS_MAX", "Session", "State"]
 
-OPEN_RESULTS_MAX: Final = 8
-"""Unfinished results allowed in one transaction. Each holds its rows, or a suspended statement."""
+OPEN_RESULTS_MAX: Final = LimitConfig().open_results_max
 
 _WITH_LOGON: Final = Version(5, 1)
 
@@ -85,7 +85,8 @@ class Session:
     For each request, call :meth:`admits`, execute it, then call :meth:`succeed` or :meth:`fail`.
     """
 
-    def __init__(self, version: Version) -> None:
+    def __init__(self, version: Version, results_max: int = OPEN_RESULTS_MAX) -> None:
+        self._results_max = results_max
         self.version: Final = version
         self.state = State.NEGOTIATION
         self._resets = 0
@@ -126,11 +127,9 @@ class Session:
             return False
         if (self.state, kind) not in _AFTER or (kind is Logoff and not self.has_logon):
             raise Violation(f"{request.name} is not allowed in the state {self.state.name}")
-        if kind is Run and len(self._results) >= OPEN_RESULTS_MAX:
-            raise TooLarge(
-                f"A transaction may have at most {OPEN_RESULTS_MAX} unconsumed results",
-                limit=OPEN_RESULTS_MAX,
-            )
+        if kind is Run and len(self._results) >= (most := self._results_max):
+            detail = f"A transaction may have at most {most} unconsumed results. Consume one first"
+            raise TooLarge.beyond("open_results_max", most, detail)
         return True
 
     def succeed(self, request: Request) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest
@@ -27,8 +28,6 @@ __all__ = [
     "summary_of",
 ]
 
-DATABASE: Final = "neo4j"
-"""A cluster has one graph. This is the database name that applications use by default."""
 SYSTEM_DATABASE: Final = "system"
 """Drivers request its routing table to verify credentials. It accepts no statements."""
 

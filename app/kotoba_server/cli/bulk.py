@@ -88,7 +88,7 @@ def import_(
         typer.Option(
             min=1,
             max=10_000,
-            help="Maximum rows per request.  [2000, with --bulk 5000]",
+            help="Maximum rows per request.  [2000, for new edges or with --bulk 5000]",
             metavar="N",
         ),
     ] = None,

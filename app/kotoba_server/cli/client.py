@@ -20,6 +20,7 @@ from kotoba_server.cli.members import members_app, partitions_app
 from kotoba_server.cli.options import AS_JSON, WATCH, Version, new_app
 from kotoba_server.cli.restore import restore
 from kotoba_server.cli.standby import standby
+from kotoba_server.cli.transactions import transactions_app
 from kotoba_server.command_errors import Misused
 
 __all__ = ["client_app"]
@@ -29,6 +30,7 @@ client_app.add_typer(indexes_app, name="indexes")
 client_app.add_typer(members_app, name="members")
 client_app.add_typer(partitions_app, name="partitions")
 client_app.add_typer(keys_app, name="keys")
+client_app.add_typer(transactions_app, name="transactions")
 
 
 @client_app.callback()

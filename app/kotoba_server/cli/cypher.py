@@ -34,7 +34,10 @@ def cypher(
         str | None, typer.Option(help="Read the past: a timestamp or RFC 3339.", metavar="TIME")
     ] = None,
     timeout_ms: Annotated[
-        int | None, typer.Option(help="How long a statement may take.", metavar="N")
+        int | None,
+        typer.Option(
+            help="How long a statement may take. Default: the server's, 60 s.", metavar="N"
+        ),
     ] = None,
 ) -> None:
     """Read and write in Cypher.

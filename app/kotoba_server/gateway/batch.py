@@ -31,12 +31,15 @@ from kotoba_server.gateway.schemas.operations import (
 )
 
 __all__ = [
+    "SHORT_BYTES",
     "Batch",
     "keys_of",
     "read_json_batch",
     "read_ndjson_batch",
     "refuse_repeated_keys",
     "refuse_very_many_values",
+    "runs_of",
+    "work_in",
 ]
 
 VALUES_PER_OPERATION: Final = 10
@@ -116,7 +119,7 @@ async def read_json_batch(
     for text in _texts(body, bytes_max):
         texts.append(text)
         _check_count(len(texts), operations_max, what)
-        await time_slice.spend(_work_in(text))
+        await time_slice.spend(work_in(text))
     return await _read_all(texts, _line, time_slice)
 
 
@@ -135,21 +138,13 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
 async def _in_runs(
     body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[Line] | None:
-    """Parse a long body as several short runs. Return None on an error or a long operation.
-
-    The boundaries between operations are guessed. That is safe because a wrong cut leaves a string
-    or a bracket open, so the run is not valid JSON.
-    """
+    """Parse a long body as several short runs. Return None on an error or a long operation."""
     lines: list[Line] = []
-    head, position = b"", 0
     await time_slice.yield_now()
-    while position < len(body):
-        cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
-        end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
-        if end - position > min(SHORT_BYTES, bytes_max):
+    for text in runs_of(body, bytes_max):
+        if text is None:
             return None
-        text = head + body[position:end] + tail
-        await time_slice.spend(_work_in(text) + text.count(b"{") + text.count(b"}"))
+        await time_slice.spend(work_in(text) + text.count(b"{") + text.count(b"}"))
         try:
             run = _all_at_once(text)
         except KotobaError:
@@ -157,8 +152,24 @@ async def _in_runs(
         if run is None or len(lines) + len(run) > operations_max:
             return None
         lines += run
-        head, position = b'{"operations":[', end if cut is None else cut.end() - 1
     return lines
+
+
+def runs_of(body: bytes, bytes_max: int) -> Iterator[bytes | None]:
+    """Cut a long body into short bodies. None stands for the rest, from a long operation on.
+
+    The boundaries between operations are guessed. That is safe because a wrong cut leaves a string
+    or a bracket open, so the run is not valid JSON.
+    """
+    head, position = b"", 0
+    while position < len(body):
+        cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
+        end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
+        if end - position > min(SHORT_BYTES, bytes_max):
+            yield None
+            return
+        yield head + body[position:end] + tail
+        head, position = b'{"operations":[', end if cut is None else cut.end() - 1
 
 
 def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
@@ -234,12 +245,12 @@ async def _read_all(
 ) -> Sequence[Line]:
     lines: list[Line] = []
     for text in texts:
-        await time_slice.spend(_work_in(text))
+        await time_slice.spend(work_in(text))
         lines.append(read(text))
     return lines
 
 
-def _work_in(text: bytes) -> int:
+def work_in(text: bytes) -> int:
     return 1 + len(text) // BYTES_PER_OPERATION + text.count(b",") // VALUES_PER_OPERATION
 
 
@@ -297,7 +308,7 @@ def _ref_of(text: bytes) -> str | None:
 
 def _check_count(count: int, operations_max: int, what: str = "batch") -> None:
     if count > operations_max:
-        detail = f"The {what} has more than {operations_max} operations"
+        detail = f"The {what} has more than {operations_max} operations. Split it"
         raise TooLarge.beyond(f"{what}_operations_max", operations_max, detail)
 
 
@@ -310,7 +321,9 @@ def refuse_very_many_values(text: bytes) -> None:
         return
     if _has_many_values(_without_property_lists(text)):
         detail = f"An operation or query may have at most {VALUES_MAX} JSON values"
-        raise TooLarge(detail, limit=VALUES_MAX)
+        raise TooLarge(
+            f"{detail}. Split it, or send the data as Cypher parameters", limit=VALUES_MAX
+        )
     if _MANY_CONTAINERS.match(_without_escapes(text)):
         detail = f"An operation may have at most {CONTAINERS_MAX} JSON objects and arrays"
         raise TooLarge(detail, limit=CONTAINERS_MAX)
@@ -390,6 +403,11 @@ class Batch:
         for line in lines:
             await time_slice.spend(work_of(line))
             self._add(line)
+
+    def add_valid(self, operations: Sequence[CoreBatchOperation]) -> None:
+        """Add converted operations that neither define nor use a ref."""
+        self.operations += operations
+        self._results += [None] * len(operations)
 
     def results(
         self, tried: Sequence[OperationResult | KotobaError]

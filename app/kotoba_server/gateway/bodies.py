@@ -13,6 +13,7 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.batch import refuse_repeated_keys, refuse_very_many_values
+from kotoba_server.gateway.parameter_memory import ParameterMemory
 from kotoba_server.gateway.problems import invalid_body
 from kotoba_server.gateway.requests import (
     JSON,
@@ -26,7 +27,7 @@ from kotoba_server.gateway.requests import (
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import RequestModel
 
-__all__ = ["JSON_ONLY", "OPERATIONS_PER_SLICE", "Bodies", "pause_after"]
+__all__ = ["JSON_ONLY", "OPERATIONS_PER_SLICE", "Bodies", "pause_after", "request_of"]
 
 M = TypeVar("M", bound=RequestModel)
 
@@ -47,6 +48,7 @@ class Bodies:
         self._access = access
         self._limits = limits
         self._lock = asyncio.Lock()
+        self.parameter_memory: Final = ParameterMemory(limits.cypher_parameter_bytes_max)
 
     def time_slice(self) -> TimeSlice:
         """Return a time slice for one request. All of them share a lock: if many requests ran a
@@ -54,16 +56,21 @@ class Bodies:
         return TimeSlice(OPERATIONS_PER_SLICE, self._lock)
 
     async def read(
-        self, scope: Scope, receive: Receive, headers: Headers, bytes_max: int | None = None
+        self,
+        scope: Scope,
+        receive: Receive,
+        headers: Headers,
+        bytes_max: int | None = None,
+        setting: str = "body_bytes_max",
     ) -> bytes:
-        """Read a body of at most ``bytes_max``, and never more than ``body_bytes_max``.
+        """Read a body of at most ``bytes_max``, and never more than the limit ``setting``.
 
         While a slow client sends, its key may be revoked or the cluster may get its first key. So
         access is checked again, unless the body arrived together with the headers.
         """
-        setting, name = self._limits.body_bytes_max, None
-        if bytes_max is None or bytes_max >= setting:
-            bytes_max, name = setting, "body_bytes_max"
+        limit, name = getattr(self._limits, setting), None
+        if bytes_max is None or bytes_max >= limit:
+            bytes_max, name = limit, setting
         declared = declared_length(headers, bytes_max, name)
         try:
             receive = self._access.receiving(scope, receive, declared)
@@ -75,17 +82,27 @@ class Bodies:
             raise
         return body
 
-    async def request(
-        self, scope: Scope, receive: Receive, adapter: TypeAdapter[M], bytes_max: int
-    ) -> M:
-        """Read and validate the JSON body of a route that takes no query parameters."""
+    async def json(
+        self,
+        scope: Scope,
+        receive: Receive,
+        bytes_max: int | None = None,
+        setting: str = "body_bytes_max",
+    ) -> bytes:
+        """Like :meth:`read`, for a route that takes JSON and no query parameters."""
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
         if scope["query_string"]:
             parameters_of(scope["query_string"], NoParameters)
-        body = await self.read(scope, receive, headers, bytes_max)
+        return await self.read(scope, receive, headers, bytes_max, setting)
+
+    async def request(
+        self, scope: Scope, receive: Receive, adapter: TypeAdapter[M], bytes_max: int
+    ) -> M:
+        """Read and validate the JSON body of a route that takes no query parameters."""
+        body = await self.json(scope, receive, bytes_max)
         await self.turn(body)
-        request = _read_request(adapter, body)
+        request = request_of(adapter, body)
         await pause_after(body)
         return request
 
@@ -115,7 +132,8 @@ def model_of(adapter: TypeAdapter[M], body: bytes) -> M:
     return request
 
 
-def _read_request(adapter: TypeAdapter[M], body: bytes) -> M:
+def request_of(adapter: TypeAdapter[M], body: bytes) -> M:
+    """Like :func:`model_of`, but reject duplicate keys too."""
     request = model_of(adapter, body)
     refuse_repeated_keys(body)
     return request

@@ -7,6 +7,7 @@ NDJSON has a line for the columns, a line for each row, and a last line. That is
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from math import isfinite, isnan
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final
@@ -19,6 +20,7 @@ from starlette.types import Receive, Scope, Send
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
+from cluster_core.graph.float_lists import is_float_list
 from cluster_core.graph.values import value_to_json
 from kotoba_server.gateway.nested_json import check_size, write_nested
 from kotoba_server.gateway.problems import ClientGone, HttpResponse, error_response
@@ -68,6 +70,8 @@ class StreamedResponse(Response):
         self._part = first
         self._time_slice = time_slice
         self._authorize = authorize
+        self.held = ExitStack()
+        """Resources of the request, which are released when the statement ends."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
@@ -79,6 +83,7 @@ class StreamedResponse(Response):
             self.status_code, _, problem = error_response(exception, scope)
             last = b'{"error":%b}\n' % problem
         finally:
+            self.held.close()
             if self._part.rest is not None:
                 self._part.rest.close()
         await send({"type": "http.response.body", "body": last})
@@ -171,7 +176,7 @@ def _rest(result: CypherResult) -> bytes:
 
 def _write(value: Datum, out: bytearray) -> Iterator[Datum] | None:
     kind = type(value)
-    if kind is list and len(value) <= _SHORT and _PLAIN.issuperset(map(type, value)):
+    if kind is list and _is_written_at_once(value):
         out += orjson.dumps(value)
         return None
     if kind is list:
@@ -187,6 +192,12 @@ def _write(value: Datum, out: bytearray) -> Iterator[Datum] | None:
     else:
         out += orjson.dumps(value_to_json(value))
     return None
+
+
+def _is_written_at_once(items: list[Datum]) -> bool:
+    if len(items) <= _SHORT:
+        return _PLAIN.issuperset(map(type, items))
+    return is_float_list(items) and isfinite(sum(items))
 
 
 def _list(items: Iterable[Datum], out: bytearray) -> Iterator[Datum]:

@@ -7,6 +7,7 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 from __future__ import annotations
 
 import asyncio
+from contextlib import ExitStack, closing
 from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
@@ -15,13 +16,14 @@ from starlette.types import Receive, Scope
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import ReadOnly
 from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
 from cluster_core.graph.operations import CreateEdge, CreateNode, Operation
-from kotoba_server.gateway.access import Access, identity_of
+from kotoba_server.gateway.access import Access, client_of, identity_of
 from kotoba_server.gateway.batch import (
     Batch,
     keys_of,
@@ -31,7 +33,9 @@ from kotoba_server.gateway.batch import (
 )
 from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_after
 from kotoba_server.gateway.conditional import unless_cached
+from kotoba_server.gateway.cypher_requests import read_cypher_request
 from kotoba_server.gateway.cypher_results import StreamedResponse, cypher_response
+from kotoba_server.gateway.edge_batch import read_edge_batch
 from kotoba_server.gateway.entity_reads import (
     await_strong,
     is_explicitly_strong,
@@ -39,6 +43,7 @@ from kotoba_server.gateway.entity_reads import (
     reject_standby,
     timeout_of,
 )
+from kotoba_server.gateway.parameter_memory import Claim
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
     HttpResponse,
@@ -62,7 +67,7 @@ from kotoba_server.gateway.requests import (
     session_of,
     while_connected,
 )
-from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
+from kotoba_server.gateway.schemas.cypher import CypherRequest
 from kotoba_server.gateway.schemas.operations import (
     OPERATION,
     BatchParameters,
@@ -84,10 +89,6 @@ _READ_DEFAULTS: Final = NodeParameters()
 
 QUERY_BYTES_MAX: Final = 2 << 20
 """10,000 CIDs take 0.6 MB."""
-CYPHER_BYTES_MAX: Final = 8 << 20
-"""Enough for parameters that hold the largest entity with every byte escaped (six times its
-size).
-"""
 CACHED_BYTES_MAX: Final = 100
 
 
@@ -148,12 +149,7 @@ class DataHandlers:
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
         time_slice = self._bodies.time_slice()
-        read = read_ndjson_batch if media_type == NDJSON else read_json_batch
-        lines = await read(
-            body, self._limits.batch_operations_max, self._operation_bytes_max, time_slice
-        )
-        batch = Batch(self._limits.entity_items_max)
-        await batch.add_all(lines, time_slice)
+        batch = await self._read_batch(body, time_slice, is_ndjson=media_type == NDJSON)
         if not batch.operations:
             return await batch_response(batch.results([]), session, time_slice)
         tried = await self._database.execute_batch(
@@ -165,6 +161,17 @@ class DataHandlers:
         )
         await asyncio.sleep(0)
         return await batch_response(batch.results(tried), session, time_slice)
+
+    async def _read_batch(self, body: bytes, time_slice: TimeSlice, *, is_ndjson: bool) -> Batch:
+        limits, bytes_max = self._limits, self._operation_bytes_max
+        batch = Batch(limits.entity_items_max)
+        if not is_ndjson and (edges := await read_edge_batch(body, limits, bytes_max, time_slice)):
+            batch.add_valid(edges)
+        else:
+            read = read_ndjson_batch if is_ndjson else read_json_batch
+            lines = await read(body, limits.batch_operations_max, bytes_max, time_slice)
+            await batch.add_all(lines, time_slice)
+        return batch
 
     async def transaction(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
@@ -212,17 +219,27 @@ class DataHandlers:
         )
 
     async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse | StreamedResponse:
+        with ExitStack() as held:
+            claim = held.enter_context(closing(Claim(self._bodies.parameter_memory)))
+            response = await self._cypher(scope, receive, claim)
+            if isinstance(response, StreamedResponse):
+                response.held = held.pop_all()
+            return response
+
+    async def _cypher(
+        self, scope: Scope, receive: Receive, claim: Claim
+    ) -> HttpResponse | StreamedResponse:
         headers = headers_of(scope)
-        request = await self._bodies.request(scope, receive, CYPHER_REQUEST, CYPHER_BYTES_MAX)
+        request, parameters = await read_cypher_request(self._bodies, scope, receive, claim)
         times = times_of(request, headers, self._limits)
         idempotency_key, time_slice = idempotency_key_of(headers), self._bodies.time_slice()
-        parameters = await request.given(time_slice)
         kind = await self._database.cypher_access(request.statement)
         if kind == "read":  # clients cannot tell, so they send a key with every statement
             idempotency_key = None
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
         as_lines = NDJSON in headers.get(b"accept", b"")
+        client = client_of(scope)
         with self._access.authorizing_statement(scope, kind):
             running = self._database.execute_cypher(
                 request.statement,
@@ -235,8 +252,11 @@ class DataHandlers:
                 principal=self._access.principal(scope, idempotency_key),
                 timeout_ms=times.timeout_ms,
                 stream=as_lines,
+                client=client,
             )
-            result = await (while_connected(receive, running) if kind == "read" else running)
+            result = await while_connected(
+                receive, running, None if kind == "read" else client.leave
+            )
         if is_explicitly_strong(request):
             try:
                 reject_standby(result.consistency)
@@ -272,10 +292,11 @@ def times_of(request: QueryRequest | CypherRequest, headers: Headers, limits: Li
     as_of, session = request.as_of, session_of(headers)
     if request.session is not None:
         session = max(session or 0, parse_timestamp(request.session, where="session"))
+    setting = "cypher_timeout_ms_max" if isinstance(request, CypherRequest) else "timeout_ms_max"
     return Times(
         None if as_of is None else parse_timestamp(as_of, where="as_of"),
         session,
-        timeout_of(request.timeout_ms, limits),
+        timeout_of(request.timeout_ms, limits, setting),
     )
 
 

@@ -36,10 +36,12 @@ _NAMES: Final[dict[type, str]] = {Vertex: "node", Edge: "edge"}
 _WITH_ARTICLE: Final[dict[type, str]] = {Vertex: "a node", Edge: "an edge"}
 
 
-def timeout_of(timeout_ms: int | None, limits: LimitConfig) -> int | None:
+def timeout_of(
+    timeout_ms: int | None, limits: LimitConfig, setting: str = "timeout_ms_max"
+) -> int | None:
     """Validate a requested timeout against this server's maximum."""
-    if timeout_ms is not None and timeout_ms > limits.timeout_ms_max:
-        raise invalid("timeout_ms", f"must be at most {limits.timeout_ms_max}")
+    if timeout_ms is not None and timeout_ms > (longest := getattr(limits, setting)):
+        raise invalid("timeout_ms", f"must be at most {longest} ({setting})")
     return timeout_ms
 
 

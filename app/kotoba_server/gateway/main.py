@@ -36,6 +36,7 @@ from kotoba_server.gateway.docs import add_docs
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.origin_checks import MemberCors, OriginChecks, has_origin
+from kotoba_server.gateway.parameter_memory import ParameterMemory
 from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
@@ -49,6 +50,7 @@ from kotoba_server.gateway.problems import (
 from kotoba_server.gateway.proxies import ReverseProxy, public_prefix
 from kotoba_server.gateway.rendering import NO_STORE, json_response, to_fastapi
 from kotoba_server.gateway.routes import (
+    activity,
     backups,
     cypher,
     delete_all,
@@ -193,6 +195,7 @@ def create_api() -> FastAPI:
         restore.router,
         standby.router,
         keys.router,
+        activity.router,
         entities.fast_router,
         entities.router,
         status.router,
@@ -256,6 +259,7 @@ class Gateway:
         self.api = api
         self.database: Database = api.state.database
         self.time_slice: Callable[[], TimeSlice] = api.state.bodies.time_slice
+        self.parameter_memory: ParameterMemory = api.state.bodies.parameter_memory
         self.access = access
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node

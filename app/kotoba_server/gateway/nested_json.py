@@ -51,6 +51,6 @@ def check_size(size: int) -> None:
     if size > ANSWER_BYTES_MAX:
         raise TooLarge(
             f"The statement was executed, but its response exceeds {ANSWER_BYTES_MAX} bytes. "
-            "Return less data",
+            "Return less data, or stream the result of a read",
             limit=ANSWER_BYTES_MAX,
         )

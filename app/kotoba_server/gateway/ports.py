@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, Protocol
 
 from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.metrics import ServerMetrics
 from cluster_core.common.status import (
@@ -157,6 +158,7 @@ class Database(Protocol):
         timeout_ms: int | None = None,
         integer_ids: bool = False,
         stream: bool = False,
+        client: ClientInfo | None = None,
     ) -> CypherResult: ...
 
     def begin_cypher(
@@ -168,7 +170,16 @@ class Database(Protocol):
         eager_constraints: bool = False,
         integer_ids: bool = False,
         stream: bool = False,
+        client: ClientInfo | None = None,
     ) -> CypherTransaction: ...
+
+    async def running_transactions(
+        self, *, client: ClientInfo | None = None
+    ) -> RunningTransactions: ...
+
+    async def terminate_transaction(
+        self, id: str, *, client: ClientInfo | None = None
+    ) -> Termination: ...
 
     async def declare_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None

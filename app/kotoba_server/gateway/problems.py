@@ -42,6 +42,7 @@ from cluster_core.errors import (
     StorageFailed,
     StorageFull,
     TargetFailed,
+    Terminated,
     TooLarge,
     Unavailable,
 )
@@ -119,6 +120,7 @@ ERRORS_BY_CODE: Final[dict[str, type[KotobaError]]] = {
         PreconditionFailed,
         Conflict,
         HasEdges,
+        Terminated,
         IdempotencyKeyReused,
         DependencyFailed,
         Unauthorized,

@@ -6,6 +6,7 @@ It uses dictionaries and orjson instead of pydantic models: 1 µs for an operati
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -120,7 +121,7 @@ async def batch_response(
     """Render the result or error of each operation of a batch, in order."""
     done = [result.timestamp for result in results if isinstance(result, OperationResult)]
     document = {
-        "results": await _array(results, _batch_result, time_slice),
+        "results": await _results_array(results, time_slice),
         "succeeded": len(done),
         "failed": len(results) - len(done),
     }
@@ -133,7 +134,7 @@ async def transaction_response(
 ) -> HttpResponse:
     """Render the results of a transaction and its commit timestamp."""
     document = {
-        "results": await _array(result.results, _result_json, time_slice),
+        "results": await _results_array(result.results, time_slice),
         "timestamp": format_timestamp(result.timestamp),
     }
     return json_response(document, session_header(max(result.timestamp, session)))
@@ -155,13 +156,29 @@ async def _array(
     return orjson.Fragment(b"[%b]" % b",".join(texts))
 
 
+async def _results_array(
+    results: Sequence[OperationResult | KotobaError], time_slice: TimeSlice
+) -> orjson.Fragment:
+    """Like :func:`_array`. Results are short, so each time slice is serialized at once."""
+    texts: list[bytes] = []
+    for at in range(0, len(results), ROWS_PER_TURN):
+        if at:
+            await time_slice.yield_now()
+        texts.append(orjson.dumps([*map(_batch_result, results[at : at + ROWS_PER_TURN])])[1:-1])
+    return orjson.Fragment(b"[%b]" % b",".join(texts))
+
+
+_shared_timestamp: Final = lru_cache(maxsize=1)(format_timestamp)
+"""Consecutive results mostly have the same timestamp."""
+
+
 def _result_json(result: OperationResult) -> dict[str, Any]:
     cid = cid_text(result.digest)
     document = {
         "cid": cid,
         "version": cid if result.version == result.digest else cid_text(result.version),
         "partition": result.partition,
-        "timestamp": format_timestamp(result.timestamp),
+        "timestamp": _shared_timestamp(result.timestamp),
     }
     if isinstance(result, MergeResult):
         document["created"] = result.created

@@ -6,7 +6,7 @@ Invalid input raises a KotobaError. Nothing here parses the content of a body.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from typing import Any, Final, TypeVar
 from urllib.parse import parse_qsl
 
@@ -133,17 +133,23 @@ async def _read_rest(receive: Any, first: bytes, bytes_max: int) -> bytes:
     return b"".join(chunks)
 
 
-async def while_connected(receive: Any, work: Coroutine[Any, Any, T]) -> T:
+async def while_connected(
+    receive: Any, work: Coroutine[Any, Any, T], stop: Callable[[], None] | None = None
+) -> T:
     """Await ``work``. If the client disconnects, cancel it and raise ClientGone.
 
-    Use this only for reads, which are safe to cancel, and only after the body has been read.
+    Only reads are safe to cancel. For a write, pass ``stop``, which is called instead. The body
+    must have been read.
     """
     connected = asyncio.timeout(None)
     watching: list[asyncio.Task[None]] = []
 
     async def watch() -> None:
         await receive()
-        connected.reschedule(0)
+        if stop is None:
+            connected.reschedule(0)
+        else:
+            stop()
 
     loop = asyncio.get_running_loop()
     later = loop.call_later(UNWATCHED_S, lambda: watching.append(spawn(watch())))
@@ -162,9 +168,10 @@ async def while_connected(receive: Any, work: Coroutine[Any, Any, T]) -> T:
 
 def _too_large(bytes_max: int, name: str | None) -> TooLarge:
     detail = f"The body is longer than {bytes_max} bytes"
+    advice = "Send the data in several requests"
     if name is None:
-        return TooLarge(detail, limit=bytes_max)
-    return TooLarge.beyond(name, bytes_max, detail)
+        return TooLarge(f"{detail}. {advice}", limit=bytes_max)
+    return TooLarge(f"{detail} ({name}). {advice}", limit=bytes_max, name=name)
 
 
 def given_in(query_string: bytes) -> dict[str, str]:

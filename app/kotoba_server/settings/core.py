@@ -2,6 +2,7 @@
 
 To expose a field as an option and a variable, add one row to :data:`CORE_SETTINGS`. Its type and
 default come from the configuration's dataclasses, and :func:`config_with` stores its value there.
+The rows of limits are in :mod:`kotoba_server.settings.limits`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from pydantic_settings import BaseSettings, NoDecode
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import VIRTUAL_NODES_MAX
+from kotoba_server.settings.limits import LIMIT_SETTINGS
 
 __all__ = ["CORE_SETTINGS", "DEFAULTS", "CoreSetting", "CoreSettings", "config_with"]
 
@@ -106,70 +108,11 @@ CORE_SETTINGS: Final = (
         ge=1_000,
     ),
     CoreSetting(
-        "limits.timeout_ms",
-        "Timeout of a request that does not set its own (?timeout_ms=).",
-        ge=1,
-        le=DEFAULTS.limits.timeout_ms_max,
-    ),
-    CoreSetting("limits.body_bytes_max", "Maximum size of a request body.", ge=1_024),
-    CoreSetting(
-        "limits.inflight_requests_max", "Maximum writes in flight; more get 503 overloaded.", ge=1
-    ),
-    CoreSetting(
-        "limits.key_requests_per_s_max",
-        "Average requests per second for one API key at this server. Exceeding this or one of the "
-        "next four limits gets 429 rate_limited.",
-        ge=1,
-    ),
-    CoreSetting(
-        "limits.key_bytes_per_s_max",
-        "Average bytes per second of request and response bodies for one API key.",
-        ge=1_024,
-    ),
-    CoreSetting("limits.key_reads_max", "Maximum reads in flight for one API key.", ge=1),
-    CoreSetting("limits.key_subscribers_max", "Maximum WebSockets for one API key.", ge=1),
-    CoreSetting(
-        "limits.key_idempotency_max",
-        "Maximum requests with an Idempotency-Key per hour for one API key; a batch counts once.",
-        ge=1,
-    ),
-    CoreSetting(
         "keys.trusted_ms",
         "How long a server that is cut off from the cluster accepts the API keys that it knows. "
         "Then it refuses them (503), because they may have been revoked.",
         name="keys_trusted_ms",
         ge=5_000,
-    ),
-    CoreSetting(
-        "limits.inflight_reads_max",
-        "Maximum concurrent queries at this server; more get 503 overloaded. Reads of a single "
-        "node do not count.",
-        ge=1,
-    ),
-    CoreSetting(
-        "limits.detach_edges_max",
-        "Maximum edges that are deleted together with a node (detach); more get 413 too_large.",
-        ge=1,
-        le=100_000_000,
-    ),
-    CoreSetting(
-        "limits.transaction_operations_max",
-        "Maximum operations in one transaction; more get 413 too_large.",
-        ge=1,
-        le=10_000,
-    ),
-    CoreSetting(
-        "limits.transaction_bytes_max",
-        "Maximum bytes that a transaction writes in one partition, as one log entry; more get 413 "
-        "too_large.",
-        ge=1 << 20,
-        le=16 << 20,
-    ),
-    CoreSetting(
-        "limits.transaction_detach_edges_max",
-        "Like detach_edges_max, for a deletion inside a multi-operation transaction.",
-        ge=1,
-        le=10_000,
     ),
     CoreSetting(
         "storage.cache_bytes_max",
@@ -216,6 +159,10 @@ CORE_SETTINGS: Final = (
         "behind.",
         ge=1_024,
     ),
+    *(
+        CoreSetting(f"limits.{name}", limit.description, ge=limit.least, le=limit.most)
+        for name, limit in LIMIT_SETTINGS.items()
+    ),
 )
 
 if TYPE_CHECKING:
@@ -227,6 +174,8 @@ if TYPE_CHECKING:
         suspect_after_ms: int = 0
         failure_timeout_ms: int = 0
         history_retention_ms: int = 0
+        timeout_ms: int = 0
+        timeout_ms_max: int = 0
 
 else:
     CoreSettings = create_model(
@@ -238,14 +187,18 @@ else:
 
 def config_with(values: Mapping[str, Any]) -> ClusterConfig:
     """Return the default configuration with ``values`` at their dotted paths."""
-    config = DEFAULTS
+    return _replaced(DEFAULTS, values)
+
+
+def _replaced(section: _Section, values: Mapping[str, Any]) -> _Section:
+    """Replace all fields of a section in one step, because they may depend on each other."""
+    own: dict[str, Any] = {}
+    nested: dict[str, dict[str, Any]] = {}
     for path, value in values.items():
-        config = _replaced(config, path, value)
-    return config
-
-
-def _replaced(section: _Section, path: str, value: object) -> _Section:
-    name, _, rest = path.partition(".")
-    if rest:
-        value = _replaced(getattr(section, name), rest, value)
-    return replace(section, **{name: value})  # type: ignore[type-var]
+        name, _, rest = path.partition(".")
+        if rest:
+            nested.setdefault(name, {})[rest] = value
+        else:
+            own[name] = value
+    own |= {name: _replaced(getattr(section, name), inner) for name, inner in nested.items()}
+    return replace(section, **own)  # type: ignore[type-var]

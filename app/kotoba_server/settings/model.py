@@ -10,11 +10,14 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import Field, SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import CYPHER_LIMITS, ClusterConfig
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, key_in, variable_of
 from kotoba_server.settings.core import CORE_SETTINGS, DEFAULTS, CoreSettings, config_with
-from kotoba_server.settings.memory import default_column_cache_bytes
+from kotoba_server.settings.memory import (
+    default_column_cache_bytes,
+    usable_memory_bytes,
+)
 from kotoba_server.settings.values import (
     check_address,
     check_addresses,
@@ -255,6 +258,8 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             raise ValueError("with --tls-cert, peers need --peer-address and --tls-ca")
         if self.failure_timeout_ms < self.suspect_after_ms:
             raise ValueError("--failure-timeout-ms must not be below --suspect-after-ms")
+        if self.timeout_ms > self.timeout_ms_max:
+            raise ValueError("--timeout-ms must not be above --timeout-ms-max")
         return self
 
     @property
@@ -321,6 +326,16 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     def cluster_config(self) -> ClusterConfig:
         """Build the configuration of the database core."""
         values = {setting.path: getattr(self, setting.name) for setting in CORE_SETTINGS}
+        for name, (general, _) in CYPHER_LIMITS.items():
+            if general in self.model_fields_set and name not in self.model_fields_set:
+                values[f"limits.{name}"] = getattr(self, general)
+        if "cypher_parameter_bytes_max" not in self.model_fields_set:
+            values["limits.cypher_parameter_bytes_max"] = min(
+                DEFAULTS.limits.cypher_parameter_bytes_max, usable_memory_bytes() // 4
+            )
+        if "transaction_memory_bytes_max" not in self.model_fields_set:
+            path = "limits.transaction_memory_bytes_max"
+            values[path] = min(values[path], usable_memory_bytes() // 2 // (self.processes or 1))
         values["storage.column_cache_bytes_max"] = self.column_cache_bytes
         values["replication.dedupe_retention_ms"] = min(
             DEFAULTS.replication.dedupe_retention_ms, self.history_retention_ms

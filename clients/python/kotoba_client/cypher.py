@@ -71,7 +71,7 @@ def row_from_json(row: list[Any]) -> list[Any]:
 
 def _from_json(value: Any) -> Any:
     if isinstance(value, list):
-        return [_from_json(item) for item in value]
+        return row_from_json(value)
     if not isinstance(value, dict):
         return value
     if value.keys() != {"/"}:
@@ -89,7 +89,11 @@ def _from_json(value: Any) -> Any:
 
 def parameter_to_json(value: Any) -> Any:
     """Encode Cypher-only values (maps, non-finite floats). Others are encoded like properties."""
+    if type(value) in (str, int):
+        return value
     if isinstance(value, list | tuple):
+        if {float}.issuperset(map(type, value)) and all(map(isfinite, value)):
+            return list(value)
         return [parameter_to_json(item) for item in value]
     if isinstance(value, Mapping):
         entries = {key: parameter_to_json(item) for key, item in value.items()}

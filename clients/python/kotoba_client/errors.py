@@ -7,7 +7,7 @@
     ├── Truncated                 a server limit cut the query result short
     └── ProblemError              a server returned an error; one class per error code
         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge
-        ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
+        ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed, Terminated
         ├── Unauthorized, Forbidden
         ├── HistoryCollected, HistoryLost
         ├── ReadOnly, TargetFailed, BackupDamaged
@@ -53,6 +53,7 @@ __all__ = [
     "RetryError",
     "StorageFull",
     "TargetFailed",
+    "Terminated",
     "Timeout",
     "TooLarge",
     "Truncated",
@@ -142,6 +143,12 @@ class PreconditionFailed(ProblemError):
     """The entity's version, ``problem.version``, differs from the expected one."""
 
     code = "precondition_failed"
+
+
+class Terminated(ProblemError):
+    """The statement was terminated. ``problem.committed`` counts its batches that stay."""
+
+    code = "terminated"
 
 
 class HasEdges(ProblemError):

@@ -51,12 +51,17 @@ __all__ = [
     "Resolved",
     "Restore",
     "RestoreState",
+    "RunningTransaction",
+    "RunningTransactionState",
+    "RunningTransactions",
     "Statistics",
     "StatisticsConsistency",
     "Storage",
     "StorageState",
     "StoreDamage",
     "StoreDamageState",
+    "Termination",
+    "TerminationOutcome",
     "TraversedEdge",
     "TraversedNode",
     "Upgrade",
@@ -132,6 +137,7 @@ if TYPE_CHECKING:
         "read_only",
         "storage_full",
         "target_failed",
+        "terminated",
         "timeout",
         "too_large",
         "unauthorized",
@@ -151,11 +157,13 @@ if TYPE_CHECKING:
         "emptying",
         "given_up",
     ]
+    RunningTransactionState: TypeAlias = Literal["running", "idle", "committing", "terminated"]
     StatisticsConsistency: TypeAlias = Literal[
         "strong", "read_your_writes", "eventual", "as_of", "follower"
     ]
     StorageState: TypeAlias = Literal["ok", "full", "failed"]
     StoreDamageState: TypeAlias = Literal["unrepairable", "waiting", "repairing", "repaired"]
+    TerminationOutcome: TypeAlias = Literal["terminated", "committing", "schema_command"]
 else:  # a newer database may say more
     BackupState = str
     ChangeOp = str
@@ -168,9 +176,11 @@ else:  # a newer database may say more
     MemberRole = str
     ProblemCode = str
     RestoreState = str
+    RunningTransactionState = str
     StatisticsConsistency = str
     StorageState = str
     StoreDamageState = str
+    TerminationOutcome = str
 
 
 class Backup(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -267,6 +277,10 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     follow: Follow | None
     """The standby state, as in ``GET /v1/follow``."""
     upgrade: Upgrade | None = None
+    cypher_timeout_ms: int | None = None
+    """This server's default timeout of a Cypher statement."""
+    cypher_timeout_ms_max: int | None = None
+    """The longest timeout that a Cypher statement may ask for."""
     cautions: list[str]
     """Warnings for this server's operator, such as an insecure setup, an expiring certificate or an
     unusable new one."""
@@ -377,6 +391,8 @@ class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
     partitions_done: int
     """Partitions that have finished building or dropping the index."""
     partition_count: int
+    population_percent: float | None = None
+    """Estimated progress of the build; 100 when the index is ``ready``."""
     since: str | None
     """When ``ready``: queries ``as_of`` this time or later use it."""
     unique: bool
@@ -522,6 +538,10 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The option that changes the limit."""
     index: int | None = None
     """The index of the failed operation."""
+    committed: int | None = None
+    """With ``IN TRANSACTIONS``: the batches that have committed."""
+    in_doubt: int | None = None
+    """Further batches whose commit has an unknown outcome."""
     ref: str | None = None
     """With ``dependency_failed``: the ``ref`` of the failed operation."""
     id: str | None = None
@@ -572,6 +592,50 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The problem that blocks or blocked it."""
 
 
+class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A running Cypher transaction. Long texts, lists and maps are abridged with ``…``."""
+
+    id: str
+    outer_id: str | None
+    """For a batch: the transaction of its statement."""
+    server: str
+    username: str
+    """The name of the API key."""
+    protocol: str
+    client_address: str
+    connection_id: str
+    metadata: dict[str, Any]
+    state: RunningTransactionState
+    details: str
+    """The progress of an index build that it waits for."""
+    started_at: str
+    elapsed_ms: int
+    statement_id: str | None
+    statement: str | None
+    parameters: dict[str, Any]
+    statement_started_at: str | None
+    statement_elapsed_ms: int | None
+    scanned: int
+    """Stored entries read."""
+    rows: int
+    """Rows streamed, or input rows of batches that ended."""
+    changes: int
+    """Nodes and edges created, changed or deleted."""
+    committed_batches: int
+
+    def __post_init__(self) -> None:
+        force_setattr(self, "metadata", value_from_json(self.metadata))
+        force_setattr(self, "parameters", value_from_json(self.parameters))
+
+
+class RunningTransactions(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The running Cypher transactions of a cluster."""
+
+    transactions: list[RunningTransaction]
+    unreachable: list[str]
+    """Servers whose transactions are missing from the list."""
+
+
 class Statistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Execution statistics of a query."""
 
@@ -605,6 +669,15 @@ class StoreDamage(Struct, frozen=True, kw_only=True, omit_defaults=True):
     state: StoreDamageState
     obstacle: str | None
     """Why the repair is waiting, if known."""
+
+
+class Termination(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The result of a termination. After ``terminated``, the transaction begins no commit."""
+
+    id: str
+    username: str
+    outcome: TerminationOutcome
+    message: str
 
 
 class TraversedEdge(Struct, frozen=True, kw_only=True, omit_defaults=True):

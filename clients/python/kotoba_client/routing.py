@@ -17,7 +17,7 @@ from base64 import b32decode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 from urllib.parse import urlsplit
 from uuid import uuid4
 
@@ -36,7 +36,7 @@ __all__ = ["Attempts", "Cluster", "Place", "Request", "new_key", "partition_of",
 ANSWER_S: Final = 5.0
 """The default server-side timeout."""
 ANSWER_S_MAX: Final = 60.0
-"""The maximum server-side timeout."""
+"""The maximum server-side timeout, except for a Cypher statement."""
 PAUSE_S: Final = 0.05
 """Initial retry backoff. It doubles with each retry."""
 PAUSE_S_MAX: Final = 2.0
@@ -82,6 +82,8 @@ class Cluster:
         self.id = ""
         self.partition_count = 0
         """Zero until the cluster has been discovered."""
+        self.statement_s = self.statement_s_max = ANSWER_S_MAX
+        """The default and the maximum timeout of a Cypher statement, as the servers report them."""
         self.scheme = urlsplit(self.given[0]).scheme
         self._named: list[str] = []
         self._leaders: dict[int, str] = {}
@@ -94,6 +96,9 @@ class Cluster:
         """Update this view from a ``GET /v1/status`` response."""
         self.id = status["cluster_id"] or ""
         self.partition_count = status["partitions"]["partition_count"]
+        if status.get("cypher_timeout_ms"):  # earlier releases do not report it
+            self.statement_s = status["cypher_timeout_ms"] / 1000
+            self.statement_s_max = status["cypher_timeout_ms_max"] / 1000
         for member in status["membership"]["nodes"]:
             self.name(member["address"])
 
@@ -199,6 +204,12 @@ class Request:
     """True if the request targets one leader and accepts the ``forward`` parameter."""
     streamed: bool = False
     """True to ask for NDJSON. A successful response is returned unread, and must be closed."""
+    statement_timeout: Literal["client", "server"] | None = None
+    """For a Cypher statement, whose timeout applies. An attempt gets all of it, because a retry
+    would start from the beginning."""
+
+    batched: bool = False
+    """True if the server's timeout starts anew for each batch, so the response has no bound."""
 
     def parameters_at(self, place: Place) -> dict[str, str]:
         found = dict(self.parameters)
@@ -242,9 +253,7 @@ class Attempts:
 
     def place(self, now: float) -> Place:
         """Choose the server for the next attempt."""
-        answer_s = self._request.once_s
-        if self._timeout_s:
-            answer_s = max(0.1, min(self._answer_s, ANSWER_S_MAX, self._deadline - now))
+        answer_s = self._attempt_s(now)
         if self._leader is not None and self._cluster.answers(self._leader, now):
             place = Place(self._leader, forward=False, answer_s=answer_s)
         else:
@@ -255,6 +264,16 @@ class Attempts:
             place = Place(url, forward, answer_s)
         self._asked.append(place.url)
         return place
+
+    def _attempt_s(self, now: float) -> float:
+        if not self._timeout_s:
+            return self._request.once_s
+        left_s = max(0.1, self._deadline - now)
+        if self._request.statement_timeout is None:
+            return max(0.1, min(self._answer_s, ANSWER_S_MAX, left_s))
+        if self._request.statement_timeout == "server":
+            left_s = max(left_s, self._cluster.statement_s)
+        return min(left_s, self._cluster.statement_s_max)
 
     def answered(self, now: float) -> None:
         """Record a success and reset the deadline, so a broken stream gets the full timeout."""
@@ -284,6 +303,8 @@ class Attempts:
 
     def unanswered(self, error: KotobaError, now: float, *, sent: bool) -> float:
         """Like :meth:`refused`, for no response. ``sent`` means the request may have arrived."""
+        if sent and not self._unknown and self._request.statement_timeout == "server":
+            self._deadline = now + self._timeout_s  # the wait may have used up the time for retries
         self._unknown |= sent
         return self._elsewhere(self._asked[-1], error, 0.0, now)
 

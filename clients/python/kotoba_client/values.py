@@ -60,6 +60,8 @@ def properties_from_json(properties: dict[str, Any]) -> dict[str, Any]:
 
 def value_from_json(value: Any) -> Any:
     if isinstance(value, list):
+        if {dict, list}.isdisjoint(map(type, value)):
+            return value
         return [value_from_json(item) for item in value]
     match value:
         case {"/": str(cid)}:

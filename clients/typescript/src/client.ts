@@ -42,6 +42,8 @@ import type {
   OrderBy,
   PathRow,
   Restore,
+  RunningTransactions,
+  Termination,
   TransactionAnswer,
   Version,
   Where,
@@ -70,7 +72,10 @@ export interface Settings {
   readonly asOf?: Date | string;
   /** The maximum staleness of an `eventual` read. */
   readonly maxStalenessMs?: number;
-  /** How long a call is retried. The default is 30,000. */
+  /**
+   * How long a call is retried. The default is 30,000. If given, it is also the timeout of a Cypher
+   * statement, which otherwise has the server's default of a minute.
+   */
   readonly timeoutMs?: number;
   /** Aborts calls, which throw its reason. A write in flight may still be applied. */
   readonly signal?: AbortSignal;
@@ -185,8 +190,24 @@ export class Client {
     options: WriteOptions = {},
   ): Promise<Table<Row>> {
     const body = { statement, parameters: parameterOf({ ...parameters }), ...this.#reading };
-    const request: Request = { ...writing("/v1/cypher", body, options), timeoutIn: "body" };
+    const request: Request = {
+      ...writing("/v1/cypher", body, options),
+      timeoutIn: "body",
+      statementTimeout: this.#options.timeoutMs === undefined ? "server" : "client",
+      isBatched: /\b(IN|CONCURRENT)\s+TRANSACTIONS\b/i.test(statement),
+    };
     return tableOf((await this.#ask(request)) as CypherAnswer);
+  }
+
+  /** Lists the running Cypher transactions: all for an admin, else those of this API key. */
+  async runningTransactions(): Promise<RunningTransactions> {
+    return (await this.request("GET", "/v1/cypher/transactions")) as RunningTransactions;
+  }
+
+  /** Rolls back a running Cypher transaction. Throws `NotFound` if it has ended. */
+  async terminateTransaction(id: string): Promise<Termination> {
+    const path = `/v1/cypher/transactions/${encodeURIComponent(id)}`;
+    return (await this.request("DELETE", path)) as Termination;
   }
 
   // Writes

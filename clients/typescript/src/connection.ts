@@ -8,6 +8,10 @@ import type { ClusterStatus, Problem } from "./schema.js";
 
 /** Added to the server-side timeout so that the server's own timeout response can arrive. */
 const ON_THE_WAY_MS = 1_000;
+/** A busy server parses a body at this rate, before the server-side timeout starts. */
+const PARSED_BYTES_PER_MS = 2_000;
+/** The wait for `IN TRANSACTIONS`, which a disconnect would stop halfway. */
+const BATCHED_MS = 86_400_000;
 /** Timeout for probing an advertised address, which may be unreachable. */
 const CONNECT_MS = 2_000;
 const SESSION = "Kotoba-Session";
@@ -32,6 +36,8 @@ export interface Request extends Routed {
   readonly timeoutIn?: "body" | "parameters";
   /** True if the request targets one leader and accepts the `forward` parameter. */
   readonly isForwarded?: boolean;
+  /** True if the server's timeout starts anew for each batch, so the response has no bound. */
+  readonly isBatched?: boolean;
 }
 
 /** The timeout and abort signal of a call. */
@@ -128,8 +134,10 @@ export class Connection {
     signal?: AbortSignal,
   ): Promise<Failure | { readonly document: unknown }> {
     const init = { ...this.#init(request, place), redirect: "manual" } as const;
+    const parsingMs = Math.floor((init.body?.length ?? 0) / PARSED_BYTES_PER_MS);
+    const answerMs = request.isBatched ? BATCHED_MS : place.answerMs;
     try {
-      return await within(place.answerMs + ON_THE_WAY_MS, signal, async (signal) =>
+      return await within(answerMs + ON_THE_WAY_MS + parsingMs, signal, async (signal) =>
         this.#read(await this.#fetch(urlAt(request, place), { ...init, signal })),
       );
     } catch (cause) {

@@ -7,7 +7,7 @@
  *     └── ProblemError              a server returned an error; one class per error code
  *         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge,
  *         │   MethodNotAllowed, UnsupportedMediaType
- *         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
+ *         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed, Terminated
  *         ├── Unauthorized, Forbidden
  *         ├── HistoryCollected, HistoryLost
  *         ├── ReadOnly, TargetFailed, BackupDamaged
@@ -83,6 +83,9 @@ export class AlreadyExists extends ProblemError {}
 
 /** The entity's version, `problem.version`, differs from the expected one. */
 export class PreconditionFailed extends ProblemError {}
+
+/** The statement was terminated. `problem.committed` counts its batches that stay. */
+export class Terminated extends ProblemError {}
 
 /** The node has edges and can be deleted only with `detach`. */
 export class HasEdges extends ProblemError {}

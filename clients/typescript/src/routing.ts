@@ -23,7 +23,7 @@ import type { ClusterStatus } from "./schema.js";
 
 /** The initial server-side timeout. It doubles after each timeout. */
 const ANSWER_MS = 5_000;
-/** The maximum server-side timeout. */
+/** The maximum server-side timeout, except for a Cypher statement. */
 const ANSWER_MS_MAX = 60_000;
 const ANSWER_MS_MIN = 100;
 /** Initial retry backoff. It doubles with each retry. */
@@ -59,6 +59,9 @@ export class Cluster {
   /** Empty until the cluster has been discovered. */
   id = "";
   partitionCount = 0;
+  /** The default and the maximum timeout of a Cypher statement, as the servers report them. */
+  statementMs = ANSWER_MS_MAX;
+  statementMsMax = ANSWER_MS_MAX;
   /** False if redirects to the leader are unreadable. Browsers hide cross-origin redirects. */
   seesRedirects = true;
 
@@ -83,7 +86,9 @@ export class Cluster {
   }
 
   /** Updates this view from a `GET /v1/status` response. */
-  learn({ cluster_id, partitions, membership }: ClusterStatus): void {
+  learn({ cluster_id, partitions, membership, ...status }: ClusterStatus): void {
+    this.statementMs = status.cypher_timeout_ms ?? ANSWER_MS_MAX;
+    this.statementMsMax = status.cypher_timeout_ms_max ?? ANSWER_MS_MAX;
     this.id = cluster_id ?? "";
     this.partitionCount = partitions.partition_count;
     for (const { address } of membership.nodes) this.name(address);
@@ -173,6 +178,11 @@ export interface Routed {
   /** True if the request is idempotent, either by nature or through its idempotency key. */
   readonly isRepeatable: boolean;
   readonly idempotencyKey?: string;
+  /**
+   * For a Cypher statement, whose timeout applies. An attempt gets all of it, because a retry would
+   * start from the beginning.
+   */
+  readonly statementTimeout?: "client" | "server";
 }
 
 /** A failed attempt. */
@@ -197,6 +207,7 @@ export class Attempts {
   /** Redirect targets since the last backoff. Two servers may redirect to each other. */
   readonly #wereNamed = new Set<string>();
   #pauses = 0;
+  #began = 0;
   #answerMs = ANSWER_MS;
   /** True if an earlier attempt may have been executed. */
   #mayHaveHappened = false;
@@ -210,7 +221,8 @@ export class Attempts {
 
   /** Chooses the server for the next attempt. */
   next(now: number): Place {
-    const answerMs = Math.min(this.#answerMs, ANSWER_MS_MAX, this.#deadline - now);
+    const answerMs = this.#attemptMs(this.#deadline - now);
+    this.#began = now;
     const leader = this.#leader;
     const isInReach = leader !== undefined && this.#cluster.answers(leader, now);
     this.#url = isInReach ? leader : this.#cluster.any(now);
@@ -219,6 +231,13 @@ export class Attempts {
       forward: !isInReach && !this.#canFindLeader(),
       answerMs: Math.ceil(Math.max(answerMs, ANSWER_MS_MIN)),
     };
+  }
+
+  #attemptMs(leftMs: number): number {
+    const { statementTimeout } = this.#request;
+    if (statementTimeout === undefined) return Math.min(this.#answerMs, ANSWER_MS_MAX, leftMs);
+    const leastMs = statementTimeout === "server" ? this.#cluster.statementMs : 0;
+    return Math.min(Math.max(leftMs, leastMs), this.#cluster.statementMsMax);
   }
 
   /** False for a new entity, which only a server can place, or an unreachable leader. */
@@ -236,6 +255,9 @@ export class Attempts {
 
   /** Returns the milliseconds to wait before retrying, or throws the error if there is no retry. */
   failed({ error, retryAfterMs = 0, wasSent = false }: Failure, now: number): number {
+    if (wasSent && !this.#mayHaveHappened && this.#request.statementTimeout === "server") {
+      this.#deadline += now - this.#began; // the wait may have used up the time for retries
+    }
     this.#mayHaveHappened ||= wasSent || error instanceof Timeout;
     if (error instanceof Unreachable || error instanceof Unavailable) {
       return this.#goElsewhere(error, retryAfterMs, now);

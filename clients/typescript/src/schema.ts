@@ -521,6 +521,48 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cypher/transactions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List running Cypher transactions
+         * @description Lists the transactions on all servers, oldest first. An `admin` sees all of them, and other
+         *     roles those of their own API key.
+         */
+        get: operations["get_running_transactions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/cypher/transactions/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Terminate a Cypher transaction
+         * @description Rolls back a transaction on any server. A commit that has begun is not interrupted, and
+         *     committed batches stay. Only an `admin` may terminate the transactions of other API keys.
+         */
+        delete: operations["terminate_transaction"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/nodes/{cid}": {
         parameters: {
             query?: never;
@@ -1625,6 +1667,16 @@ export interface components {
             follow: components["schemas"]["Follow"] | null;
             upgrade?: components["schemas"]["Upgrade"] | null;
             /**
+             * Cypher Timeout Ms
+             * @description This server's default timeout of a Cypher statement.
+             */
+            cypher_timeout_ms?: number | null;
+            /**
+             * Cypher Timeout Ms Max
+             * @description The longest timeout that a Cypher statement may ask for.
+             */
+            cypher_timeout_ms_max?: number | null;
+            /**
              * Cautions
              * @description Warnings for this server's operator, such as an insecure setup, an expiring certificate or an unusable new one.
              */
@@ -2338,6 +2390,13 @@ export interface components {
              * Format: int64
              */
             partition_count: number;
+            /**
+             * Population Percent
+             * Format: double
+             * @description Estimated progress of the build; 100 when the index is `ready`.
+             * @default 0
+             */
+            population_percent?: number;
             /**
              * Since
              * @description When `ready`: queries `as_of` this time or later use it.
@@ -3344,6 +3403,18 @@ export interface components {
              */
             index?: number;
             /**
+             * Committed
+             * Format: int64
+             * @description With `IN TRANSACTIONS`: the batches that have committed.
+             */
+            committed?: number;
+            /**
+             * In Doubt
+             * Format: int64
+             * @description Further batches whose commit has an unknown outcome.
+             */
+            in_doubt?: number;
+            /**
              * Ref
              * @description With `dependency_failed`: the `ref` of the failed operation.
              */
@@ -3357,7 +3428,7 @@ export interface components {
             [key: string]: unknown;
         };
         /** @enum {string} */
-        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "precondition_failed" | "rate_limited" | "read_only" | "storage_full" | "target_failed" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
+        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "precondition_failed" | "rate_limited" | "read_only" | "storage_full" | "target_failed" | "terminated" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
         /**
          * @example {
          *       "age": 30,
@@ -3670,6 +3741,104 @@ export interface components {
             };
         };
         Row: components["schemas"]["Node"] | components["schemas"]["Edge"] | components["schemas"]["Counted"] | components["schemas"]["TraversedNode"] | components["schemas"]["TraversedEdge"] | components["schemas"]["PathRow"] | components["schemas"]["Graph"];
+        /**
+         * RunningTransaction
+         * @description A running Cypher transaction. Long texts, lists and maps are abridged with `…`.
+         */
+        RunningTransaction: {
+            /** Id */
+            id: string;
+            /**
+             * Outer Id
+             * @description For a batch: the transaction of its statement.
+             */
+            outer_id: string | null;
+            /** Server */
+            server: string;
+            /**
+             * Username
+             * @description The name of the API key.
+             */
+            username: string;
+            /** Protocol */
+            protocol: string;
+            /** Client Address */
+            client_address: string;
+            /** Connection Id */
+            connection_id: string;
+            /** Metadata */
+            metadata: {
+                [key: string]: components["schemas"]["JsonValue"];
+            };
+            /**
+             * State
+             * @enum {string}
+             */
+            state: "running" | "idle" | "committing" | "terminated";
+            /**
+             * Details
+             * @description The progress of an index build that it waits for.
+             */
+            details: string;
+            /**
+             * Started At
+             * Format: date-time
+             */
+            started_at: string;
+            /**
+             * Elapsed Ms
+             * Format: int64
+             */
+            elapsed_ms: number;
+            /** Statement Id */
+            statement_id: string | null;
+            /** Statement */
+            statement: string | null;
+            /** Parameters */
+            parameters: {
+                [key: string]: components["schemas"]["JsonValue"];
+            };
+            /** Statement Started At */
+            statement_started_at: string | null;
+            /** Statement Elapsed Ms */
+            statement_elapsed_ms: number | null;
+            /**
+             * Scanned
+             * Format: int64
+             * @description Stored entries read.
+             */
+            scanned: number;
+            /**
+             * Rows
+             * Format: int64
+             * @description Rows streamed, or input rows of batches that ended.
+             */
+            rows: number;
+            /**
+             * Changes
+             * Format: int64
+             * @description Nodes and edges created, changed or deleted.
+             */
+            changes: number;
+            /**
+             * Committed Batches
+             * Format: int64
+             */
+            committed_batches: number;
+        };
+        /**
+         * RunningTransactions
+         * @description The running Cypher transactions of a cluster.
+         */
+        RunningTransactions: {
+            /** Transactions */
+            transactions: components["schemas"]["RunningTransaction"][];
+            /**
+             * Unreachable
+             * @description Servers whose transactions are missing from the list.
+             */
+            unreachable: string[];
+        };
         Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | null;
         /**
          * ScrapeTargets
@@ -3843,6 +4012,23 @@ export interface components {
              * @example P1Y2M3DT4H5M6.7S
              */
             duration?: string;
+        };
+        /**
+         * Termination
+         * @description The result of a termination. After `terminated`, the transaction begins no commit.
+         */
+        Termination: {
+            /** Id */
+            id: string;
+            /** Username */
+            username: string;
+            /**
+             * Outcome
+             * @enum {string}
+             */
+            outcome: "terminated" | "committing" | "schema_command";
+            /** Message */
+            message: string;
         };
         /**
          * TransactionAnswer
@@ -4296,6 +4482,8 @@ export type Restore = components['schemas']['Restore'];
 export type RestoreRequest = components['schemas']['RestoreRequest'];
 export type Root = components['schemas']['Root'];
 export type Row = components['schemas']['Row'];
+export type RunningTransaction = components['schemas']['RunningTransaction'];
+export type RunningTransactions = components['schemas']['RunningTransactions'];
 export type Scalar = components['schemas']['Scalar'];
 export type ScrapeTargets = components['schemas']['ScrapeTargets'];
 export type ShortestPath = components['schemas']['ShortestPath'];
@@ -4304,6 +4492,7 @@ export type Storage = components['schemas']['Storage'];
 export type StoreDamage = components['schemas']['StoreDamage'];
 export type Temporal = components['schemas']['Temporal'];
 export type TemporalText = components['schemas']['TemporalText'];
+export type Termination = components['schemas']['Termination'];
 export type TransactionAnswer = components['schemas']['TransactionAnswer'];
 export type TransactionRequest = components['schemas']['TransactionRequest'];
 export type Traverse = components['schemas']['Traverse'];
@@ -5312,7 +5501,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `already_exists`: Already exists; `has_edges`: The node has edges; `conflict`: Conflict with another transaction */
+            /** @description `already_exists`: Already exists; `has_edges`: The node has edges; `conflict`: Conflict with another transaction; `terminated`: The transaction was terminated */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -7542,6 +7731,169 @@ export interface operations {
             };
             /** @description `storage_full`: Storage full */
             507: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_running_transactions: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RunningTransactions"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    terminate_transaction: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Termination"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -36,3 +36,12 @@ test("a statement is sent again under the same key", async () => {
     /"a":\[{"\/":{"float":"-Infinity"}},1152921504606846976\],"b":{"\/":{"bytes":"AA"}}/,
   );
 });
+
+test("the first attempt of a statement gets the whole timeout", async () => {
+  const { fetch, asked } = cluster(ok({ columns: [], rows: [] }), ok({ columns: [], rows: [] }));
+  const client = new Client("a:1", { fetch });
+  await client.cypher("RETURN");
+  await client.using({ timeoutMs: 49_999 }).cypher("RETURN");
+  assert.match(asked[0].body, /"timeout_ms":60000}/);
+  assert.match(asked[1].body, /"timeout_ms":4\d{4}}/);
+});

@@ -34,7 +34,7 @@ from cluster_core.query.by_key import KeyedQuery, KeyLookup
 from cluster_core.query.execute import NO_KEY_LOOKUPS, execute
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import RETRY_DELAY_S, Router
-from cluster_core.scan.access_path import Explanation, explain
+from cluster_core.scan.access_path import Explanation, explain, labels_of
 from cluster_core.scan.cursor import cursor_timestamp
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.plan import Get, History, Query, check_query
@@ -175,7 +175,7 @@ class Queries:
         )
         check_query(query, self._limits)
         pinned = cursor_timestamp(query) if as_of is None else as_of
-        known = self._reads.indexes()
+        known = self._reads.indexes(labels_of(query))
         usable = [one for one in known if pinned is None or one.since <= pinned]
         return explain(query, usable, self._reads.partition_count)
 

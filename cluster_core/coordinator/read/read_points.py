@@ -92,13 +92,14 @@ class Reads:
         clock: HybridClock,
         config: ClusterConfig,
         partition_count: int,
-        indexes: Callable[[], Sequence[IndexDefinition]],
+        indexes: Callable[[Sequence[str]], Sequence[IndexDefinition]],
         steady_s: Callable[[], float],
         closed: ClosedTimestamps,
     ) -> None:
         self._closed = closed
         self.engine = engine
         self.record_cache = router.host.record_cache
+        self.cluster_version = router.cluster_version
         self.indexes = indexes
         self.steady_s = steady_s
         self.partition_count = partition_count
@@ -290,7 +291,8 @@ class Reads:
         return self._router.leader(group) or next(in_reach, nodes[0])
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
-        deadline = in_ms(self._config.limits.timeout_ms_max)  # the task has its own deadline
+        limits = self._config.limits  # the task has its own deadline
+        deadline = in_ms(max(limits.timeout_ms_max, limits.cypher_timeout_ms_max))
         return await self._router.rpc.request(node, "query", task, deadline=deadline)
 
     async def _serve_query(self, peer: NodeId, body: bytes) -> bytes:

@@ -256,10 +256,13 @@ class SnapshotRounds:
 
     async def _serve_readers(self, count: int) -> None:
         """Run one round for the first ``count`` readers. They keep waiting if it can be retried."""
+        now = asyncio.get_running_loop().time
+        began = now()
         try:
             snapshot = await self._snapshot()
         except _Refused as refused:
             self._take_higher(refused.clock)
+            self._cover_delay(now() - began)
             self._readers = [one for one in self._readers if not one.snapshot.done()]
         except NoLeader as error:
             self._fail(error, asyncio.get_running_loop().time() + RETRY_DELAY_S)
@@ -324,6 +327,14 @@ class SnapshotRounds:
         self._lead = min(ahead + (LEAD_STEP << min(self._refusals, 10)), LEAD_MAX)
         with suppress(Refused):  # the round is then repeated without this clock
             self._clock.merge(clock)
+
+    def _cover_delay(self, round_s: float) -> None:
+        """Lead by the duration of a slow refused round, in which a busy peer's clock passed T.
+
+        Doubling alone would need ten such rounds.
+        """
+        if round_s > HOLD_S / 2:
+            self._lead = min(max(self._lead, int(1000 * round_s) << COUNTER_BITS), LEAD_MAX)
 
     # Round 1.
 

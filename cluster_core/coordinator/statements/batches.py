@@ -3,126 +3,154 @@
 The clauses before the call read one snapshot, however long they take. Each batch of rows is a
 transaction with its own snapshot. Committed batches stay committed, so the statement as a whole is
 never retried, and after the first commit no error claims that nothing was written.
+
+The timeout applies to each batch, and to each stretch in which no batch runs. A batch runs in a
+task of its own and commits with a new deadline, and the statement waits for all these tasks before
+it fails. Neither a timeout nor a termination therefore leaves the number of commits in doubt.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from functools import cache, partial
-from typing import Any, Final
+from typing import Any
 
 from msgspec.structs import replace
 
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.supervision import spawn
 from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.statements.activity import Activity
+from cluster_core.coordinator.statements.batch_commit import commit_batch
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import is_new
 from cluster_core.coordinator.statements.results import load_record, stamp
 from cluster_core.coordinator.statements.retry import (
     RetryLoop,
     Statement,
-    committed,
-    conflict,
-    in_time,
     run_once,
     writable,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.errors import StatementTimedOut
 from cluster_core.cypher.statements import CypherResult
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import BatchOutcome, BatchWork
 from cluster_core.errors import (
+    Conflict,
     KotobaError,
-    NameTaken,
     OutcomeUnknown,
-    Outdated,
     RequestError,
     RetryError,
+    Terminated,
 )
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
 __all__ = ["Batches"]
 
-GRACE_S: Final = 0.25
-"""The statement times out this much later than its current batch, so the batch's error wins."""
-
 
 class Batches:
     """Runs one statement whose subquery commits in batches."""
 
-    def __init__(self, context: StatementContext, deadline: float) -> None:
+    def __init__(self, context: StatementContext, timeout_ms: int, activity: Activity) -> None:
         self._context = context
-        self._deadline = deadline
-        self._committed = 0
-        self._is_in_doubt = False
-        """True while the commit of a batch has been sent and its outcome is unknown."""
+        self._timeout_ms = timeout_ms
+        self._activity = activity
+        self._running: dict[Activity, asyncio.Task[BatchOutcome]] = {}
+        self._has_written = False
+        self._in_doubt = 0
+        """Commits that were sent, and whose outcome could not be learned."""
         self._latest: Timestamp = 0
         snapshot_reader = context.snapshot_reader(track_reads=False, lasting=True)
-        snapshot_reader.begin(deadline)
-        self._store = SnapshotStore(
-            context, snapshot_reader, cache(context.origin), self._run_inner
-        )
+        snapshot_reader.begin(in_ms(timeout_ms))
+        self._store = SnapshotStore(context, snapshot_reader, cache(context.origin), self._start)
+        activity.attach(self._store)
+        activity.on_terminate = self._terminate_batches
 
     async def run(self, statement: Statement) -> CypherResult:
         try:
-            return await self._run(statement)
+            async with self._activity.in_time(self._store.snapshot_reader.deadline):
+                result = await run_once(self._context, statement, self._store)
         except KotobaError as error:
-            if not self._committed:
-                if isinstance(error, OutcomeUnknown) and not self._is_in_doubt:
-                    raise StatementTimedOut(error.detail, **error.extra) from None
-                raise
-            detail = f"{error.detail}; {self._committed} of its transactions are committed"
-            if self._is_in_doubt:
-                detail += ", and one more may be"
-            if isinstance(error, RetryError):
-                raise OutcomeUnknown(detail, committed=self._committed) from None
-            if isinstance(error, StatementTimedOut):  # only the last batch was rolled back
-                raise OutcomeUnknown(detail, **error.extra, committed=self._committed) from None
-            error.detail, error.extra["committed"] = detail, self._committed
-            raise
-
-    async def _run(self, statement: Statement) -> CypherResult:
-        async with in_time(self._deadline + GRACE_S):
-            result = await run_once(self._context, statement, self._store)
-            operations = await self._store.cids.operations()
-        attempts = RetryLoop(self._context, self._deadline)
-        try:
-            result = await committed(attempts, None, self._store, result, operations)
-        except (Outdated, NameTaken):
-            raise conflict() from None
+            await self._drain()
+            raise self._with_count(error) from None
+        finally:
+            self._terminate_batches()
+        assert not self._running
+        assert not self._store.changes.touched
         return replace(result, timestamp=max(result.timestamp, self._latest))
 
-    async def _run_inner(self, work: Callable[[Store], Awaitable[Any]]) -> Any:
-        attempts = RetryLoop(self._context, self._deadline)
+    def _terminate_batches(self) -> None:
+        for batch in self._running:
+            batch.terminate(self._activity.reason or "with its statement")
 
+    async def _drain(self) -> None:
+        """Roll back the running batches, and wait for those that are committing."""
+        self._terminate_batches()
+        if self._running:
+            await asyncio.wait(self._running.values())
+
+    def _with_count(self, error: KotobaError) -> KotobaError:
+        count = self._activity.committed_batches
+        detail, extra = error.detail, {**error.extra, "committed": count}
+        if count or self._in_doubt:
+            detail += f"; {count} of its transactions are committed"
+        if self._in_doubt:
+            detail += f", and {self._in_doubt} more may be"
+            return OutcomeUnknown(detail, committed=count, in_doubt=self._in_doubt)
+        if isinstance(error, OutcomeUnknown):
+            return (OutcomeUnknown if self._has_written else StatementTimedOut)(detail, **extra)
+        if isinstance(error, RetryError) and self._has_written:
+            return OutcomeUnknown(detail, committed=count)
+        error.detail, error.extra = detail, extra
+        return error
+
+    def _start(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+        self._activity.require_alive()
+        batch = self._context.activity.local.begin(self._activity.client, self._activity)
+        task = self._running[batch] = spawn(self._run_batch(batch, work, rows))
+        self._restart_timeout()
+        return asyncio.shield(task)
+
+    def _restart_timeout(self) -> None:
+        deadline = in_ms(self._timeout_ms)
+        self._store.snapshot_reader.prolong(deadline)
+        self._activity.reschedule(None if self._running else deadline)
+
+    async def _run_batch(self, batch: Activity, work: BatchWork, rows: int) -> BatchOutcome:
         async def whole(store: SnapshotStore) -> Any:
             return await work(store), await store.finish()
 
-        async def end(store: SnapshotStore, done: Any, operations: list[PlacedOperation]) -> Any:
-            outcome, effects = done
-            timestamp = store.snapshot_reader.timestamp
-            if operations:
-                timestamp = await self._commit(attempts, store, operations)
-            self._latest = max(self._latest, timestamp)
-            self._store.add(effects, store.scanned)
-            await _attach_records(store, timestamp)
-            return outcome
-
-        return await attempts.until_done(partial(writable, self._context), whole, end)
-
-    async def _commit(
-        self, attempts: RetryLoop, store: SnapshotStore, operations: list[PlacedOperation]
-    ) -> Timestamp:
-        self._is_in_doubt = True
+        attempts = RetryLoop(self._context, in_ms(self._timeout_ms), batch)
+        make_store, end = partial(writable, self._context), partial(self._end_batch, batch)
         try:
-            timestamp = (await attempts.commit(store, operations)).timestamp
-        except (RequestError, RetryError):
-            self._is_in_doubt = False
-            raise
-        self._is_in_doubt = False
-        self._committed += 1
-        return timestamp
+            return BatchOutcome(batch.id, await attempts.until_done(make_store, whole, end))
+        except KotobaError as error:
+            self._in_doubt += batch.is_committing
+            is_fatal = batch.is_committing or isinstance(error, Terminated)
+            is_own = isinstance(error, RequestError | Conflict | StatementTimedOut)
+            return BatchOutcome(batch.id, None, error, is_own and not is_fatal)
+        finally:
+            batch.end()
+            del self._running[batch]
+            self._activity.rows += rows
+            self._restart_timeout()
+
+    async def _end_batch(
+        self, batch: Activity, store: SnapshotStore, done: Any, operations: list[PlacedOperation]
+    ) -> Any:
+        output, effects = done
+        timestamp = store.snapshot_reader.timestamp
+        if operations:
+            deadline = in_ms(max(self._timeout_ms, self._context.limits.timeout_ms))
+            timestamp = await commit_batch(self._context, batch, store, operations, deadline)
+            self._has_written = True
+        self._activity.committed_batches += 1
+        self._activity.committed_changes += len(store.changes.touched)
+        self._latest = max(self._latest, timestamp)
+        self._store.add(effects, store.scanned)
+        await _attach_records(store, timestamp)
+        return output
 
 
 async def _attach_records(store: SnapshotStore, timestamp: Timestamp) -> None:

@@ -7,26 +7,32 @@ transaction become a second version that replaces the first.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from hashlib import sha256
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.statements.elements import identity_of, is_new
+from cluster_core.coordinator.statements.size_advice import too_large
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer, differences
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.ids import integer_id_of
 from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
-from cluster_core.errors import TooLarge
-from cluster_core.graph.blocks import NONCE_BYTES, digest_of, link_of, next_block
+from cluster_core.graph.blocks import (
+    NONCE_BYTES,
+    digest_of,
+    first_edge_block,
+    first_node_block,
+    next_edge_block,
+    next_node_block,
+)
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.nonces import create, place_first
+from cluster_core.graph.nonces import place_first
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
@@ -45,6 +51,18 @@ __all__ = ["CidAssigner", "Origin"]
 
 COLOCATED_MAX: Final = 256
 """New vertices co-located in one partition, at about 64 hashes each. Further ones are spread."""
+COLOCATING_CHANGES_MAX: Final = 512
+"""A larger transaction writes to most partitions anyway, so none of its vertices is co-located."""
+KEYED_CHANGES_MAX: Final = 32
+"""The same for vertices with unique keys, whose keys are spread over the partitions."""
+OPERATIONS_PER_TURN: Final = 500
+"""Operations built between yields without a nonce search, at about 10 µs each."""
+
+# Operations travel in one request, and a partition evaluates its share in one event-loop turn.
+OPERATIONS_MAX: Final = 10_000
+DETACHED_MAX: Final = 20_000
+OPERATION_VALUES_MAX: Final = 200_000
+OPERATION_BYTES_MAX: Final = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +70,7 @@ class Origin:
     """The inputs of CID assignment: the same changes and the same origin give the same CIDs."""
 
     seed: bytes
+    """Random bytes, as many as a nonce has."""
     partition: int
     """The preferred partition of new vertices. A vertex with a unique key goes to that key's
     partition instead, so that both fit in one log entry.
@@ -71,18 +90,29 @@ class CidAssigner:
     ) -> None:
         self.named: Final[dict[Digest, Element]] = {}
         """The new elements that have a CID, by digest."""
-        self.by_integer_id: Final[dict[int, list[Element]]] = {}
-        """The same elements by their integer ids."""
+        self._by_integer_id: dict[int, list[Element]] = {}
+        self._unnumbered: list[Element] = []
+        self.is_large = False
+        """True if :meth:`operations` returned too much to be sent in that form."""
         self._changes = changes
         self._origin = origin
         self._limits = limits
         self._partition_count = partition_count
-        self._first: dict[bytes, tuple[Entity, PlacedOperation]] = {}
-        """The first version and the create operation of each, by element id."""
+        self._first: dict[bytes, tuple[Entity, PlacedOperation, bytes]] = {}
+        """The first version, the create operation and the block of each, by element id."""
+        changes.account.owns(self._first.values())
+
+    @property
+    def by_integer_id(self) -> dict[int, list[Element]]:
+        """The new elements that have a CID, by their integer ids."""
+        for element in self._unnumbered:
+            self._by_integer_id.setdefault(integer_id_of(self._basis(element)), []).append(element)
+        self._unnumbered.clear()
+        return self._by_integer_id
 
     def digest_of(self, element: Element) -> Digest:
         """Raises NotLoaded if the element, or an endpoint of a new relationship, is not loaded."""
-        return self._basis(element).digest
+        return (element.record or self._basis(element)).digest
 
     def _basis(self, element: Element) -> Entity:
         """Return the version on which the element's changes are based."""
@@ -93,58 +123,69 @@ class CidAssigner:
                 if element.deleted and identity_of(element) not in self._changes.touched:
                     element.current_properties()  # raises: it was deleted before it was loaded
                 raise NotLoaded(element)
-            self._name(element)
+            return self._name(element)
         return self._first[element.id][0]
 
-    def _name(self, element: Element) -> None:
-        origin, properties = self._origin(), element.properties or {}
-        nonce = sha256(origin.seed + element.id).digest()[:NONCE_BYTES]
+    def _name(self, element: Element) -> Entity:
+        """Build and keep the first version of a new element."""
+        origin, properties, count = self._origin(), element.properties or {}, self._partition_count
+        nonce = (element.id + origin.seed)[:NONCE_BYTES]  # a nonce search varies only the end
         operation: CreateNode | CreateEdge
         first: Entity
         if isinstance(element, Relationship):
-            ends = self.digest_of(element.source), self.digest_of(element.target)
-            operation = CreateEdge(element.type, *ends, properties)
-            made = create(operation, nonce, self._partition_count)
-            first = Edge(made.digest, made.digest, element.type, *ends, properties, 0, 0)
+            home, target = self.digest_of(element.source), self.digest_of(element.target)
+            operation = CreateEdge(element.type, home, target, properties)
+            block = first_edge_block(element.type, home, target, properties, nonce)
+            digest = digest_of(block)
+            first = Edge(digest, digest, element.type, home, target, properties, 0, 0)
         else:
             assert isinstance(element, Node)
             operation = CreateNode(element.labels or (), properties)
-            if len(self._first) < COLOCATED_MAX:
-                places = self._places(operation, origin)
-                made = place_first(operation, places, nonce, self._partition_count)
+            if places := self._places(operation, origin):
+                made = place_first(operation, places, nonce, count)
+                nonce, block = made.nonce, made.block
             else:
-                made = create(operation, nonce, self._partition_count)
-            first = Vertex(made.digest, made.digest, operation.labels, properties, 0, 0)
-        check_size(made.block, self._limits)
-        self._first[element.id] = (first, PlacedOperation(0, made.partition, operation, made.nonce))
-        self.named[made.digest] = element
-        self.by_integer_id.setdefault(integer_id_of(first), []).append(element)
+                block = first_node_block(operation.labels, properties, nonce)
+            home = digest = digest_of(block)
+            first = Vertex(digest, digest, operation.labels, properties, 0, 0)
+        check_size(block, self._limits)
+        placed = PlacedOperation(0, partition_of(home, count), operation, nonce)
+        self._first[element.id] = (first, placed, block)
+        self.named[digest] = element
+        self._unnumbered.append(element)
+        return first
 
     def _places(self, operation: CreateNode, origin: Origin) -> list[int]:
-        """Return all partitions in order of preference."""
-        count = self._partition_count
+        """Return all partitions in order of preference, or none if a nonce search would not pay."""
+        count, changes = self._partition_count, len(self._changes.touched)
+        if changes > COLOCATING_CHANGES_MAX or len(self._first) >= COLOCATED_MAX:
+            return []
         wanted = unique_keys(origin.unique_indexes, operation.labels, operation.properties)
+        if wanted and changes > KEYED_CHANGES_MAX:
+            return []
         best = partition_of_key(min(wanted), count) if wanted else origin.partition
         return [*range(best, count), *range(best)]
 
     def record_of(self, element: Element) -> Entity:
         """Return the element's final record, or its last if deleted. Unknown times are NOT_YET."""
-        basis = self._basis(element)
         if element.deleted or identity_of(element) not in self._changes.touched:
-            return basis
+            return self._basis(element)
+        return self.final_version(element)[0]
+
+    def final_version(self, element: Element) -> tuple[Entity, bytes]:
+        """Return a live element's final version, and its block unless it is stored already."""
+        basis = self._basis(element)
         if _update(element, basis) is None:
-            return basis
-        properties = element.properties or {}
-        content: dict[str, Any]
+            return basis, self._first[element.id][2] if element.record is None else b""
+        properties, links = element.properties or {}, (basis.digest, basis.version)
         if isinstance(basis, Vertex):
             assert isinstance(element, Node)
             basis = replace(basis, labels=element.labels)
-            content = {"kind": "node", "labels": list(basis.labels)}
+            block = next_node_block(basis.labels, properties, *links)
         else:
-            ends = {"source": link_of(basis.source), "target": link_of(basis.target)}
-            content = {"kind": "edge", "label": basis.label, **ends}
-        block = next_block(content | {"properties": properties}, basis.digest, basis.version)
-        return replace(basis, version=digest_of(block), properties=properties, updated_at=NOT_YET)
+            block = next_edge_block(basis.label, basis.source, basis.target, properties, *links)
+        final = replace(basis, version=digest_of(block), properties=properties, updated_at=NOT_YET)
+        return final, block
 
     def unread_ends(self) -> list[Node]:
         """Return the unloaded endpoints of new relationships, whose CIDs are needed."""
@@ -158,42 +199,80 @@ class CidAssigner:
         """Return the operations for the net effect of all changes. Raises TooLarge."""
         placed: list[PlacedOperation] = []
         values = size = 0
-        time_slice = TimeSlice(CREATIONS_PER_TURN)
-        for one in self._operations():
-            placed.append(replace(one, index=len(placed)))
-            values += values_in(one.operation)
-            size += len(encode_message(one.operation))
+        for turn, some in enumerate(self._in_turns()):
+            if turn:
+                await asyncio.sleep(0)
+            operations = [one.operation for one in some]
+            values += sum(
+                [values_in(one) for one in operations if getattr(one, "properties", None)]
+            )
+            size += len(encode_message(operations))
             self._require_small(values, size)
-            await time_slice.spend(work_of(one.operation))
+            placed += [replace(one, index=index) for index, one in enumerate(some, len(placed))]
+        detached = len(self._changes.detached)
+        self.is_large = bool(placed) and (
+            len(self._changes.touched) - detached > OPERATIONS_MAX
+            or detached > DETACHED_MAX
+            or values > OPERATION_VALUES_MAX
+            or size > OPERATION_BYTES_MAX
+            or bool(self._changes.deleted_hubs)
+        )
         return placed
+
+    def _in_turns(self) -> Iterator[list[PlacedOperation]]:
+        """Yield the operations in lists that each take one turn of the event loop to build."""
+        may_search = len(self._changes.touched) <= COLOCATING_CHANGES_MAX
+        work, work_max = 0, CREATIONS_PER_TURN if may_search else OPERATIONS_PER_TURN
+        some: list[PlacedOperation] = []
+        for one in self._operations():
+            if one is None:
+                work += 1
+            else:
+                some.append(one)
+                work += work_of(one.operation) if getattr(one.operation, "properties", None) else 1
+            if work >= work_max:
+                yield some
+                work, some = 0, []
+        yield some
 
     def _require_small(self, values: int, size: int) -> None:
         for name in ("transaction_values_max", "statement_values_max"):
             if values > (most := getattr(self._limits, name)):
-                detail = f"a transaction may write {most} properties and items of lists"
-                raise TooLarge.beyond(name, most, detail)
-        if size > (most := self._limits.body_bytes_max):
-            raise TooLarge.beyond("body_bytes_max", most, f"a transaction may write {most} bytes")
+                raise too_large(name, most, "writes more than {:,} properties and items of lists")
+        if size > (most := self._limits.statement_bytes_max):
+            raise too_large("statement_bytes_max", most, "writes more than {:,} bytes")
 
-    def _operations(self) -> Iterator[PlacedOperation]:
-        """Yield operations in order: edges are deleted before their endpoints, and created
-        after.
+    def _operations(self) -> Iterator[PlacedOperation | None]:
+        """Yield operations in order: edges are deleted before their endpoints, and created after.
+
+        An element that needs no operation yields None, so that the caller can count the work.
         """
         touched, detached = self._changes.touched, self._changes.detached
         deleted = [one for one in touched.values() if one.deleted and not is_new(one)]
+        ends: set[bytes] = set()
         for one in deleted:
-            if isinstance(one, Relationship) and identity_of(one) not in detached:
+            if not isinstance(one, Relationship):
+                continue
+            if identity_of(one) in detached:
+                ends.update((one.source.id, one.target.id))
+                yield None
+            else:
                 yield self._placed(one, DeleteEdge(self.digest_of(one)))
-        ends = {end.id for one in detached.values() for end in (one.source, one.target)}
         for one in deleted:
             if isinstance(one, Node):
                 yield self._placed(one, DeleteNode(self.digest_of(one), detach=one.id in ends))
         for one in touched.values():
-            if not one.deleted:
+            if one.deleted:
+                continue
+            if not is_new(one):
                 update = _update(one, self._basis(one))
-                if is_new(one):
-                    yield self._first[one.id][1]
-                if update is not None:
+                yield None if update is None else self._placed(one, update)
+            elif (first := self._first.get(one.id)) is None:
+                self._name(one)
+                yield self._first[one.id][1]
+            else:
+                yield first[1]
+                if (update := _update(one, first[0])) is not None:
                     yield self._placed(one, update)
 
     def _placed(self, element: Element, operation: Operation) -> PlacedOperation:
@@ -204,7 +283,8 @@ class CidAssigner:
 
 
 def _update(element: Element, basis: Entity) -> UpdateNode | UpdateEdge | None:
-    changed = differences(basis.properties, element.properties or {})
+    before, after = basis.properties, element.properties or {}
+    changed = differences(before, after) if before is not after and (before or after) else {}
     if isinstance(basis, Edge):
         return UpdateEdge(basis.digest, changed) if changed else None
     assert isinstance(element, Node)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from weakref import WeakSet
 
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.config import LimitConfig
@@ -15,12 +16,13 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.cid_assignment import Origin
+from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
 from cluster_core.coordinator.statements.column_cache import ColumnCache
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
+from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.graph.unique import unique_indexes
 from cluster_core.replication.router import Router
 from cluster_core.scan.results import ServedConsistency
 
@@ -39,7 +41,10 @@ class StatementContext:
     random: Random
     limits: LimitConfig
     columns: ColumnCache
+    activity: ClusterActivity
     governor: ResourceGovernor = field(default_factory=ResourceGovernor)
+    accounts: WeakSet[MemoryAccount] = field(default_factory=WeakSet)
+    """The memory accounts of the large write transactions."""
 
     def snapshot_reader(
         self,
@@ -67,4 +72,5 @@ class StatementContext:
             partition = self.writes.partition_here()
         if partition is None:
             partition = self.random.randrange(0, self.reads.partition_count)
-        return Origin(self.random.randbytes(16), partition, unique_indexes(self.indexes.known()))
+        _, unique = self.indexes.cache().maintained()
+        return Origin(self.random.randbytes(16), partition, unique)

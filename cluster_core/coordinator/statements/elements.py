@@ -14,28 +14,42 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.coordinator.statements.results import load_record
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.write_memory import ELEMENT_BYTES, MemoryAccount
+from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
+from cluster_core.graph.float_lists import is_float_list
 from cluster_core.graph.operations import CreateNode
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.validation import values_in
 from cluster_core.graph.values import Value
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
-__all__ = ["Elements", "identity_of", "is_new", "weight_of"]
+__all__ = ["Elements", "identity_of", "is_new", "weight_of", "weight_of_short"]
+
+_DEFAULT_HELD_MAX: Final = LimitConfig().query_held_max
+"""``query_held_max`` applies to write transactions only if it is configured."""
 
 _WEIGHT_OF_WORK: Final = 8
-"""Ten values, or 4 kB of text, take about as much memory as this many empty elements."""
+"""Ten values, 40 floats or 4 kB of text, take about as much memory as this many empty elements."""
 
 
 def weight_of(properties: dict[str, Value] | None) -> int:
     """Estimate the memory of ``properties``, in units of one empty element."""
     if not properties:
         return 0
+    if are_short(properties.values()):
+        return weight_of_short(properties)
+    floats = sum(len(it) for it in properties.values() if type(it) is list and is_float_list(it))
     values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
-    return _WEIGHT_OF_WORK * (values // 10 + text // 4096)
+    return _WEIGHT_OF_WORK * ((values - floats) // 10 + floats // 40 + text // 4096)
+
+
+def weight_of_short(properties: dict[str, Value]) -> int:
+    """Like :func:`weight_of`, but by the number of properties alone."""
+    return _WEIGHT_OF_WORK * (len(properties) // 10)
 
 
 def is_new(element: Element) -> bool:
@@ -49,15 +63,26 @@ def identity_of(element: Element) -> bytes:
 
 
 class Elements:
-    """Creates and loads elements. With ``kept`` it holds them, up to ``query_held_max``."""
+    """Creates and loads elements. With ``kept`` it holds them, and charges ``account``."""
 
-    def __init__(self, snapshot_reader: SnapshotReader, limits: LimitConfig, *, kept: bool) -> None:
+    def __init__(
+        self,
+        snapshot_reader: SnapshotReader,
+        limits: LimitConfig,
+        account: MemoryAccount,
+        *,
+        kept: bool,
+    ) -> None:
         self._snapshot_reader = snapshot_reader
         self._limits = limits
         self.keeps = kept
+        self.account: Final = account
+        self.deleted_hubs: Final[set[EntityId]] = set()
+        """Deleted nodes whose relationships count as deleted too (``deletion.py``)."""
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
         self._weight = 0
+        account.owns(self._nodes.values(), self._relationships.values())
 
     def node(self, id: EntityId) -> Node:
         if not self.keeps:
@@ -66,24 +91,32 @@ class Elements:
 
     def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
         known = self._relationships.get(id + source.id) if self._relationships else None
+        if self.deleted_hubs and not known and self.deleted_hubs & {source.id, target.id}:
+            known = Relationship(id, type, source, target)
+            known.deleted = True
         if not self.keeps:
             return known or Relationship(id, type, source, target)
         return known or self.keep_relationship(Relationship(id, type, source, target))
 
+    def relationships(self) -> list[Relationship]:
+        return list(self._relationships.values())
+
     def keep_node(self, node: Node) -> Node:
-        self.weigh(1 + weight_of(node.properties))
+        """Add a node to the map. The caller accounts for its properties."""
+        self.weigh(1)
         self._nodes[node.id] = node
         return node
 
     def keep_relationship(self, relationship: Relationship) -> Relationship:
-        self.weigh(1 + weight_of(relationship.properties))
+        self.weigh(1)
         self._relationships[identity_of(relationship)] = relationship
         return relationship
 
     def weigh(self, weight: int) -> None:
-        """Account for more retained memory. Raises TooLarge."""
+        """Account for more retained memory. Raises TooLarge or Overloaded."""
+        self.account.add(weight * ELEMENT_BYTES)
         self._weight += weight
-        if self._weight > (most := self._limits.query_held_max):
+        if self._weight > (most := self._limits.query_held_max) and most != _DEFAULT_HELD_MAX:
             detail = (
                 f"a write transaction can hold at most {most} nodes and relationships, "
                 "or fewer large ones; read less, or use a read-only transaction"

@@ -6,11 +6,14 @@ of them takes their place.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from itertools import islice
 from typing import Final
 
 from cluster_core.common.types import (
+    ID_BYTES,
     GroupId,
     Name,
     Partition,
@@ -29,9 +32,13 @@ from cluster_core.storage import keys
 __all__ = ["ReadTracker"]
 
 LISTED_MAX: Final = 20_000
-"""Limit on each of vertices with unique keys, edges and adjacency lists. Validation costs 4 µs
-each.
+"""Limit on each of vertices with unique keys, edges and adjacency lists in the read set of a small
+transaction. Validation costs 4 µs each.
 """
+LISTED_PER_CHANGE: Final = 8
+"""A larger transaction lists more, because a needless retry would cost more."""
+TRACKED_MAX: Final = 1_000_000
+"""The same limit while the transaction runs and its size is unknown, at 100 bytes each."""
 PREDICATES_MAX: Final = 16
 """Limit on predicate reads. Every write is tested against them while they are locked."""
 PREDICATE_TERMS_MAX: Final = 3
@@ -43,13 +50,29 @@ _Shape = tuple[int, tuple[str, ...], tuple[str, ...]]
 """Kind, labels and property names. Predicate reads of the same shape are merged."""
 
 
+class _Keys:
+    """A set of keys, by the prefix of their group."""
+
+    def __init__(self) -> None:
+        self.by_group: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
+        self.count = 0
+
+    def add(self, added: Iterable[bytes]) -> None:
+        by_group, count = self.by_group, 0
+        for key in added:
+            if key not in (known := by_group[key[:2]]):
+                known[key] = None
+                count += 1
+        self.count += count
+
+
 class ReadTracker:
     """Records the keys, adjacency lists and predicates that one transaction has read."""
 
     def __init__(self, partition_count: int) -> None:
         self._partition_count = partition_count
-        self._entries: dict[int, dict[bytes, None]] = {VERTEX: {}, EDGE: {}}
-        self._lists: dict[bytes, None] = {}
+        self._entries = {VERTEX: _Keys(), EDGE: _Keys()}
+        self._lists = _Keys()
         self._list_labels: dict[str | None, None] = {}
         """The labels of all adjacency lists that were read. None stands for every label."""
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
@@ -61,19 +84,19 @@ class ReadTracker:
 
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
         """Record point reads, whether or not they found an entity."""
-        self._enter(kind, (keys.entity(group_of(home), name) for name, home in placed))
+        prefixes = _prefixes(keys.ENTITY, self._partition_count)
+        self._enter(kind, [prefixes[home] + name[:ID_BYTES] for name, home in placed])
 
     def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
         count = self._partition_count
-        self._enter(
-            VERTEX, (keys.unique(group_of(partition_of_key(key, count)), key) for key in wanted)
-        )
+        prefixes = _prefixes(keys.UNIQUE, count)
+        self._enter(VERTEX, [prefixes[partition_of_key(key, count)] + key for key in wanted])
 
-    def _enter(self, kind: int, user_keys: Iterator[bytes]) -> None:
+    def _enter(self, kind: int, user_keys: list[bytes]) -> None:
         if not self._covers_all(kind):
             entries = self._entries[kind]
-            entries.update(dict.fromkeys(user_keys))
-            if len(entries) > LISTED_MAX:
+            entries.add(user_keys)
+            if entries.count > TRACKED_MAX:
                 self._cover_all(kind)
 
     def edges_of(
@@ -84,20 +107,21 @@ class ReadTracker:
             for prefix in prefixes:
                 self._list(label, (prefix(self._group(one), one, label) for one in vertices))
 
-    def edges_between(self, source: Name, label: str, target: Name) -> None:
-        self._list(label, [keys.between(self._group(source), source, label, target)])
+    def edges_between(self, pairs: Iterable[tuple[Name, Name]], label: str) -> None:
+        group = self._group
+        self._list(label, (keys.between(group(near), near, label, far) for near, far in pairs))
 
     def _list(self, label: str | None, prefixes: Iterable[bytes]) -> None:
         if self._covers_all(EDGE) or (EDGE, (label,), ()) in self._predicates:
             return
         self._list_labels[label] = None
-        self._lists.update(dict.fromkeys(islice(prefixes, LISTED_MAX + 1)))
-        if len(self._lists) > LISTED_MAX:
+        self._lists.add(prefixes)
+        if self._lists.count > TRACKED_MAX:
             self.widen()
 
     def widen(self) -> bool:
         """Replace all adjacency lists by predicate reads. Return False if there were none."""
-        labels, self._list_labels, self._lists = self._list_labels, {}, {}
+        labels, self._list_labels, self._lists = self._list_labels, {}, _Keys()
         for label in labels:
             self.search(EDGE, () if label is None else (label,), None)
         return bool(labels)
@@ -121,17 +145,26 @@ class ReadTracker:
             shape: one for shape, one in self._predicates.items() if shape[0] != kind
         }
         self._predicates[kind, (), ()] = {}
-        self._entries[kind] = {}
+        self._entries[kind] = _Keys()
         if kind == EDGE:
-            self._lists, self._list_labels = {}, {}
+            self._lists, self._list_labels = _Keys(), {}
 
     def _group(self, vertex: Name) -> GroupId:
         return group_of(partition_of(vertex, self._partition_count))
 
-    def read_set(self, since: Timestamp) -> list[tuple[Partition, ReadSet]]:
-        """Return the read set of each partition. A predicate read applies to all partitions."""
+    def read_set(self, since: Timestamp, changes: int = 0) -> list[tuple[Partition, ReadSet]]:
+        """Return the read set of each partition, for a commit of so many ``changes`` as write sets.
+
+        A predicate read applies to all partitions.
+        """
         while self._deferred:
             self._deferred.pop(0)()
+        most = max(LISTED_MAX, LISTED_PER_CHANGE * changes)
+        for kind in (VERTEX, EDGE):
+            if self._entries[kind].count > most:
+                self._cover_all(kind)
+        if self._lists.count > most:
+            self.widen()
         predicates = [
             PredicateRead(kind, labels, ranges if _size_of(ranges) <= PREDICATE_BYTES_MAX else {})
             for (kind, labels, _), ranges in self._predicates.items()
@@ -145,11 +178,17 @@ class ReadTracker:
 
         for partition in range(self._partition_count if predicates else 0):
             of(partition)
-        for user_key in (*self._entries[VERTEX], *self._entries[EDGE]):
-            of(_partition_in(user_key)).entries.append(user_key)
-        for prefix in self._lists:
-            of(_partition_in(prefix)).lists.append(prefix)
+        for entries in self._entries.values():
+            for group, user_keys in entries.by_group.items():
+                of(_partition_in(group)).entries.extend(user_keys)
+        for group, prefixes in self._lists.by_group.items():
+            of(_partition_in(group)).lists.extend(prefixes)
         return list(found.items())
+
+
+@cache
+def _prefixes(table: bytes, partition_count: int) -> list[bytes]:
+    return [keys.table_prefix(group_of(partition), table) for partition in range(partition_count)]
 
 
 def _partition_in(key: bytes) -> Partition:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
 from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import wall_of
+from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.results import (
     decode_stored_result,
@@ -19,6 +20,7 @@ from cluster_core.coordinator.statements.results import (
     stamp,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.write_sets import with_write_sets
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
@@ -35,6 +37,7 @@ from cluster_core.errors import (
     Outdated,
     RequestError,
     RetryError,
+    Terminated,
 )
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.operations import TransactionResult
@@ -42,6 +45,7 @@ from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 from cluster_core.txn.items import StoredResponse, TransactionItem
+from cluster_core.txn.segmentation import needs_segments, segmented
 
 __all__ = [
     "RetryLoop",
@@ -49,7 +53,6 @@ __all__ = [
     "committed",
     "conflict",
     "execute",
-    "in_time",
     "prepare_statement",
     "result_of",
     "run_once",
@@ -73,16 +76,6 @@ class Statement(NamedTuple):
     parameters: Mapping[str, Datum]
     now_ms: int
     integer_ids: bool = False
-
-
-@asynccontextmanager
-async def in_time(deadline: float) -> AsyncIterator[None]:
-    try:
-        async with asyncio.timeout_at(deadline):
-            yield
-    except TimeoutError:
-        detail = "the statement did not finish within its timeout_ms"
-        raise OutcomeUnknown(detail, bound="timeout_ms") from None
 
 
 def conflict() -> Conflict:
@@ -159,8 +152,9 @@ async def result_of(
 class RetryLoop:
     """The attempts of one transaction, with backoff, until ``deadline``."""
 
-    def __init__(self, context: StatementContext, deadline: float) -> None:
+    def __init__(self, context: StatementContext, deadline: float, activity: Activity) -> None:
         self._context = context
+        self.activity: Final = activity
         self.deadline = deadline
         self._pause_s = PAUSE_S
         self._had_conflict = False
@@ -184,13 +178,14 @@ class RetryLoop:
         try:
             while True:
                 store = make_store()
-                done = await self._try(store, work, is_present)
-                if done is None:
-                    continue
-                try:
-                    return await end(store, *done)
-                except (Outdated, NameTaken):
-                    await self.pause()
+                with store.account:
+                    done = await self._try(store, work, is_present)
+                    if done is None:
+                        continue
+                    try:
+                        return await end(store, *done)
+                    except (Outdated, NameTaken):
+                        await self.pause()
         except RetryError as error:
             raise self.client_error(error) from None
 
@@ -204,8 +199,10 @@ class RetryLoop:
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
     ) -> tuple[T, list[PlacedOperation]] | None:
         store.snapshot_reader.begin(self.deadline)
+        snapshot_due = in_ms(self._context.limits.timeout_ms)
+        self.activity.attach(store)
         try:
-            async with in_time(self.deadline):
+            async with self.activity.in_time(self.deadline):
                 outcome = await work(store)
                 operations = await store.cids.operations()
         except ReadAgain as again:
@@ -213,7 +210,9 @@ class RetryLoop:
         except (NoLeader, HistoryCollected) as error:
             # A replica has moved, or the snapshot has fallen below the GC threshold.
             is_final = isinstance(error, HistoryCollected) and not is_present
-            if is_final or not self._context.router.may_try_again(self.deadline):
+            # Without any snapshot the cluster is unavailable, which must not take long to report.
+            until = self.deadline if store.snapshot_reader.timestamp else snapshot_due
+            if is_final or not self._context.router.may_try_again(min(until, self.deadline)):
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:
@@ -223,6 +222,8 @@ class RetryLoop:
             if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
+        except Terminated:
+            raise
         except KotobaError:
             if await store.snapshot_reader.stands():
                 raise
@@ -246,20 +247,37 @@ class RetryLoop:
         keyed: TransactionItem | None = None,
     ) -> TransactionResult:
         """Commit ``operations``. ``keyed`` gives the home partition and the response to store
-        there. Raises Outdated.
+        there. Raises Outdated or Terminated.
         """
         item = keyed or TransactionItem(operations[0].partition, operations, answer=b"")
         read_tracker = store.snapshot_reader.read_tracker
         assert read_tracker is not None
+        general = replace(item, operations=operations)
+        item = await with_write_sets(self._context, store, general)
+        limits, since = self._context.limits, store.snapshot_reader.timestamp
+        store.account.owns(operations, item.write_sets)
+        has_long_lists = False
         while True:
-            read_set = read_tracker.read_set(store.snapshot_reader.timestamp) if operations else []
-            item = replace(item, operations=operations, read_set=read_set)
+            changes = len(store.changes.touched) if item.write_sets else 0
+            sent = replace(
+                item, read_set=read_tracker.read_set(since, changes) if operations else []
+            )
+            if item.write_sets and (has_long_lists or needs_segments(sent, limits)):
+                sent = segmented(sent, limits)
+            self.activity.begin_commit()
             try:
-                return await self._context.writes.statement(item, self.deadline)
+                return await self._context.writes.statement(sent, self.deadline)
+            except RetryError:
+                self.activity.is_committing = self._is_in_doubt
+                raise
             except RequestError as error:
                 self._is_in_doubt |= error.extra.pop("unsure", False)
+                self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
-                if not (error.extra.get("wide") and read_tracker.widen()):
+                has_long_lists = error.extra.get("wide", False)
+                if error.extra.get("other_indexes") and not store.cids.is_large:
+                    item = general
+                elif not (has_long_lists and (item.write_sets or read_tracker.widen())):
                     raise
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
+from cluster_core.catalog.duplicates import Duplicate
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.deadlines import left_ms
-from cluster_core.common.status import IndexStatus
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.store import Index
@@ -17,10 +19,11 @@ from cluster_core.graph.cid import cid_text
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.values import invalid
 
-__all__ = ["Schema"]
+__all__ = ["Schema", "build_progress"]
 
 NAME_MAX: Final = 256
 """The longest name, in characters. It enters the log of every partition."""
+_INDEXES_PER_TURN: Final = 1_000
 POLL_INTERVAL_S: Final = 0.05
 LAST_POLL_MS: Final = 250
 """A wait for a constraint ends this long before its deadline, to report the build's progress."""
@@ -32,20 +35,25 @@ class Schema:
     def __init__(self, table: IndexTable) -> None:
         self._table = table
 
-    def ready(self) -> list[Index]:
-        """Return the ready indexes known to this server."""
-        return [_as_index(one) for one in self._table.known() if one.state is IndexState.READY]
+    def ready(self, labels: Iterable[str]) -> list[Index]:
+        """Return the ready indexes on ``labels`` that this server knows."""
+        return list(map(_as_index, self._table.ready_on(labels)))
 
     async def declared(self, deadline: float) -> list[Index]:
-        found = await self._table.declared(deadline)
-        alive = [(one, status) for one, status in found if one.state < IndexState.DROPPING]
-        return [_as_index(one)._replace(state=status.state) for one, status in alive]
+        indexes, time_slice = [], TimeSlice(_INDEXES_PER_TURN)
+        for one, status in await self._table.declared(deadline):
+            if one.state < IndexState.DROPPING:
+                indexes.append(_as_index(one, status.state, status.population_percent))
+            await time_slice.spend(1)
+        return indexes
 
-    async def create(self, index: Index, deadline: float) -> Index | None:
-        """Implements ``Store.create_index``."""
+    async def create(
+        self, index: Index, deadline: float, report: Callable[[str], None]
+    ) -> Index | None:
+        """Implements ``Store.create_index``. ``report`` gets the progress of a wait."""
         if len(index.name) > NAME_MAX:
             raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
-        status, existing = await self._table.declare(
+        declared, is_new = await self._table.declare(
             index.label,
             index.properties,
             deadline,
@@ -53,29 +61,31 @@ class Schema:
             name=index.name,
             for_relationships=index.for_relationships,
         )
-        if status.unique and (twins := (await self._built(status, deadline)).twins):
-            if existing is None:
+        if declared.unique and (duplicate := await self._await_build(declared, deadline, report)):
+            if is_new:
                 await self.drop(index, deadline)
-            first, second = map(cid_text, twins[0])
-            cause = f"nodes {first} and {second} have the same {' and '.join(status.properties)}"
+            first, second = map(cid_text, duplicate)
+            cause = f"nodes {first} and {second} have the same {' and '.join(declared.unique)}"
             raise SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
-        return None if existing is None else _as_index(existing)
+        return None if is_new else _as_index(declared)
 
-    async def _built(self, status: IndexStatus, deadline: float) -> IndexStatus:
-        while status.state == "building":
+    async def _await_build(
+        self, declared: IndexDefinition, deadline: float, report: Callable[[str], None]
+    ) -> Duplicate | None:
+        """Wait until a unique index is ready or dropped, or return a duplicate that blocks it."""
+        current: IndexDefinition | None = declared
+        while current is not None and current.state is IndexState.BUILDING:
+            status = await self._table.status(current)
+            if status.twins:
+                return status.twins[0]
+            report(build_progress([_as_index(current, status.state, status.population_percent)]))
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
             await asyncio.sleep(POLL_INTERVAL_S)
-            same = [
-                one
-                for one in await self._table.statuses(deadline)
-                if (one.label, one.properties) == (status.label, status.properties)
-            ]
-            if not same:
-                break  # it was dropped in the meantime
-            status = same[-1]
-        return status
+            on_label = await self._table.newest(deadline, declared.label)
+            current = next((one for one in on_label if one.id == declared.id), None)
+        return None
 
     async def drop(self, index: Index, deadline: float) -> bool:
         with suppress(NotFound):
@@ -84,13 +94,25 @@ class Schema:
         return False
 
 
-def _as_index(definition: IndexDefinition) -> Index:
+def build_progress(indexes: Iterable[Index]) -> str:
+    """Describe the running builds among ``indexes``, for SHOW TRANSACTIONS."""
+    building = [one for one in indexes if one.state == "building"]
+    if not building:
+        return ""
+    what = f"index {building[0].name}" if len(building) == 1 else f"{len(building):,} indexes"
+    percent = sum(one.population_percent for one in building) / len(building)
+    return f"Building {what}: {percent:.1f}%"
+
+
+def _as_index(definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
     names, unique = definition.unique or (definition.property,), bool(definition.unique)
     index = Index(
         definition.label,
         names,
         unique,
         definition.name,
-        for_relationships=definition.for_relationships,
+        state,
+        definition.for_relationships,
+        percent,
     )
     return index._replace(name=name_of(index))

@@ -15,7 +15,8 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.columns.read_log import ReadLog
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, NodeId, Timestamp
+from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp
+from cluster_core.common.versions import PAIR_LOOKUPS
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.cached_reads import track_log
@@ -25,17 +26,17 @@ from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.records import EDGE, VERTEX, record_entity, record_kind
 from cluster_core.graph.unique import UniqueKey, unique_key
 from cluster_core.graph.values import Value
 from cluster_core.scan import scans
 from cluster_core.scan.host import ReadAgain, ReadPoint
+from cluster_core.scan.pairs import Pair, edges_between
 from cluster_core.scan.plan import Count, FindEdges, FindNodes, OrderBy
 from cluster_core.scan.results import CountRow, ServedConsistency
 from cluster_core.scan.scatter_gather import (
     CHUNK,
-    PIECE_GROWTH,
     Entries,
     Expansion,
     Hop,
@@ -47,7 +48,6 @@ from cluster_core.scan.scatter_gather import (
 )
 from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Stored, Task
-from cluster_core.storage import keys
 
 __all__ = ["KINDS", "SnapshotReader", "Take"]
 
@@ -78,6 +78,9 @@ class _StatementGather(ScatterGather):
     is_lasting = False
     view: GraphView | None = None
     """The column cache, if the statement reads it. That counts toward no scan limit."""
+
+    scanned_earlier = 0
+    """What was scanned under earlier budgets."""
 
     def extend(self, deadline: float) -> None:
         self._deadline = deadline
@@ -129,6 +132,14 @@ class SnapshotReader:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
 
+    def prolong(self, deadline: float) -> None:
+        """Give the current statement, and its open scans, a new deadline and scan budget."""
+        self.deadline = deadline
+        if (gather := self._gather) is not None and not gather.exhausted:
+            gather.extend(deadline)
+            gather.scanned_earlier += gather.scanned
+            gather.scanned = 0
+
     @property
     def timestamp(self) -> Timestamp:
         """The snapshot's timestamp, or 0 before the first read."""
@@ -138,7 +149,8 @@ class SnapshotReader:
     def scanned(self) -> int:
         if (gather := self._gather) is None:
             return 0
-        return gather.scanned + (0 if gather.view is None else gather.view.scanned)
+        cached = 0 if gather.view is None else gather.view.scanned
+        return gather.scanned_earlier + gather.scanned + cached
 
     async def point(self) -> ReadPoint:
         return (await self._reading()).point
@@ -241,13 +253,11 @@ class SnapshotReader:
     async def indexes_on(self, labels: Sequence[str]) -> list[IndexDefinition]:
         """Return the indexes on ``labels`` that were ready at the snapshot."""
         timestamp = (await self._reading()).point.timestamp
-        return [
-            one
-            for one in self._indexes.known()
-            if one.label in labels and one.state is IndexState.READY and one.since <= timestamp
-        ]
+        return [one for one in self._indexes.ready_on(labels) if one.since <= timestamp]
 
-    async def owners(self, index: IndexDefinition, wanted: list[list[Value]]) -> list[Vertex]:
+    async def owners(
+        self, index: IndexDefinition, wanted: Sequence[Sequence[Value]]
+    ) -> list[Vertex]:
         """Return the vertices that have one of these values in a unique index."""
         gather = await self._reading()
         found = (unique_key(index.id, values) for values in wanted)
@@ -365,25 +375,15 @@ class SnapshotReader:
                     found.labels,
                 )
 
-    async def between(self, source: EntityId, label: str, target: EntityId) -> list[EntityId]:
-        """Return the edges between two vertices. Adjacency entries are sorted by far end, so the
-        scan starts at ``target``.
-        """
+    async def between(self, pairs: list[Pair], label: str) -> dict[Pair, list[EntityId]]:
+        """Return the edges from source to target, for the distinct ``pairs`` that have any."""
         gather = await self._reading()
         if self.read_tracker is not None:
-            self.read_tracker.edges_between(source, label, target)
-        node, hop = gather.node_of(gather.home(source)), Hop(direction="out", labels=(label,))
-        after = keys.OUT + label.encode() + b"\0" + target + bytes(ID_BYTES)
-        found: list[EntityId] = []
-        while True:
-            limit = min(2 + PIECE_GROWTH * len(found), CHUNK)
-            result = await gather.expand_some(node, [source], hop, limit, after)
-            self._require_whole(gather, result.bound)
-            count = result.outs.fars.count(target)
-            found += result.outs.edges[:count]
-            if result.next is None or count < len(result.outs.fars):
-                return found
-            after = result.after
+            self.read_tracker.edges_between(pairs, label)
+        batched = self._reads.cluster_version() >= PAIR_LOOKUPS
+        found = await edges_between(gather, pairs, label, batched=batched)
+        self._require_whole(gather)
+        return found
 
 
 def _is_edge(stored: Stored, digest: Digest) -> bool:

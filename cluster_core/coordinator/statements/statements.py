@@ -11,14 +11,18 @@ still be in flight. The first to arrive wins.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from hashlib import sha256
 
 from msgspec.structs import replace
 
+from cluster_core.common.activity import ClientInfo
+from cluster_core.common.deadlines import in_ms, left_ms
 from cluster_core.common.types import Timestamp
+from cluster_core.common.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.admission import Admission
 from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.context import StatementContext
@@ -31,18 +35,22 @@ from cluster_core.coordinator.statements.retry import (
     run_once,
     writable,
 )
+from cluster_core.coordinator.statements.size_advice import advising
 from cluster_core.coordinator.statements.store import SnapshotStore
-from cluster_core.coordinator.statements.streaming import run_streaming
+from cluster_core.coordinator.statements.streaming import SuspendedStatement, run_streaming
 from cluster_core.coordinator.statements.transactions import OpenTransaction
+from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     IdempotencyKeyReused,
+    InvalidRequest,
     KotobaError,
     OutcomeUnknown,
     RefusedBefore,
     RequestError,
     RetryError,
+    Terminated,
 )
 from cluster_core.graph.fingerprints import request_name
 from cluster_core.graph.nonces import keyed_partition
@@ -74,6 +82,7 @@ class Statements:
         eager_constraints: bool,
         integer_ids: bool,
         stream: bool,
+        client: ClientInfo,
     ) -> OpenTransaction:
         return OpenTransaction(
             self._context,
@@ -84,6 +93,7 @@ class Statements:
             eager_constraints=eager_constraints,
             integer_ids=integer_ids,
             stream=stream,
+            client=client,
         )
 
     async def run(
@@ -96,28 +106,50 @@ class Statements:
         deadline: float,
         *,
         stream: bool = False,
+        client: ClientInfo | None = None,
     ) -> CypherResult:
         access, begin_s = statement.program.access, self._context.reads.steady_s()
         if access != "read":
             _require_present(freshness, as_of)
-        with self._admission.statement():
-            if access != "write":
-                result = await self._read(statement, freshness, as_of, deadline, stream=stream)
-            elif idempotency_key is None:
-                result = await self._write(statement, None, RetryLoop(self._context, deadline))
-            else:
-                result = await self._write_once(
-                    statement, idempotency_key, principal, RetryLoop(self._context, deadline)
-                )
+        activity = self._register(statement, client or ClientInfo(principal))
+        attempts = RetryLoop(self._context, deadline, activity)
+        try:
+            with self._admission.statement():
+                if access != "write":
+                    result = await self._read(statement, freshness, as_of, attempts, stream=stream)
+                elif idempotency_key is None:
+                    result = await self._write(statement, None, attempts)
+                else:
+                    result = await self._write_once(statement, idempotency_key, principal, attempts)
+        except BaseException as error:
+            activity.end_statement(statement, error)
+            activity.end()
+            raise
+        finally:
+            activity.client.on_gone = None
+        if isinstance(rest := result.rest, SuspendedStatement):
+            rest.on_end = lambda *_: activity.end()
+            activity.on_terminate = lambda: rest.close(activity.error())
+        else:
+            activity.end_statement(statement, None)
+            activity.end()
         elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
+
+    def _register(self, statement: Statement, client: ClientInfo) -> Activity:
+        activity = self._context.activity.local.begin(client)
+        activity.begin_statement(statement)
+        client.on_gone = partial(activity.terminate, "because its client stopped waiting")
+        if client.is_gone:
+            client.on_gone()
+        return activity
 
     async def _read(
         self,
         statement: Statement,
         freshness: Freshness,
         as_of: Timestamp | None,
-        deadline: float,
+        attempts: RetryLoop,
         *,
         stream: bool,
     ) -> CypherResult:
@@ -137,20 +169,22 @@ class Statements:
             work = partial(run_streaming, context, self._admission, statement)
         else:
             work = partial(run_once, context, statement)
-        return await RetryLoop(context, deadline).until_done(
-            make_store, work, end, is_present=as_of is None
-        )
+        return await attempts.until_done(make_store, work, end, is_present=as_of is None)
 
     # Writing.
 
     async def _write(
         self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
     ) -> CypherResult:
-        if statement.program.in_transactions:
-            return await Batches(self._context, attempts.deadline).run(statement)
-        make_store = partial(writable, self._context, None if keyed is None else keyed.partition)
-        work = partial(run_once, self._context, statement)
-        return await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
+        is_batched = statement.program.in_transactions
+        with advising(statement.text, is_batched=is_batched):
+            if is_batched:
+                batches = Batches(self._context, left_ms(attempts.deadline), attempts.activity)
+                return await batches.run(statement)
+            home = None if keyed is None else keyed.partition
+            make_store = partial(writable, self._context, home)
+            work = partial(run_once, self._context, statement)
+            return await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
 
     async def _write_once(
         self, statement: Statement, key: str, principal: str, attempts: RetryLoop
@@ -160,9 +194,7 @@ class Statements:
             if statement.program.in_transactions:
                 ending = self._keyed(statement, f"{key}\0end", principal)
                 return await self._write_batches_once(statement, keyed, ending, attempts)
-            return await self._or_refuse(
-                self._write(statement, keyed, attempts), keyed, attempts.deadline
-            )
+            return await self._write_or_refuse(statement, keyed, attempts)
         except RefusedBefore as before:
             raise before.refusal from None
         except RetryError as error:
@@ -173,19 +205,24 @@ class Statements:
         home = keyed_partition(principal, key, 0, self._context.reads.partition_count)
         return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
 
-    async def _or_refuse(
-        self, writing: Awaitable[CypherResult], keyed: TransactionItem, deadline: float
+    async def _write_or_refuse(
+        self, statement: Statement, keyed: TransactionItem, attempts: RetryLoop
     ) -> CypherResult:
-        """Await ``writing``. Store its error under the key, unless an earlier attempt's response is
-        there.
-        """
+        """Write. Store an error under the key, unless an earlier attempt's response is there."""
+        is_batched = statement.program.in_transactions
         try:
-            return await writing
+            return await self._write(statement, keyed, attempts)
         except (RefusedBefore, IdempotencyKeyReused):
             raise
         except RequestError as error:
-            refusal = replace(keyed, refusal=error.fields())
-            earlier = await self._context.writes.statement(refusal, deadline)
+            fields = error.fields()
+            if isinstance(error, Terminated):
+                if attempts.activity.client.is_gone and not is_batched:
+                    raise unknown() from None  # not stored, so that the client's retry can run
+                if self._context.router.cluster_version() < TERMINATED_ERROR:
+                    fields["code"] = InvalidRequest.code
+            deadline = in_ms(self._context.limits.timeout_ms) if is_batched else attempts.deadline
+            earlier = await self._context.writes.statement(replace(keyed, refusal=fields), deadline)
             if not isinstance(earlier, StoredResponse):
                 raise
             return decode_stored_result(earlier.answer, earlier.timestamp)
@@ -213,9 +250,10 @@ class Statements:
                 )
             return decode_stored_result(ended.answer, ended.timestamp)
         try:
-            result = await self._or_refuse(self._write(statement, None, attempts), ending, deadline)
+            result = await self._write_or_refuse(statement, ending, attempts)
         except RetryError as error:
             raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
+        deadline = in_ms(self._context.limits.timeout_ms)
         try:
             await deliver(replace(ending, answer=encode_stored_result(result)), deadline)
         except KotobaError:

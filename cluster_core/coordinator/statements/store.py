@@ -5,23 +5,26 @@ from __future__ import annotations
 import asyncio
 from collections.abc import (
     AsyncGenerator,
-    Awaitable,
     Callable,
+    Collection,
     Iterable,
     Iterator,
     Mapping,
     Sequence,
 )
-from contextlib import aclosing, contextmanager
-from typing import Any, Final, TypeVar, cast
+from contextlib import contextmanager
+from typing import Final
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
+from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.types import Digest, EntityId, id_of
+from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.context import StatementContext
+from cluster_core.coordinator.statements.deletion import Deletion
 from cluster_core.coordinator.statements.elements import Elements, is_new
 from cluster_core.coordinator.statements.results import (
     are_scalars,
@@ -29,29 +32,35 @@ from cluster_core.coordinator.statements.results import (
     elements_in,
     with_elements,
 )
-from cluster_core.coordinator.statements.schema import Schema
+from cluster_core.coordinator.statements.schema import Schema, build_progress
 from cluster_core.coordinator.statements.snapshot_reader import KINDS, PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.uniqueness import UniquenessCheck
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer
+from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
-from cluster_core.cypher.errors import NeedsImplicitTransaction, StillConnected
+from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import GraphStatistics, Index, Links, Of, Search, Store
+from cluster_core.cypher.store import (
+    BatchOutcome,
+    BatchWork,
+    GraphStatistics,
+    Index,
+    Links,
+    Of,
+    Search,
+)
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction, OrderBy
 from cluster_core.scan.scatter_gather import in_chunks
-from cluster_core.scan.task_context import PAUSE_AFTER
 
 __all__ = ["InnerTransaction", "SnapshotStore"]
 
-T = TypeVar("T")
-
-InnerTransaction = Callable[[Callable[[Store], Awaitable[Any]]], Awaitable[Any]]
-"""Runs work in a separate transaction."""
+InnerTransaction = Callable[[BatchWork, int], asyncio.Future[BatchOutcome]]
+"""Starts work in a separate transaction."""
 
 CACHED_COST_MIN: Final = 60
 """A cheaper statement, such as one lookup by key, reads the store. It then waits only for the
@@ -75,6 +84,7 @@ class SnapshotStore:
         *,
         eager_constraints: bool = False,
     ) -> None:
+        self.activity: Activity | None = None
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
@@ -82,7 +92,6 @@ class SnapshotStore:
         self._effects = Effects()
         """Effects of the current statement other than those in the write buffer."""
         self._scanned_before = 0
-        self._undetached: list[EntityId] = []
         self._attach(snapshot_reader)
         self._uniqueness = (
             UniquenessCheck(snapshot_reader, self.changes, self.digest_of)
@@ -93,7 +102,8 @@ class SnapshotStore:
     def _attach(self, snapshot_reader: SnapshotReader) -> None:
         limits, writes = self._context.limits, snapshot_reader.read_tracker is not None
         self.snapshot_reader = snapshot_reader
-        self._elements = Elements(snapshot_reader, limits, kept=writes)
+        self.account = MemoryAccount(self._context.accounts, limits.transaction_memory_bytes_max)
+        self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
         self.changes = WriteBuffer(self._elements, limits, allowed=writes)
         self.cids = CidAssigner(
             self.changes, self._origin, limits, self._context.reads.partition_count
@@ -101,15 +111,16 @@ class SnapshotStore:
         self._overlay = WriteOverlay(
             snapshot_reader, self._elements, self.changes, self._context.sampler, limits
         )
+        self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
 
     @property
     def scanned(self) -> int:
         return self._scanned_before + self.snapshot_reader.scanned
 
-    async def graph_stats(self, labels: Iterable[str], types: Iterable[str]) -> GraphStatistics:
+    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
         sampler = self._context.sampler
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
-        return GraphStatistics(nodes, edges, self._schema.ready())
+        return GraphStatistics(nodes, edges, self._schema.ready([*labels, *types]))
 
     def steady_s(self) -> float:
         return self._context.reads.steady_s()
@@ -228,8 +239,8 @@ class SnapshotStore:
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
-    ) -> None:
-        self.changes.set_properties(element, properties, replace=replace)
+    ) -> bool:
+        return self.changes.set_properties(element, properties, replace=replace)
 
     def set_labels(
         self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
@@ -237,30 +248,16 @@ class SnapshotStore:
         self.changes.set_labels(node, add, remove)
 
     async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
-        given = list(elements)
-        await self.load(one for one in given if not one.deleted)
-        for some in in_chunks(given, PAUSE_AFTER):
-            for element in some:
-                self.changes.delete(element)
-            await asyncio.sleep(0)
-        touched = self.changes.touched
-        nodes = list({one.id: None for one in given if type(one) is Node and one.id in touched})
-        if not detach:
-            self._undetached += nodes
-            return
-        for some_nodes in in_chunks(nodes, PAGE_MAX):
-            async for links in self.expand(some_nodes, "both", None, typed=True, first=PAGE_MAX):
-                for relationship in self._overlay.relationships_in(links):
-                    self.changes.delete(relationship, detached=True)
+        await self._deletion.delete(elements, detach=detach)
 
     # CALL { … } IN TRANSACTIONS.
 
-    async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
+    def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
         if self._run_inner is None:
             raise NeedsImplicitTransaction
         if self.changes.touched:
             raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
-        return cast("T", await self._run_inner(work))
+        return self._run_inner(work, rows)
 
     def renew(self) -> None:
         assert not self.changes.touched
@@ -286,13 +283,32 @@ class SnapshotStore:
         self._effects.add(effects)
         self._scanned_before += scanned
 
+    # Transaction commands.
+
+    async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]:
+        return (await self._context.activity.running(self._client(), ids)).transactions
+
+    async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]:
+        return await self._context.activity.terminate(self._client(), ids)
+
+    def _client(self) -> ClientInfo:
+        if self.activity is None:
+            raise InvalidRequest("a transaction command cannot be replayed")
+        return self.activity.client
+
     # Indexes and constraints.
 
     async def indexes(self) -> list[Index]:
-        return await self._schema.declared(self.snapshot_reader.deadline)
+        declared = await self._schema.declared(self.snapshot_reader.deadline)
+        self._report(build_progress(declared))  # db.awaitIndexes polls this
+        return declared
+
+    def _report(self, details: str) -> None:
+        if self.activity is not None:
+            self.activity.details = details
 
     async def create_index(self, index: Index) -> Index | None:
-        existing = await self._schema.create(index, self.snapshot_reader.deadline)
+        existing = await self._schema.create(index, self.snapshot_reader.deadline, self._report)
         is_new = existing is None
         self._effects.constraints_added += is_new and index.unique
         self._effects.indexes_added += is_new and not index.unique
@@ -308,17 +324,13 @@ class SnapshotStore:
 
     async def finish(self) -> Effects:
         """End a statement and return its effects. Raises StillConnected or AlreadyExists."""
-        deleted, self._undetached = list(dict.fromkeys(self._undetached)), []
-        if deleted:
-            async with aclosing(self.expand(deleted, "both", None, first=1)) as pieces:
-                if await anext(pieces, None) is not None:
-                    raise StillConnected
+        self._effects.relationships_deleted += await self._deletion.finish()
         effects, self._effects = self._effects, Effects()
         if self.changes.touched:
             await self.load(self.cids.unread_ends())
             if self._uniqueness is not None:
-                await self._uniqueness.check_statement(self._context.indexes.known())
-            effects.add(self.changes.take_effects())
+                await self._uniqueness.check_statement(self._context.indexes)
+            effects.add(await self.changes.take_effects())
         return effects
 
     async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:

@@ -21,7 +21,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.supervision import spawn
 from cluster_core.coordinator.statements.admission import Admission
 from cluster_core.coordinator.statements.context import StatementContext
-from cluster_core.coordinator.statements.retry import Statement, execute, in_time, result_of
+from cluster_core.coordinator.statements.retry import Statement, execute, result_of
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.statements import CypherResult, Table
@@ -50,7 +50,7 @@ async def run_streaming(
     except BaseException:
         await table.rest.aclose()
         raise
-    rest = SuspendedStatement(context, admission, statement, store, table.rest, first.elapsed_ms)
+    rest = SuspendedStatement(context, admission, statement, store, table.rest, first)
     return replace(first, rest=rest)
 
 
@@ -64,7 +64,7 @@ class SuspendedStatement:
         statement: Statement,
         store: SnapshotStore,
         tables: AsyncGenerator[Table, None],
-        elapsed_ms: float,
+        first: CypherResult,
     ) -> None:
         self.on_end: Callable[[SuspendedStatement, bool], None] | None = None
         """Called when the statement ends, with True if it has failed."""
@@ -73,7 +73,10 @@ class SuspendedStatement:
         self._statement = statement
         self._store = store
         self._tables = tables
-        self._elapsed_ms = elapsed_ms
+        self._elapsed_ms = first.elapsed_ms
+        assert store.activity is not None
+        self._activity = store.activity
+        self._activity.rows += len(first.rows)
         self._resume_reads = store.snapshot_reader.suspend()
         self._running = asyncio.Lock()
         self._buffered: deque[CypherResult] = deque()
@@ -88,7 +91,7 @@ class SuspendedStatement:
 
     def close(self, error: KotobaError | None = None) -> None:
         """Stop the statement. A later call of :meth:`next` raises ``error``."""
-        self._end(error, has_failed=False)
+        self._end(error, failure=None)
 
     async def buffer(self) -> None:
         """Run to the end and keep the parts in memory. Raises TooLarge."""
@@ -119,17 +122,19 @@ class SuspendedStatement:
         begin_s = self._context.reads.steady_s() - self._elapsed_ms / 1000
         self._resume_reads(deadline)
         try:
-            async with self._running, in_time(deadline):
+            async with self._running, self._activity.in_time(deadline):
                 table = await self._next_table()
                 part = await result_of(self._context, self._statement, self._store, table, begin_s)
-        except BaseException:
-            self._end(None, has_failed=True)
+        except BaseException as error:
+            self._elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
+            self._end(None, failure=error)
             raise
+        self._elapsed_ms = part.elapsed_ms
+        self._activity.rows += len(part.rows)
         if not table.has_more:
             self.close()
             return part, table.size_bytes
         if self._ended is None:
-            self._elapsed_ms = part.elapsed_ms
             self._suspend(deadline)
         return replace(part, rest=self), table.size_bytes
 
@@ -142,17 +147,19 @@ class SuspendedStatement:
 
     def _expire(self) -> None:
         detail = f"the client did not read the result within {CLIENT_WAIT_S_MAX} s"
-        self._end(TooLarge(detail, limit=CLIENT_WAIT_S_MAX), has_failed=True)
+        error = TooLarge(detail, limit=CLIENT_WAIT_S_MAX)
+        self._end(error, failure=error)
 
-    def _end(self, error: KotobaError | None, *, has_failed: bool) -> None:
+    def _end(self, error: KotobaError | None, *, failure: BaseException | None) -> None:
         if self._ended is not None:
             return
         self._ended = error or InvalidRequest("this result is closed")
         self._timer.cancel()
         self._admission.end_suspended()
+        self._activity.end_statement(self._statement, failure or error, self._elapsed_ms)
         self._closing = spawn(self._close_operators())
         if self.on_end is not None:
-            self.on_end(self, has_failed)
+            self.on_end(self, failure is not None)
 
     async def _close_operators(self) -> None:
         async with self._running:

@@ -18,6 +18,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.common.activity import ClientInfo
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
@@ -28,7 +29,6 @@ from cluster_core.coordinator.statements.retry import (
     RetryLoop,
     Statement,
     conflict,
-    in_time,
     prepare_statement,
     run_once,
 )
@@ -71,10 +71,11 @@ class OpenTransaction:
         eager_constraints: bool,
         integer_ids: bool,
         stream: bool,
+        client: ClientInfo,
     ) -> None:
         """Begin the transaction. Raises Overloaded.
 
-        Without ``timeout_ms``, the transaction has the maximum request timeout and each statement
+        Without ``timeout_ms``, the transaction has ``open_transaction_ms`` and each statement
         has the default one. Up to ``CLIENT_WAIT_S_MAX`` in which a streamed result is open do not
         count against the transaction's timeout.
         """
@@ -95,8 +96,8 @@ class OpenTransaction:
         self._history: list[tuple[Statement, bytes]] | None = None if read_only else []
         """Each statement with its encoded result, or None if a replay is not possible."""
         self._history_bytes = 0
-        self._whole_ms = timeout_ms or context.limits.timeout_ms_max
-        self._step_ms = timeout_ms or context.limits.timeout_ms
+        self._whole_ms = timeout_ms or context.limits.open_transaction_ms
+        self._step_ms = timeout_ms or context.limits.cypher_timeout_ms
         self._deadline = in_ms(self._whole_ms)
         self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
         self._has_expired = False
@@ -105,6 +106,9 @@ class OpenTransaction:
         self._grace_s: float = CLIENT_WAIT_S_MAX
         """The remaining grace period for open streamed results."""
         self._suspended_at = 0.0
+        self._activity = context.activity.local.begin(client)
+        self._activity.attach(self._store)
+        self._activity.on_terminate = self.rollback
 
     async def run(
         self, statement: str, parameters: Mapping[str, Datum] | None = None
@@ -117,15 +121,7 @@ class OpenTransaction:
             self._require_allowed(prepared)
             while self._suspended and prepared.program.access != "read":
                 await self._suspended[0].buffer()
-            store.snapshot_reader.begin(self._step())
-            with self._admission.statement():
-                async with in_time(store.snapshot_reader.deadline):
-                    if self._streams:
-                        result = await run_streaming(
-                            self._context, self._admission, prepared, store
-                        )
-                    else:
-                        result = await run_once(self._context, prepared, store)
+            result = await self._execute(prepared, store)
         except BaseException:
             self.rollback()
             raise
@@ -134,12 +130,39 @@ class OpenTransaction:
         self._keep(prepared, result)
         return replace(result, asked_session=self._session)
 
+    async def _execute(self, statement: Statement, store: SnapshotStore) -> CypherResult:
+        store.snapshot_reader.begin(self._step())
+        self._activity.begin_statement(statement)
+        try:
+            with self._admission.statement():
+                async with self._activity.in_time(store.snapshot_reader.deadline):
+                    if self._streams:
+                        result = await run_streaming(
+                            self._context, self._admission, statement, store
+                        )
+                    else:
+                        result = await run_once(self._context, statement, store)
+        except BaseException as error:
+            self._activity.end_statement(statement, error)
+            raise
+        if result.rest is None:
+            self._activity.end_statement(statement, None)
+        return result
+
     async def commit(self) -> Timestamp:
         store, history = self._require_open(), self._history
-        self.rollback()  # the transaction ends whatever the outcome
+        self._close()  # the transaction ends whatever the outcome
+        try:
+            return await self._commit(store, history)
+        finally:
+            self._activity.end()
+
+    async def _commit(
+        self, store: SnapshotStore, history: list[tuple[Statement, bytes]] | None
+    ) -> Timestamp:
         if not store.changes.touched:
             return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
-        attempts = RetryLoop(self._context, self._step())
+        attempts = RetryLoop(self._context, self._step(), self._activity)
 
         async def end(
             store: SnapshotStore, _: None, operations: list[PlacedOperation]
@@ -150,7 +173,8 @@ class OpenTransaction:
 
         with self._admission.statement():
             try:
-                return await end(store, None, await store.cids.operations())
+                with store.account:
+                    return await end(store, None, await store.cids.operations())
             except (Outdated, NameTaken) as error:
                 if history is None or isinstance(error, NameTaken):
                     raise conflict() from None
@@ -161,11 +185,16 @@ class OpenTransaction:
 
     def rollback(self) -> None:
         if self._store is not None:
-            self._store = self._history = None
-            self._timer.cancel()
-            self._admission.close()
-            for one in self._suspended.copy():
-                one.close(self._end_error())
+            self._store.account.close()
+            self._close()
+            self._activity.end()
+
+    def _close(self) -> None:
+        self._store = self._history = None
+        self._timer.cancel()
+        self._admission.close()
+        for one in self._suspended.copy():
+            one.close(self._end_error())
 
     def _expire(self) -> None:
         self._has_expired = True
@@ -180,8 +209,13 @@ class OpenTransaction:
         return self._store
 
     def _end_error(self) -> RequestError:
+        if self._activity.reason is not None:
+            return self._activity.error()
         if self._has_expired:
-            detail = f"the transaction was open for {self._whole_ms} ms, and is rolled back"
+            detail = (
+                f"the transaction was open for {self._whole_ms} ms, and is rolled back; raise the "
+                "server's cypher_timeout_ms, or begin it with a longer timeout"
+            )
             return TooLarge.beyond("timeout_ms", self._whole_ms, detail)
         return InvalidRequest("this transaction has ended")
 
@@ -239,6 +273,7 @@ class OpenTransaction:
 
     async def _replay(self, history: list[tuple[Statement, bytes]], store: SnapshotStore) -> None:
         """Run the statements again. Raises Conflict if any result differs."""
+        store.activity = None  # TERMINATE must not run twice
         for statement, answer in history:
             store.snapshot_reader.begin(store.snapshot_reader.deadline)
             try:

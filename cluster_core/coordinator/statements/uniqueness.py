@@ -8,14 +8,14 @@ also detects duplicates that concurrent transactions created.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.types import Digest, id_of
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer
 from cluster_core.cypher.values import Element, Node
-from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.key_ownership import key_taken
 from cluster_core.graph.unique import (
     UniqueIndexes,
@@ -46,11 +46,11 @@ class UniquenessCheck:
         self._claims: dict[UniqueKey, Node] = {}
         """The last changed node that had each key. It may have lost the key since."""
 
-    async def check_statement(self, known: Iterable[IndexDefinition]) -> None:
-        """Raise AlreadyExists if the current statement left a duplicate under a ``known`` index."""
+    async def check_statement(self, catalog: IndexTable) -> None:
+        """Raise AlreadyExists if the current statement left a duplicate under a ready index."""
         nodes = self._changes.changed_nodes()
-        constrained = {one.label for one in known if one.unique and one.state is IndexState.READY}
-        labels = [label for label in constrained if any(label in (it.labels or ()) for it in nodes)]
+        written = {label for node in nodes for label in node.labels or ()}
+        labels = [one.label for one in catalog.ready_on(written) if one.unique]
         if not labels:
             return  # without taking a snapshot
         definitions = {one.id: one for one in await self._snapshot_reader.indexes_on(labels)}

@@ -3,27 +3,38 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import EntityId
-from cluster_core.coordinator.statements.elements import Elements, identity_of, is_new, weight_of
+from cluster_core.coordinator.statements.change_index import ChangeIndexes
+from cluster_core.coordinator.statements.elements import (
+    Elements,
+    identity_of,
+    is_new,
+    weight_of,
+    weight_of_short,
+)
+from cluster_core.coordinator.statements.size_advice import too_large
+from cluster_core.coordinator.statements.write_memory import CHANGE_BYTES
+from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Links
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.blocks import encode_content, present
 from cluster_core.graph.operations import CreateNode
-from cluster_core.graph.ordering import order_key
 from cluster_core.graph.validation import check_operation
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction
+from cluster_core.scan.scatter_gather import CHUNK
 
-__all__ = ["WriteBuffer", "differences", "values_key"]
+__all__ = ["WriteBuffer", "differences"]
 
 _PLAIN: Final = (str, int, bool, float, bytes)
-_KEY_BYTES_PER_TURN: Final = 32 << 10
+_VALIDATED_MAX: Final = 4_096
+"""So many valid property names are remembered, and as many sets of labels."""
 
 
 def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict[str, Value]:
@@ -41,11 +52,6 @@ def _is_same(one: Value, other: Value) -> bool:
     return one == other if type(one) in _PLAIN else encode_content(one) == encode_content(other)
 
 
-def values_key(properties: Mapping[str, Value], names: Sequence[str]) -> bytes:
-    """Return a key that is equal for equal values of these properties."""
-    return b"".join([order_key(properties.get(name)) for name in names])
-
-
 class _State(NamedTuple):
     """The labels and properties of an existing element."""
 
@@ -53,47 +59,9 @@ class _State(NamedTuple):
     properties: dict[str, Value]
 
 
-_NOTHING: Final = _State((), {})
-
-
 def _state_of(element: Element) -> _State:
     labels = element.labels if isinstance(element, Node) else None
     return _State(labels or (), element.properties or {})
-
-
-class _ValueIndex:
-    """Index of changed nodes by property values, which ``MERGE`` queries once per row.
-
-    It is updated lazily from the log of changes.
-    """
-
-    def __init__(self, names: tuple[str, ...]) -> None:
-        self._names = names
-        self._followed = 0
-        self._nodes: dict[bytes, dict[Node, None]] = {}
-        self._keys: dict[Node, bytes] = {}
-
-    async def follow(self, log: list[Node]) -> None:
-        unpaused_bytes = 0
-        for node in dict.fromkeys(log[self._followed :]):
-            self._leave(node)
-            if all(name in (node.properties or ()) for name in self._names):
-                key = self._keys[node] = values_key(node.properties or {}, self._names)
-                self._nodes.setdefault(key, {})[node] = None
-                unpaused_bytes += len(key)
-            if unpaused_bytes > _KEY_BYTES_PER_TURN:
-                unpaused_bytes = 0
-                await asyncio.sleep(0)
-        self._followed = len(log)
-
-    def find(self, key: bytes) -> Iterable[Node]:
-        return self._nodes.get(key, ())
-
-    def _leave(self, node: Node) -> None:
-        if (key := self._keys.pop(node, None)) is not None:
-            del self._nodes[key][node]
-            if not self._nodes[key]:
-                del self._nodes[key]
 
 
 class WriteBuffer:
@@ -104,6 +72,10 @@ class WriteBuffer:
         """Created, changed and deleted elements by identity, in order of their first change."""
         self.detached: Final[dict[bytes, Relationship]] = {}
         """Relationships that are deleted with an endpoint, and need no operation of their own."""
+        self.superseded: Final[dict[bytes, int]] = {}
+        """The snapshot's elements among ``touched``, numbered in order of their first change."""
+        self.indexes: Final = ChangeIndexes(self.touched)
+        self.deleted_hubs: Final = elements.deleted_hubs
         self._elements = elements
         self._limits = limits
         self._is_allowed = allowed
@@ -111,18 +83,21 @@ class WriteBuffer:
         """The state of each element before the current statement changed it, or None if it is
         new.
         """
-        self._log: list[Node] = []
-        self._by_value: dict[tuple[str, ...], _ValueIndex] = {}
+        self._valid_names: set[str] = set()
+        self._valid_labels: dict[tuple[str, ...], tuple[str, ...]] = {}
         self._from: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
         """New relationships by source and target. ``_to`` is the reverse."""
         self._to: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
         self._gone: set[bytes] = set()
         """Deleted relationships of the snapshot."""
+        self.account: Final = elements.account
+        self.account.owns(self._from.values(), self._to.values())
 
     # Writing.
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
-        node = Node(self._new_id(), *self._checked(labels, properties))
+        checked = self._checked_labels(tuple(labels))
+        node = Node(self._new_id(), checked, self._admitted(properties))
         self._touch(node, is_created=True)
         return self._elements.keep_node(node)
 
@@ -132,8 +107,8 @@ class WriteBuffer:
         for end in (source, target):
             if end.deleted:
                 end.current_properties()  # raises
-        checked = self._checked((type,), properties).properties
-        made = Relationship(self._new_id(), type, source, target, checked)
+        self._checked_labels((type,))
+        made = Relationship(self._new_id(), type, source, target, self._admitted(properties))
         self._touch(made, is_created=True)
         self._from.setdefault(source.id, {}).setdefault(target.id, []).append(made)
         self._to.setdefault(target.id, {}).setdefault(source.id, []).append(made)
@@ -141,17 +116,26 @@ class WriteBuffer:
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
-    ) -> None:
+    ) -> bool:
         current = element.current_properties()
-        checked = self._checked((), properties if replace else {**current, **properties})
+        if is_routine := (
+            not replace
+            and self._are_routine(properties, len(current))
+            and are_short(map(current.get, properties))
+        ):
+            updated = present({**current, **properties})
+            self._elements.weigh(weight_of_short(updated) - weight_of_short(current))
+        else:
+            self._elements.weigh(-weight_of(current))
+            updated = self._admitted(properties if replace else {**current, **properties})
         self._touch(element)
-        self._elements.weigh(weight_of(checked.properties) - weight_of(current))
-        element.properties = checked.properties
+        element.properties = updated
+        return not is_routine
 
     def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:
-        checked = self._checked({*node.current_labels(), *add}.difference(remove), {})
+        labels = self._checked_labels(tuple({*node.current_labels(), *add}.difference(remove)))
         self._touch(node)
-        node.labels = checked.labels
+        node.labels = labels
 
     def delete(self, element: Element, *, detached: bool = False) -> None:
         if element.deleted:
@@ -167,10 +151,33 @@ class WriteBuffer:
         """Return a temporary id, which differs in length from a stored entity's id."""
         return len(self.touched).to_bytes(4, "big")
 
-    def _checked(self, labels: Iterable[str], properties: Mapping[str, Value]) -> _State:
-        state = _State(tuple(sorted(set(labels))), present(dict(properties)))
-        check_operation(CreateNode(*state), self._limits)
-        return state
+    def _checked_labels(self, labels: tuple[str, ...]) -> tuple[str, ...]:
+        """Validate labels, and return them sorted and distinct."""
+        if (checked := self._valid_labels.get(labels)) is None:
+            check_operation(CreateNode(checked := tuple(sorted(set(labels))), {}), self._limits)
+            if len(self._valid_labels) < _VALIDATED_MAX:
+                self._valid_labels[labels] = checked
+        return checked
+
+    def _admitted(self, properties: Mapping[str, Value]) -> dict[str, Value]:
+        """Validate all properties of an element, count their memory, and return a copy."""
+        admitted = present(dict(properties))
+        if self._are_routine(admitted, 0):
+            self._elements.weigh(weight_of_short(admitted))
+            return admitted
+        check_operation(CreateNode((), admitted), self._limits)
+        if len(self._valid_names) < _VALIDATED_MAX:
+            self._valid_names.update(admitted)
+        self._elements.weigh(weight_of(admitted))
+        return admitted
+
+    def _are_routine(self, properties: Mapping[str, Value], others: int) -> bool:
+        """Return True if these can join ``others`` without validation. The commit checks sizes."""
+        return (
+            self._valid_names.issuperset(properties)
+            and len(properties) + others <= self._limits.property_count_max
+            and are_short(properties.values())
+        )
 
     def _touch(self, element: Element, *, is_created: bool = False) -> None:
         if not self._is_allowed:
@@ -178,12 +185,15 @@ class WriteBuffer:
         identity = identity_of(element)
         if identity not in self._before:
             self._before[identity] = None if is_created else _state_of(element)
+            if identity not in self.touched:
+                self.account.add(CHANGE_BYTES)
+                if not is_created:
+                    self.superseded[identity] = len(self.superseded)
             self.touched[identity] = element
             if len(self.touched) - len(self.detached) > self._limits.statement_changes_max:
                 what = "changes more than {:,} nodes and relationships"
                 raise self._too_many("statement_changes_max", what)
-        if self._by_value and isinstance(element, Node):
-            self._log.append(element)
+        self.indexes.invalidate(identity, element)
 
     def _detach(self, relationship: Relationship) -> None:
         self.detached[identity_of(relationship)] = relationship
@@ -192,20 +202,9 @@ class WriteBuffer:
             raise self._too_many("statement_detach_edges_max", what)
 
     def _too_many(self, name: str, what: str) -> TooLarge:
-        most = getattr(self._limits, name)
-        detail = f"This transaction {what.format(most)}. Use CALL {{ … }} IN TRANSACTIONS."
-        return TooLarge.beyond(name, most, detail)
+        return too_large(name, getattr(self._limits, name), what)
 
     # Reading own writes.
-
-    async def nodes_by(self, names: tuple[str, ...]) -> Callable[[bytes], Iterable[Node]]:
-        """Return a lookup of changed nodes by :func:`values_key`, valid until the next change."""
-        if not self._by_value:
-            self._log = [one for one in self.touched.values() if isinstance(one, Node)]
-        if names not in self._by_value:
-            self._by_value[names] = _ValueIndex(names)
-        await self._by_value[names].follow(self._log)
-        return self._by_value[names].find
 
     def new_between(self, source: Node, target: Node) -> Sequence[Relationship]:
         return self._from.get(source.id, {}).get(target.id, ())
@@ -242,7 +241,8 @@ class WriteBuffer:
 
     def without_deleted(self, links: Links) -> Links:
         """Remove deleted relationships from a batch of the snapshot's links."""
-        if not self._gone:
+        hubs = self.deleted_hubs
+        if not (self._gone or hubs):
             return links
         counts: list[int] = []
         kept: list[int] = []
@@ -253,6 +253,7 @@ class WriteBuffer:
                 for place in range(at, at + count)
                 if links.edges[place] + (node if links.outward else links.fars[place])
                 not in self._gone
+                and not (hubs and (node in hubs or links.fars[place] in hubs))
             ]
             counts.append(len(places))
             kept += places
@@ -268,11 +269,13 @@ class WriteBuffer:
         changed = map(self.touched.__getitem__, self._before)
         return [one for one in changed if isinstance(one, Node) and not one.deleted]
 
-    def take_effects(self) -> Effects:
+    async def take_effects(self) -> Effects:
         """Return the effects of the changes since the last call."""
         effects = Effects()
-        for identity, before in self._before.items():
+        for number, (identity, before) in enumerate(self._before.items(), 1):
             _count(effects, self.touched[identity], before)
+            if number % CHUNK == 0:
+                await asyncio.sleep(0)
         self._before = {}
         return effects
 
@@ -285,8 +288,14 @@ def _count(effects: Effects, element: Element, before: _State | None) -> None:
     else:
         effects.relationships_created += is_created and not is_deleted
         effects.relationships_deleted += is_deleted and not is_created
-    if not is_deleted:
-        old, new = before or _NOTHING, _state_of(element)
-        effects.properties_set += len(differences(old.properties, new.properties))
-        effects.labels_added += len(set(new.labels).difference(old.labels))
-        effects.labels_removed += len(set(old.labels).difference(new.labels))
+    if is_deleted:
+        return
+    labels = element.labels or () if isinstance(element, Node) else ()
+    if before is None:
+        effects.properties_set += len(element.properties or ())
+        effects.labels_added += len(labels)
+        return
+    effects.properties_set += len(differences(before.properties, element.properties or {}))
+    if labels != before.labels:
+        effects.labels_added += len(set(labels).difference(before.labels))
+        effects.labels_removed += len(set(before.labels).difference(labels))

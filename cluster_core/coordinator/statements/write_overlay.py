@@ -4,17 +4,28 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    Callable,
+    Collection,
+    Hashable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from itertools import product
 from math import prod
 from typing import Final, NamedTuple, cast
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import ID_BYTES, Digest, EntityId
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
+from cluster_core.coordinator.statements.change_index import labels_of
 from cluster_core.coordinator.statements.elements import Elements, identity_of, is_new, weight_of
 from cluster_core.coordinator.statements.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
-from cluster_core.coordinator.statements.write_buffer import WriteBuffer, values_key
+from cluster_core.coordinator.statements.write_buffer import WriteBuffer
+from cluster_core.cypher.property_values import are_short, key_bytes, lookup_key, values_key
 from cluster_core.cypher.store import Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
@@ -33,9 +44,9 @@ from cluster_core.scan.plan import (
     Where,
     check_query,
 )
-from cluster_core.scan.predicates import compile_where
+from cluster_core.scan.predicates import compile_where, encode_where
 from cluster_core.scan.ranges import RANGES_MAX
-from cluster_core.scan.scatter_gather import Hop, in_chunks, together
+from cluster_core.scan.scatter_gather import Hop, in_chunks
 from cluster_core.scan.task_context import PAUSE_AFTER
 
 __all__ = ["WriteOverlay"]
@@ -48,13 +59,15 @@ UNIQUE_KEYS_MAX: Final = 10_000
 """A search that lists more combinations of values scans the label instead."""
 RECORDS_PER_SEEK: Final = 50
 """An index lookup in 64 partitions takes as long as reading this many records."""
-PAIRS_AT_ONCE: Final = 32
+CACHED_SCANS_MAX: Final = 32
+"""So many recent scans of at most one page are cached, for subqueries that repeat them."""
+_CLASSES: Final[dict[Of, type[Element]]] = {"nodes": Node, "edges": Relationship}
 _KEY_BYTES: Final = 512
 """Cached lookup keys of this total size count as one element of memory."""
 
 _Fits = Callable[[Sequence[str], Mapping[str, Value]], bool]
-_Wanted = dict[bytes, dict[str, Value]]
-"""Property values to look up, by their :func:`values_key`."""
+_Wanted = dict[Hashable, Sequence[Value]]
+"""Property values to look up, by their :func:`lookup_key`."""
 _Pair = tuple[EntityId, EntityId, tuple[str, ...] | None]
 
 
@@ -86,9 +99,14 @@ class WriteOverlay:
         self._changes = changes
         self._sampler = sampler
         self._limits = limits
-        self._caches = snapshot_reader.read_tracker is not None
-        self._sought: dict[tuple[tuple[str, ...], ...], dict[bytes, list[Node]]] = {}
+        self._scanned: dict[Hashable, list[Element]] = {}
+        self._sought: dict[tuple[tuple[str, ...], ...], dict[Hashable, list[Node]]] = {}
         self._paired: dict[_Pair, list[Relationship]] = {}
+
+    @property
+    def _caches(self) -> bool:
+        """Results are cached only if their elements are those of the identity map."""
+        return self._elements.keeps
 
     def _is_label(self, label: str) -> bool:
         """Return whether ``label`` is valid. No entity has an invalid one."""
@@ -106,20 +124,42 @@ class WriteOverlay:
     ) -> AsyncGenerator[Sequence[Element], None]:
         if not self._is_possible(search):
             return
-        touched = dict(self._changes.touched)
+        superseded, count = self._changes.superseded, len(self._changes.superseded)
+
+        def unchanged(page: list[Element]) -> list[Element]:
+            """Leave out the elements that had changed when the scan began."""
+            return [one for one in page if superseded.get(identity_of(one), count) >= count]
+
         own = await self._changed(search)
         if order is not None and own:
             async for page in self._pages(search, PAGE_MAX, None):
-                own += [one for one in page if identity_of(one) not in touched]
+                own += unchanged(page)
             place = compile_order((order,))
             own.sort(key=lambda one: place(one.properties or {}))
         else:
-            async for page in self._pages(search, first, order):
-                kept = [one for one in page if identity_of(one) not in touched] if touched else page
-                if kept:
+            read = self._cached_pages if self._caches else self._pages
+            async for page in read(search, first, order):
+                if kept := unchanged(page) if count else page:
                     yield kept
         for some in in_chunks(own, PAGE_MAX):
             yield some
+
+    async def _cached_pages(
+        self, search: Search, first: int, order: OrderBy | None
+    ) -> AsyncGenerator[list[Element], None]:
+        key = search.of, search.labels, encode_where(search.where), order
+        if key in self._scanned and not self._changes.deleted_hubs:
+            yield self._scanned[key]
+            return
+        found: list[Element] = []
+        async for page in self._pages(search, first, order):
+            if len(found) <= PAGE_MAX:
+                found += page
+            yield page
+        if self._caches and len(found) <= PAGE_MAX and len(key[2]) <= _KEY_BYTES:
+            if len(self._scanned) >= CACHED_SCANS_MAX:
+                del self._scanned[next(iter(self._scanned))]
+            self._scanned[key] = found
 
     async def _pages(
         self, search: Search, first: int, order: OrderBy | None
@@ -128,7 +168,7 @@ class WriteOverlay:
         lookup = await self._unique_lookup(search)
         if lookup is None or (order is not None and lookup.size > 1):
             async for page in self._snapshot_reader.pages(search, first, order):
-                yield self._elements.of_page(page)
+                yield self._elements.of_page(self._outside_hubs(page))
             return
         fits, seen = _fitting(search), set[Digest]()
         for some in in_chunks(map(list, product(*lookup.values)), KEYS_PER_PAGE):
@@ -137,6 +177,16 @@ class WriteOverlay:
             new = {one.digest: one for one in owners if one.digest not in seen}
             seen.update(new)
             yield [self._elements.of(it) for it in new.values() if fits(it.labels, it.properties)]
+
+    def _outside_hubs(self, page: list[Entity]) -> list[Entity]:
+        """Leave out the edges of deleted hubs."""
+        if not (hubs := self._changes.deleted_hubs):
+            return page
+        return [
+            one
+            for one in page
+            if isinstance(one, Vertex) or hubs.isdisjoint((id_of(one.source), id_of(one.target)))
+        ]
 
     async def _unique_lookup(self, search: Search) -> _UniqueLookup | None:
         """Return the lookup with the fewest keys, among the unique indexes that serve a search."""
@@ -151,46 +201,60 @@ class WriteOverlay:
         best = min(lookups, key=lambda one: one.size, default=None)
         return best if best is not None and best.size <= UNIQUE_KEYS_MAX else None
 
-    def _touched(self, of: Of) -> list[Element]:
-        kind = Node if of == "nodes" else Relationship
-        return [one for one in self._changes.touched.values() if type(one) is kind]
-
     async def _changed(self, search: Search) -> list[Element]:
         """Return the changed elements that now match the search."""
         found: list[Element] = []
-        if self._changes.touched:
+        if self._changes.touched and (candidates := await self._changed_candidates(search)):
             fits = _fitting(search)
-            for some in in_chunks(self._touched(search.of), PAUSE_AFTER):
-                alive = (one for one in some if not one.deleted)
-                found += [one for one in alive if fits(_labels_of(one), one.properties or {})]
-                await asyncio.sleep(0)
+            async for some in _in_turns(list(candidates)):
+                found += [one for one in some if fits(labels_of(one), one.properties or {})]
         return found
 
-    async def _replaced(self, of: Of) -> list[Entity]:
-        """Return the snapshot's records of the changed elements."""
-        touched = self._touched(of)
-        await self._elements.load(touched)
-        return [one.record for one in touched if one.record is not None]
+    async def _changed_candidates(self, search: Search) -> Collection[Element]:
+        """Return a small superset of :meth:`_changed`, by one label or one property."""
+        indexes, kind = self._changes.indexes, _CLASSES[search.of]
+        best = min(map(await indexes.by_label(kind), search.labels or (None,)), key=len)
+        for name, values in _listed_values(search.where).items():
+            if len(values) < len(best):
+                keys = dict.fromkeys(lookup_key((value,)) for value in values)
+                found = list(map(await indexes.by_values(kind, (name,)), keys))
+                if sum(map(len, found)) < len(best):
+                    best = [one for some in found for one in some]
+        return best
+
+    async def _replaced(self, of: Of) -> AsyncGenerator[list[Entity], None]:
+        """Yield the snapshot's records of the changed elements."""
+        changed = map(self._changes.touched.__getitem__, list(self._changes.superseded))
+        async for some in _in_turns(changed):
+            await self._elements.load(wanted := [it for it in some if type(it) is _CLASSES[of]])
+            yield [one.record for one in wanted if one.record is not None]
 
     async def count(self, search: Search) -> int:
         if not self._is_possible(search):
             return 0
-        if await self._unique_lookup(search) is not None:
+        has_unlisted = search.of == "edges" and self._changes.deleted_hubs
+        if has_unlisted or await self._unique_lookup(search) is not None:
             return sum([len(page) async for page in self.scan(search, 1, None)])
         (row,) = await self._snapshot_reader.counts(search)
         if not self._changes.touched:
             return row.count
-        fits, replaced = _fitting(search), await self._replaced(search.of)
-        gone = sum(fits(_stored_labels(one), one.properties) for one in replaced)
+        fits, gone = _fitting(search), 0
+        async for replaced in self._replaced(search.of):
+            gone += sum(fits(_stored_labels(one), one.properties) for one in replaced)
         return row.count - gone + len(await self._changed(search))
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
+        if of == "edges" and self._changes.deleted_hubs:
+            types: Counter[str] = Counter()
+            async for page in self.scan(Search(of), PAGE_MAX, None):
+                types.update(one.type for one in cast("Sequence[Relationship]", page))
+            return dict(types)
         rows = await self._snapshot_reader.counts(Search(of), GROUP_BY_LABEL)
         counts = Counter({row.group: row.count for row in rows if isinstance(row.group, str)})
-        for entity in await self._replaced(of):
-            counts.subtract(_stored_labels(entity))
-        for element in await self._changed(Search(of)):
-            counts.update(_labels_of(element))
+        async for replaced in self._replaced(of):
+            counts.subtract(label for one in replaced for label in _stored_labels(one))
+        async for changed in _in_turns(await self._changed(Search(of))):
+            counts.update(label for one in changed for label in labels_of(one))
         return dict(+counts)
 
     # Node lookups by value.
@@ -201,36 +265,33 @@ class WriteOverlay:
         if not all(map(self._is_label, labels)):
             return [[] for _ in wanted]
         known = self._sought.setdefault((labels, names), {}) if self._caches else {}
-        keys: list[bytes | None] = []
+        keys: list[Hashable] = []
         missing: _Wanted = {}
         for number, values in enumerate(wanted, 1):
-            properties = dict(zip(names, values, strict=True))
-            keys.append(key := values_key(properties, names) if _can_equal(values) else None)
+            keys.append(key := lookup_key(values) if _can_equal(values) else None)
             if key is not None and key not in known:
-                missing[key] = properties
+                missing[key] = values
             if number % PAUSE_AFTER == 0:
                 await asyncio.sleep(0)
         if missing and self._caches:
-            self._elements.weigh(len(missing) + sum(map(len, missing)) // _KEY_BYTES)
+            self._elements.weigh(len(missing) + sum(map(key_bytes, missing)) // _KEY_BYTES)
         if missing:
             known |= await self._seek(labels, names, missing)
         # Compute each key once: a thousand rows may match the same million nodes.
         left = {key: [] if key is None else known[key] for key in keys}
         if self._changes.touched:
-            own = await self._changes.nodes_by(names)
-            left |= {
-                key: self._with_own_writes(labels, left[key], own(key))
-                for key in left
-                if key is not None
-            }
+            own = await self._changes.indexes.by_values(Node, names)
+            for key, stored in left.items():
+                if (changed := own(key)) or stored:
+                    left[key] = self._with_own_writes(labels, stored, changed)
         return [left[key] for key in keys]
 
     async def _seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: _Wanted
-    ) -> dict[bytes, list[Node]]:
+    ) -> dict[Hashable, list[Node]]:
         """Look up values in the snapshot. A round may also return candidates of other rounds."""
-        found: dict[bytes, list[Node]] = {key: [] for key in wanted}
-        held = 0
+        found: dict[Hashable, list[Node]] = {key: [] for key in wanted}
+        held, required = 0, frozenset(labels)
         indexes = await self._snapshot_reader.indexes_on(labels)
         unique = _unique_among(indexes, names)
         size = (
@@ -240,7 +301,7 @@ class WriteOverlay:
             async for page in self._candidates(labels, names, list(some.values()), unique):
                 for vertex in page:
                     key = values_key(vertex.properties, names)
-                    if key in some and all(label in vertex.labels for label in labels):
+                    if key in some and required.issubset(vertex.labels):
                         found[key].append(cast("Node", self._elements.of(vertex)))
                         held += 1 + weight_of(vertex.properties)
                 if held > (most := self._limits.query_held_max):
@@ -267,16 +328,19 @@ class WriteOverlay:
         self,
         labels: tuple[str, ...],
         names: tuple[str, ...],
-        wanted: list[dict[str, Value]],
+        wanted: list[Sequence[Value]],
         unique: IndexDefinition | None,
     ) -> AsyncGenerator[list[Vertex], None]:
         if unique is not None:
-            values = [[one[name] for name in unique.unique] for one in wanted]
-            yield await self._snapshot_reader.owners(unique, values)
+            if names != unique.unique:
+                places = list(map(names.index, unique.unique))
+                wanted = [[one[place] for place in places] for one in wanted]
+            yield await self._snapshot_reader.owners(unique, wanted)
             return
         # Unlike in a client's query, the operand of ``in`` may contain lists here.
         among = [
-            Comparison(name, "in", cast("Value", [one[name] for one in wanted])) for name in names
+            Comparison(name, "in", cast("Value", [one[place] for one in wanted]))
+            for place, name in enumerate(names)
         ]
         async for page in self._snapshot_reader.pages(
             Search("nodes", labels, AllOf(tuple(among))), PAGE_MAX
@@ -284,12 +348,10 @@ class WriteOverlay:
             yield cast("list[Vertex]", page)
 
     def _with_own_writes(
-        self, labels: tuple[str, ...], stored: list[Node], own: Iterable[Node]
+        self, labels: tuple[str, ...], stored: list[Node], own: Iterable[Element]
     ) -> list[Node]:
         return [node for node in stored if node.id not in self._changes.touched] + [
-            node
-            for node in own
-            if not node.deleted and all(label in (node.labels or ()) for label in labels)
+            cast("Node", one) for one in own if all(map(labels_of(one).__contains__, labels))
         ]
 
     # Relationships.
@@ -334,32 +396,32 @@ class WriteOverlay:
         }
         if self._caches:
             self._elements.weigh(len(missing))
-        if types is None:
-            known |= await self._of_any_type(missing)
-        else:
-            for some in map(dict, in_chunks(missing.items(), PAIRS_AT_ONCE)):
-                found = await together([self._of_types(*ends, types) for ends in some.values()])
-                known |= zip(some, found, strict=True)
-        return [
-            [
-                one
-                for one in (
-                    *known.get((source.id, target.id, types), ()),
-                    *self._changes.new_between(source, target),
-                )
-                if not one.deleted and (types is None or one.type in types)
-            ]
-            for source, target in pairs
-        ]
+        if missing:
+            known |= await (
+                self._of_any_type(missing) if types is None else self._of_types(missing, types)
+            )
+        found: list[list[Relationship]] = []
+        for source, target in pairs:
+            stored = known.get((source.id, target.id, types), ())
+            if some := [*stored, *self._changes.new_between(source, target)]:
+                some = [it for it in some if not it.deleted and (types is None or it.type in types)]
+            found.append(some)
+        return found
 
     async def _of_types(
-        self, source: Node, target: Node, types: tuple[str, ...]
-    ) -> list[Relationship]:
-        return [
-            self._elements.relationship(edge, label, source, target)
-            for label in dict.fromkeys(filter(self._is_label, types))
-            for edge in await self._snapshot_reader.between(source.id, label, target.id)
-        ]
+        self, pairs: dict[_Pair, tuple[Node, Node]], types: tuple[str, ...]
+    ) -> dict[_Pair, list[Relationship]]:
+        found: dict[_Pair, list[Relationship]] = {pair: [] for pair in pairs}
+        ends = [(source, target) for source, target, _ in pairs]
+        for label in dict.fromkeys(filter(self._is_label, types)):
+            for (source, target), edges in (
+                await self._snapshot_reader.between(ends, label)
+            ).items():
+                pair = source, target, types
+                found[pair] += [
+                    self._elements.relationship(it, label, *pairs[pair]) for it in edges
+                ]
+        return found
 
     async def _of_any_type(
         self, pairs: dict[_Pair, tuple[Node, Node]]
@@ -384,16 +446,20 @@ def _each_of(links: Links) -> Iterator[tuple[EntityId, EntityId, EntityId, str]]
 
 def _can_equal(values: Sequence[Datum]) -> bool:
     """Return whether stored properties can be equal to these values."""
+    if are_short(values):
+        return None not in values
     return all(
         one is not None and problem_of(one) is None and not (type(one) is list and None in one)
         for one in values
     )
 
 
-def _labels_of(element: Element) -> Sequence[str]:
-    if isinstance(element, Relationship):
-        return (element.type,)
-    return cast("Node", element).labels or ()
+async def _in_turns(elements: Iterable[Element]) -> AsyncGenerator[list[Element], None]:
+    """Yield chunks, and between them yield to the event loop."""
+    for number, some in enumerate(in_chunks(elements, PAUSE_AFTER)):
+        if number:
+            await asyncio.sleep(0)
+        yield some
 
 
 def _stored_labels(entity: Entity) -> Sequence[str]:

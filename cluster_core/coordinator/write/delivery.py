@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Sequence
+from math import inf
 from typing import Any
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
+from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
+from cluster_core.common.large_heaps import free_gradually
 from cluster_core.common.types import GroupId, NodeId, group_of
+from cluster_core.coordinator.write.paged_items import PagedItems
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
@@ -50,6 +53,8 @@ class _ExecuteRequest(msgspec.Struct, array_like=True, frozen=True):
 class _TransactRequest(msgspec.Struct, array_like=True, frozen=True):
     item: TransactionItem
     timeout_ms: Milliseconds
+    offer: int = 0
+    """Set if the item's sets must be fetched (``paged_items.py``)."""
 
 
 class _Executed(msgspec.Struct, array_like=True, frozen=True):
@@ -82,6 +87,7 @@ class Delivery:
         self._atomic = atomic
         self._bundles = bundles
         self._partition_count = partition_count
+        self._paged = PagedItems(router.rpc)
         router.rpc.handle("execute", self._serve_execute)
         router.rpc.handle("transact", self._serve_transact)
 
@@ -102,23 +108,31 @@ class Delivery:
             raise outcome
         return outcome
 
-    async def transaction(self, item: TransactionItem, deadline: float) -> TransactionResult:
+    async def transaction(
+        self, item: TransactionItem, deadline: float, outage_s: float = inf
+    ) -> TransactionResult:
         """Execute a transaction at its home's leader, retrying if it cannot run twice.
 
         If an earlier attempt may still execute once its obstacle is gone, AlreadyExists carries
-        ``unsure``. So does any RequestError of a statement.
+        ``unsure``. So does any RequestError of a statement. It waits for a leader no longer than
+        ``outage_s``, so that a late deadline does not delay the report of an outage.
         """
         group, unsure = group_of(item.partition), False
         while True:
+            node = None
             try:
-                node = await self._router.find_leader(group, deadline)
+                node = await self._router.find_leader(group, min(deadline, within(outage_s)))
                 return await self._transact_at(node, item, deadline)
             except (NoLeader, OutcomeUnknown, Unavailable) as error:
                 unsure = unsure or isinstance(error, OutcomeUnknown)
                 self._router.forget(group)
                 if unsure and not item.dedupe:
                     raise
-                if "mode" in error.extra or not self._router.may_try_again(deadline):
+                if (
+                    node is None
+                    or "mode" in error.extra
+                    or not self._router.may_try_again(deadline)
+                ):
                     raise (unknown() if unsure else error) from error
             except RetryError as error:
                 raise (unknown() if unsure else error) from error
@@ -133,14 +147,21 @@ class Delivery:
     ) -> TransactionResult:
         if node == self._router.node_id:
             return await self._atomic.execute(item, deadline)
-        body = encode_message(_TransactRequest(item, left_ms(deadline)))
-        answer = await self._router.rpc.request(node, "transact", body, deadline=deadline)
+        with self._paged.offering(item) as (sent, offer):
+            body = encode_message(_TransactRequest(sent, left_ms(deadline), offer))
+            answer = await self._router.rpc.request(node, "transact", body, deadline=deadline)
         return decoded(answer, decode_outcome)
 
     async def _serve_transact(self, peer: NodeId, body: bytes) -> bytes:
         request = _decode_transact(body)
         deadline = in_ms(request.timeout_ms)
-        return encode_message(await self._atomic.execute(request.item, deadline))
+        if request.offer:
+            await self._paged.complete(request.item, peer, request.offer, deadline)
+        try:
+            return encode_message(await self._atomic.execute(request.item, deadline))
+        finally:
+            if request.offer:
+                free_gradually([request.item.write_sets])
 
     async def each(
         self,

@@ -85,6 +85,8 @@ __all__ = ["Writes"]
 OPERATIONS_PER_TURN: Final = 500
 """Operations of a batch validated and placed between yields, at about 10 µs each."""
 
+BATCH_COST_MAX: Final = 2_000
+"""The most that a batch counts towards ``inflight_requests_max``, to leave room for others."""
 
 _WATCHED: Final = ("conflict", "no_leader", "overloaded", "storage_full", "timeout", "unavailable")
 """Error codes whose counters start at 0, so that monitoring sees the first failure as an
@@ -231,7 +233,8 @@ class Writes:
         An operation that uses a ref waits for the operation that defines it.
         """
         check_batch(operations, self._limits)
-        self._enter(len(operations))
+        cost = min(len(operations), BATCH_COST_MAX)
+        self._enter(cost)
         try:
             origin = _Origin(principal)
             if idempotency_key is not None:
@@ -254,7 +257,7 @@ class Writes:
                 done = set(wave)
                 todo = [position for position in todo if position not in done]
         finally:
-            self._inflight -= len(operations)
+            self._inflight -= cost
         finished = [
             one or InternalError("an operation ended without an outcome") for one in outcomes
         ]
@@ -318,10 +321,12 @@ class Writes:
         """Commit a statement's transaction. Its admission cost is capped to leave room for
         others.
         """
-        count = min(len(item.operations), self._limits.transaction_operations_max)
+        count = min(item.operation_count(), self._limits.transaction_operations_max)
         self._enter(count)
         try:
-            result = await self._delivery.transaction(item, deadline)
+            result = await self._delivery.transaction(
+                item, deadline, self._limits.timeout_ms / 1000
+            )
         except (Outdated, NameTaken):
             raise  # the statement is retried
         except KotobaError as error:
@@ -329,7 +334,7 @@ class Writes:
             raise
         finally:
             self._inflight -= count
-        self.processed += len(item.operations)
+        self.processed += item.operation_count()
         return result
 
     def partition_here(self) -> int | None:

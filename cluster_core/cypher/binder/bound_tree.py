@@ -173,10 +173,24 @@ class Foreach(Clause):
 
 
 @dataclass(slots=True)
+class Batching:
+    """The options of ``IN TRANSACTIONS``."""
+
+    rows: Expression
+    concurrency: Expression | None
+    on_error: str
+    status: int | None
+    later_slots: list[int] | None = None
+    """The slots whose values later clauses inspect. None if those clauses must wait for the last
+    batch anyway, because they search the graph or could end the input early.
+    """
+
+
+@dataclass(slots=True)
 class CallSubquery(Clause):
     query: Query
     optional: bool
-    rows_per_transaction: Expression | None
+    batching: Batching | None
 
 
 @dataclass(slots=True)

@@ -6,10 +6,12 @@ from dataclasses import replace
 from typing import Final, Literal
 
 from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.binder.batching import LaterClauses, bind_batching
 from cluster_core.cypher.binder.calls import bind_call
+from cluster_core.cypher.binder.commands import bind_command
 from cluster_core.cypher.binder.expressions import bind, is_aggregate
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
-from cluster_core.cypher.binder.projections import bind_projection, bind_row_count
+from cluster_core.cypher.binder.projections import bind_projection
 from cluster_core.cypher.binder.scopes import Scope, StatementInfo
 from cluster_core.cypher.binder.type_inference import item_kind, require
 from cluster_core.cypher.errors import CypherError, syntax_error
@@ -17,7 +19,6 @@ from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Placed, Slot, Variable
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
-from cluster_core.cypher.procedures import SHOWN
 from cluster_core.cypher.values import Kind
 
 __all__ = ["bind_statement"]
@@ -81,21 +82,31 @@ class _Branch:
         self.alone = place == "statement" and len(clauses) == 1
         self.columns: dict[str, int] = {}
         self.clauses: list[bound_tree.Clause] = []
+        self._after_batching: LaterClauses | None = None
         for clause in clauses:
             if _ends(clause) and clause is not clauses[-1]:
                 raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
-            if isinstance(clauses[0], tree.Show) and len(self.clauses) == 1:
-                _require_shown(clause, clauses[0].subject)
-            if not isinstance(clause, tree.Finish):
+            if isinstance(clause, tree.Command):
+                self._command(clause, clauses)
+            elif not isinstance(clause, tree.Finish):
                 self.clauses.append(self._clause(clause))
         self._conclude(clauses)
+        if self._after_batching is not None:
+            self._after_batching.conclude(self.clauses)
+
+    def _command(self, command: tree.Command, clauses: list[tree.Clause]) -> None:
+        if command.subject == "terminate" and not (
+            self.place == "statement"
+            and all(isinstance(it, tree.Command | tree.Projection) for it in clauses)
+        ):
+            raise _misplaced("TERMINATE can be combined only with SHOW, WITH and RETURN", command)
+        bound, self.scope = bind_command(command, self.scope)
+        self.clauses += bound
 
     def _conclude(self, clauses: list[tree.Clause]) -> None:
         last = clauses[-1]
-        shows = len(clauses) == 2 and isinstance(clauses[0], tree.Show)
-        if shows and isinstance(last, tree.Projection) and last.everything:
-            self.columns = dict(sorted(self.scope.own.items(), key=lambda column: column[1]))
-        elif shows or (self.alone and isinstance(last, tree.CallProcedure)):
+        shows = len(clauses) == 1 and isinstance(last, tree.Command)
+        if shows or (self.alone and isinstance(last, tree.CallProcedure)):
             self.columns = self.scope.own
         elif not (_ends(last) or isinstance(last, _WRITING) or self.place == "expression"):
             final = self.clauses[-1]
@@ -121,9 +132,6 @@ class _Branch:
                 return self._subquery(clause)
             case tree.CallProcedure():
                 return bind_call(clause, scope, alone=self.alone)
-            case tree.Show():
-                call = tree.CallProcedure(clause.subject, [], "*", None)
-                return bind_call(call, scope, alone=True, procedure=SHOWN[clause.subject])
         return _writing(clause, scope)
 
     def _projection(self, clause: tree.Projection) -> bound_tree.Clause:
@@ -138,8 +146,7 @@ class _Branch:
 
     def _subquery(self, call: tree.CallSubquery) -> bound_tree.Clause:
         scope, info = self.scope, self.info
-        rows = bind_row_count(call.rows_per_transaction, scope, "IN TRANSACTIONS")
-        if rows is not None and self.place != "statement":
+        if call.batching is not None and self.place != "statement":
             raise _misplaced("IN TRANSACTIONS cannot be inside a subquery", call)
         writes_before = info.writes
         info.depth += SUBQUERY_NESTING
@@ -151,23 +158,17 @@ class _Branch:
                 imported = Scope(info, {it.name: scope.use(it).index for it in call.imports})
             query = _query(call.query, imported.inner(), "call")
         info.depth -= SUBQUERY_NESTING
-        if rows is not None:
+        if call.batching is not None:
             info.writes += 1
             info.writes_in_transactions += info.writes - writes_before
         for name, slot in query.columns.items():
             scope.refuse_if_bound(Variable(name, start=call.query.branches[0][-1].start))
             scope.own[name] = slot
-        return bound_tree.CallSubquery(query, call.optional, rows)
-
-
-def _require_shown(clause: tree.Clause, subject: str) -> None:
-    """Refuse the ``YIELD`` of a column that this ``SHOW`` command does not have."""
-    shown = SHOWN[subject]
-    for item in clause.items if isinstance(clause, tree.Projection) else ():
-        column = item.expression
-        if isinstance(column, Variable) and column.name not in shown.gives:
-            message = f"{shown.name} has no column `{column.name}`, only {', '.join(shown.gives)}"
-            raise syntax_error("UndefinedVariable", message, column.start)
+        batching = None
+        if call.batching is not None:
+            batching = bind_batching(call.batching, scope)
+            self._after_batching = LaterClauses(batching, info, len(self.clauses) + 1)
+        return bound_tree.CallSubquery(query, call.optional, batching)
 
 
 def _ends(clause: tree.Clause) -> bool:

@@ -136,13 +136,23 @@ class Foreach(Clause):
 
 
 @dataclass(slots=True)
+class Batching:
+    """The options of ``IN TRANSACTIONS``."""
+
+    rows: Expression
+    concurrency: Expression | None
+    """None for ``CONCURRENT`` without a number."""
+    on_error: str = "FAIL"
+    status: Variable | None = None
+
+
+@dataclass(slots=True)
 class CallSubquery(Clause):
     query: Query
     imports: list[Variable] | Literal["*"] | None
     """The variables in ``CALL (…) {``. None without parentheses: a leading ``WITH`` imports."""
     optional: bool
-    rows_per_transaction: Expression | None
-    """The batch size of ``IN TRANSACTIONS``."""
+    batching: Batching | None
 
 
 @dataclass(slots=True)
@@ -156,10 +166,14 @@ class CallProcedure(Clause):
 
 
 @dataclass(slots=True)
-class Show(Clause):
-    """A ``SHOW`` command. It produces rows that later clauses can process."""
+class Command(Clause):
+    """A ``SHOW`` or ``TERMINATE`` command. It produces rows that later clauses can process."""
 
     subject: str
+    arguments: list[Expression]
+    projection: Projection
+    """Its ``YIELD`` and ``WHERE``."""
+    has_yield: bool
 
 
 @dataclass(slots=True)

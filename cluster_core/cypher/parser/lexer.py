@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.errors import TooLarge
 
 __all__ = ["END", "NUMBER", "PARAMETER", "QUOTED", "STRING", "TOKENS_MAX", "Token", "tokens_of"]
 
-TOKENS_MAX: Final = 50_000
-"""Enough to create about 4,000 entities from literals. More data belongs in parameters."""
+TOKENS_MAX: Final = LimitConfig().cypher_tokens_max
 
 NUMBER: Final = "a number"
 STRING: Final = "a string"
@@ -48,11 +48,11 @@ _ESCAPED: Final = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f"} | {c: 
 _UNCLOSED: Final = {"'": "string", '"': "string", "`": "name", "/": "comment"}
 
 
-def tokens_of(text: str) -> list[Token]:
+def tokens_of(text: str, tokens_max: int = TOKENS_MAX) -> list[Token]:
     """Tokenize ``text``. The last token is :data:`END`."""
     tokens: list[Token] = []
     position = 0
-    while len(tokens) <= TOKENS_MAX:
+    while len(tokens) <= tokens_max:
         found = _TOKEN.match(text, position)
         assert found is not None
         assert found.lastgroup is not None
@@ -71,7 +71,8 @@ def tokens_of(text: str) -> list[Token]:
                 position = start + len(typed)
             key, meant = _meaning(kind, typed, start)
             tokens.append(Token(key, meant, key == QUOTED, start, position))
-    raise TooLarge(f"a statement may have at most {TOKENS_MAX} tokens: send data as parameters")
+    detail = f"a statement may have at most {tokens_max} tokens: send data as parameters"
+    raise TooLarge.beyond("cypher_tokens_max", tokens_max, detail)
 
 
 def _meaning(kind: str, typed: str, start: int) -> tuple[str, str]:

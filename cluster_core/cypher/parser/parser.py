@@ -17,11 +17,12 @@ from cluster_core.cypher.parser.expressions import (
     Constant,
     Expression,
     HasLabels,
+    ListOf,
     Property,
     Subscript,
     Variable,
 )
-from cluster_core.cypher.parser.lexer import END, NUMBER
+from cluster_core.cypher.parser.lexer import END, NUMBER, TOKENS_MAX
 from cluster_core.cypher.parser.schema_parser import schema_command, shown
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 
@@ -36,9 +37,9 @@ _UNSUPPORTED: Final = {
 }
 
 
-def parse(text: str) -> Statement:
+def parse(text: str, tokens_max: int = TOKENS_MAX) -> Statement:
     """Parse a statement. Raises a CypherError with its offset, or TooLarge."""
-    return _Parser(text).statement()
+    return _Parser(text, tokens_max).statement()
 
 
 class _Parser(ExpressionParser):
@@ -76,8 +77,6 @@ class _Parser(ExpressionParser):
         while read := _CLAUSES.get(self.key):
             start = self.token.start
             clauses.append(self.placed(read(self), start))
-            if isinstance(clauses[-1], tree.Show):
-                clauses += self._after_show()
         if self.key in _UNSUPPORTED:
             raise self.unsupported(_UNSUPPORTED[self.key])
         if not clauses:
@@ -203,20 +202,38 @@ class _Parser(ExpressionParser):
         query = self.query()
         self.depth -= SUBQUERY_NESTING
         self.expect("}")
-        return tree.CallSubquery(query, imports, False, self._rows_per_transaction())
+        return tree.CallSubquery(query, imports, False, self._batching())
 
-    def _rows_per_transaction(self) -> Expression | None:
+    def _batching(self) -> tree.Batching | None:
         if not self.accept("IN"):
             return None
+        batching = tree.Batching(Constant(ROWS_PER_TRANSACTION), Constant(1))
+        if self.key not in ("TRANSACTIONS", "TRANSACTION", END):
+            batching.concurrency = None if self.key == "CONCURRENT" else self.expression()
+            self.expect("CONCURRENT")
         self.expect("TRANSACTIONS")
-        rows: Expression = Constant(ROWS_PER_TRANSACTION)
+        options = {"OF", "ON", "REPORT"}
+        while self.key in options:
+            options.remove(self.key)
+            self._batching_option(batching)
+        if batching.status is not None and batching.on_error == "FAIL":
+            message = "REPORT STATUS needs ON ERROR CONTINUE or ON ERROR BREAK"
+            raise syntax_error("InvalidClauseComposition", message, batching.status.start)
+        return batching
+
+    def _batching_option(self, batching: tree.Batching) -> None:
         if self.accept("OF"):
-            rows = self.expression()
+            batching.rows = self.expression()
             if not self.accept("ROW"):
                 self.expect("ROWS")
-        if not self.accept("ON", "ERROR", "FAIL") and self.key in ("ON", "REPORT"):
-            raise self.unsupported("only ON ERROR FAIL is supported: the first error stops the run")
-        return rows
+        elif self.accept("ON"):
+            self.expect("ERROR")
+            if self.key not in ("CONTINUE", "BREAK", "FAIL"):
+                raise self.unexpected("`CONTINUE`, `BREAK` or `FAIL`")
+            batching.on_error = self.take().key
+        else:
+            self.expect("REPORT", "STATUS", "AS")
+            batching.status = self.variable()
 
     def _call_procedure(self) -> tree.CallProcedure:
         name = ".".join(self.separated(lambda: self.name("the name of a procedure"), "."))
@@ -233,16 +250,38 @@ class _Parser(ExpressionParser):
 
     def _show(self) -> Clause:
         self.take()
-        return tree.Show(shown(self))
+        subject = shown(self)
+        has_ids = subject == "transactions" and self.key not in (
+            END,
+            ";",
+            "YIELD",
+            "WHERE",
+            *_CLAUSES,
+        )
+        return self._command(subject, [self._transaction_ids()] if has_ids else [])
 
-    def _after_show(self) -> list[Clause]:
-        """Parse what follows ``SHOW``. ``YIELD`` acts as ``WITH``, and ``RETURN *`` is implied."""
-        start = self.token.start
-        if self.key == "YIELD":
+    def _terminate(self) -> Clause:
+        self.take()
+        if not self.accept("TRANSACTION"):
+            self.expect("TRANSACTIONS")
+        ids = self._transaction_ids()
+        if self.key == "WHERE":
+            raise self.refusal(
+                "WHERE needs YIELD here; it filters the output, not the transactions"
+            )
+        return self._command("terminate", [ids])
+
+    def _transaction_ids(self) -> Expression:
+        ids = self.separated(self.expression)
+        return ids[0] if len(ids) == 1 else self.placed(ListOf(ids), ids[0].start)
+
+    def _command(self, subject: str, arguments: list[Expression]) -> Clause:
+        start, has_yield = self.token.start, self.key == "YIELD"
+        if has_yield:
             chosen = self._projection_clause()
         else:
             chosen = tree.Projection(False, False, True, [], [], None, None, self.where())
-        return [self.placed(chosen, start)]
+        return tree.Command(subject, arguments, self.placed(chosen, start), has_yield)
 
 
 def _labelling(target: HasLabels, *, present: bool) -> Change:
@@ -279,4 +318,5 @@ _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
     "FOREACH": _Parser._foreach,
     "CALL": _Parser._call_clause,
     "SHOW": _Parser._show,
+    "TERMINATE": _Parser._terminate,
 }

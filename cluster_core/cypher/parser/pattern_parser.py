@@ -28,8 +28,8 @@ _LABEL_NESTING: Final = 2
 
 
 class PatternParser(TokenStream, ABC):
-    def __init__(self, text: str) -> None:
-        super().__init__(text)
+    def __init__(self, text: str, tokens_max: int) -> None:
+        super().__init__(text, tokens_max)
         self.bars: set[int] = set()
         """Positions of the ``|`` tokens that belong to a comprehension, not a label expression."""
 

@@ -24,6 +24,8 @@ _SHOWN: Final = {
     "PROCEDURES": "procedures",
     "FUNCTION": "functions",
     "FUNCTIONS": "functions",
+    "TRANSACTION": "transactions",
+    "TRANSACTIONS": "transactions",
 }
 
 
@@ -49,7 +51,7 @@ def shown(parser: PatternParser) -> str:
     if parser.key == "ALL" or any(parser.sees(*kind) for kind in _ONLY_KINDS):
         parser.take()
     if parser.key not in _SHOWN:
-        raise parser.unexpected("INDEXES, CONSTRAINTS, PROCEDURES or FUNCTIONS")
+        raise parser.unexpected("INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS or TRANSACTIONS")
     return _SHOWN[parser.take().key]
 
 

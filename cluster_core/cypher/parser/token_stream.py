@@ -32,9 +32,9 @@ def too_deep(offset: int) -> CypherError:
 
 
 class TokenStream:
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, tokens_max: int) -> None:
         self.text = text
-        self.tokens = tokens_of(text)
+        self.tokens = tokens_of(text, tokens_max)
         self.tokens += self.tokens[-1:] * _LOOKAHEAD
         self.keys = [token.key for token in self.tokens]
         self.position = 0

@@ -37,10 +37,6 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "write CALL { … } IN TRANSACTIONS; files are loaded by `kotoba import`": (
         ("USING", "PERIODIC"),
     ),
-    "concurrent transactions are not supported: write IN TRANSACTIONS": (
-        ("IN", "CONCURRENT"),
-        (NUMBER, "CONCURRENT"),
-    ),
     "dynamic labels and types are not supported; to test for one, write $label IN labels(n)": (
         (":", PARAMETER),
         (":", "$"),

@@ -10,9 +10,11 @@ from typing import Any, Final, cast
 
 from cluster_core.cypher.binder.bound_tree import Link, Nested
 from cluster_core.cypher.planner.cardinality import Estimates
+from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.runtime.evaluators import Evaluator
-from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Stage, Subplan
+from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
+from cluster_core.cypher.runtime.updates import OrderedStage
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["Demand", "PlanBuilder", "Statement"]
@@ -33,6 +35,7 @@ class Statement:
     width: int
     """The number of slots in a row."""
     nested: Callable[[Nested, PlanBuilder], Evaluator]
+    dependencies: Dependencies
     id_aliases: set[int] = field(default_factory=set)
     """The slots that hold a result of ``id()``."""
     properties: dict[str, None] = field(default_factory=dict)
@@ -85,23 +88,30 @@ class PlanBuilder:
     operators: list[Operator] = field(default_factory=list)
     inner: list[Pipeline] = field(default_factory=list)
     """The subplans of the operator that is added next."""
+    order_slot: int | None = None
+    """The tag of the :class:`BatchedSubplan` that this pipeline belongs to."""
 
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
     ) -> None:
         variables = self.statement.formatter.named(binds)
         kind = cast("type[Stage]", stage.func)
+        if issubclass(kind, OrderedStage):
+            stage = partial(stage, order_slot=self.order_slot)
         self.operators.append(
             Operator(name, details, kind, stage, self.rows, variables, self.inner)
         )
         self.inner = []
 
-    def branch(self) -> PlanBuilder:
-        """Start a subplan of the next operator."""
+    def branch(self, *, batched: bool = False) -> PlanBuilder:
+        """Start a subplan of the next operator; with ``batched``, a :class:`BatchedSubplan`."""
         builder = PlanBuilder(self.statement, self.rows)
+        builder.order_slot = self.statement.slot() if batched else None
         self.inner.append(builder.operators)
         return builder
 
     def subplan(self, *, together: bool = True) -> Subplan:
+        if self.order_slot is not None:
+            return BatchedSubplan(self.operators, self.order_slot, False)
         by_row = all(operator.stage.by_row for operator in self.operators)
         return Subplan(self.operators, self.statement.slot(), together and by_row)

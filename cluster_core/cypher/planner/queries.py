@@ -5,37 +5,39 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 from functools import partial
-from itertools import takewhile
-from typing import Final
+from typing import Any, Final
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.parser.clauses import Change
-from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf
+from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf, MapOf
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
+from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.match_fusion import joined
 from cluster_core.cypher.planner.patterns import Supply, plan_graph
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
+from cluster_core.cypher.planner.prefetch import prefetch_plan
 from cluster_core.cypher.planner.projections import (
     amount_of,
     demand_of,
     plan_filter,
     plan_projection,
 )
-from cluster_core.cypher.runtime import calls, evaluators, expand, rows, scans, updates, var_length
+from cluster_core.cypher.runtime import calls, evaluators, rows, scans, updates, var_length
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.in_transactions import InTransactions
+from cluster_core.cypher.runtime.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_statement"]
 
-_CACHED_READS: Final = (scans.Seek, expand.Connect)
-_PREFETCHABLE: Final = (*_CACHED_READS, rows.Filter, rows.PatternFilter, rows.Project)
+_SHORT_MAP_KEYS: Final = 64
 _UNBOUNDED: Final = (
     *(scans.Scan, var_length.Trails, var_length.Reach),
     *(CachedScan, CachedTrails, CachedReach),
@@ -66,7 +68,13 @@ def plan_statement(
     width = len(info.names)
     builder = PlanBuilder(
         Statement(
-            formatter, Estimates(graph_stats, cached=cached), uses, query.writes, width, _nested
+            formatter,
+            Estimates(graph_stats, cached=cached),
+            uses,
+            query.writes,
+            width,
+            _nested,
+            Dependencies(query, info.kinds),
         )
     )
     _query(query, builder)
@@ -80,6 +88,7 @@ def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand | None 
         return _clauses(query.branches[0], builder, demand)
     branches = [builder.branch() for _ in query.branches]
     for clauses, branch in zip(query.branches, branches, strict=True):
+        branch.order_slot = builder.order_slot
         _clauses(clauses, branch)
     builder.rows = sum(branch.rows for branch in branches)
     stage = partial(calls.Union, [branch.operators for branch in branches])
@@ -164,8 +173,14 @@ def _apply(
 def _creation(
     create: bound_tree.Create, builder: PlanBuilder, *, merging: bool
 ) -> updates.Creation:
-    elements = [(it, optional_evaluator(it.properties, builder)) for it in create.elements]
+    elements = [(it, _properties(it.properties, builder)) for it in create.elements]
     return updates.Creation(elements, create.paths, merging)
+
+
+def _properties(given: Expression | None, builder: PlanBuilder) -> Evaluator | None:
+    if isinstance(given, MapOf) and 0 < len(given.keys) <= _SHORT_MAP_KEYS:
+        return updates.PropertyMap(given.keys, [evaluator_of(it, builder) for it in given.values])
+    return optional_evaluator(given, builder)
 
 
 def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
@@ -173,7 +188,9 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
     for change in changes:
         key, value = getattr(change, "key", None), getattr(change, "value", None)
         key_evaluator, value_evaluator = (
-            optional_evaluator(key, builder),
+            key.value
+            if isinstance(key, Constant) and isinstance(key.value, str)
+            else optional_evaluator(key, builder),
             optional_evaluator(value, builder),
         )
         subject = evaluator_of(change.subject, builder)
@@ -186,65 +203,67 @@ def _merge(merge: bound_tree.Merge, builder: PlanBuilder) -> None:
     search = builder.branch()
     search.rows = 1.0
     plan_graph(merge.graph, search, Demand(), merging=True)
-    stage = partial(
-        updates.Merge,
+    statement = builder.statement
+    common = (
         search.operators,
-        _prefetch_plan(search.operators),
+        prefetch_plan(search.operators, statement),
         _creation(merge.create, builder, merging=True),
         _settings(merge.on_create, builder),
         _settings(merge.on_match, builder),
     )
+    stage: partial[Any] = partial(Merge, *common)
+    if statement.dependencies.is_keyed(merge):
+        maps = (it.properties for it in merge.create.elements)
+        names = [tuple(it.keys) if isinstance(it, MapOf) else () for it in maps]
+        ends = [end for link in merge.graph.links for end in (link.left, link.right)]
+        bound = [end for end in ends if end not in merge.graph.declares]
+        is_undirected = any(link.direction == "both" for link in merge.graph.links)
+        stage = partial(KeyedMerge, *common, names, bound, is_undirected, statement.slot())
     made = [element.slot for element in merge.create.elements]
-    builder.add("Merge", ", ".join(map(builder.statement.formatter.name, made)), stage, binds=made)
+    builder.add("Merge", ", ".join(map(statement.formatter.name, made)), stage, binds=made)
 
 
-def _prefetch_plan(pipeline: Pipeline) -> Pipeline:
-    """Return the prefix of ``pipeline`` whose reads the store caches.
-
-    A pipeline that must run row by row can first run this prefix on a whole batch.
-    """
-    beginning = list(takewhile(lambda operator: operator.stage in _PREFETCHABLE, pipeline))
-    for operator in pipeline[len(beginning) :][:1]:
-        if operator.stage is updates.Merge:
-            beginning += _prefetch_plan(operator.inner[0])
-    return beginning if any(operator.stage in _CACHED_READS for operator in beginning) else []
+def _writing(
+    inner: PlanBuilder, *, returns: bool = False, optional: bool = False
+) -> calls.Application:
+    """Finish a subplan that writes. If it runs row by row, its lookups are prefetched."""
+    if inner.order_slot is None:
+        lookups = prefetch_plan(inner.operators, inner.statement)
+        return calls.Application(inner.subplan(), returns, optional, lookups)
+    if returns:
+        inner.add("Sort", "input order", partial(updates.RestoreOrder))
+    return calls.Application(inner.subplan(), returns, optional)
 
 
 def _foreach(foreach: bound_tree.Foreach, builder: PlanBuilder) -> None:
-    """A single clause runs row by row anyway. Several must all run for one item at a time."""
-    outer = builder.branch()
+    """Clauses that depend on each other must all run for one item at a time."""
+    dependencies = builder.statement.dependencies
+    outer = builder.branch(batched=dependencies.has_stable_list(foreach))
     _unwind(foreach.source, foreach.slot, outer)
-    if len(foreach.clauses) == 1:
+    if len(foreach.clauses) == 1 or dependencies.commute(foreach.clauses):
         _clauses(foreach.clauses, outer)
     else:
         _clauses(foreach.clauses, body := outer.branch())
-        outer.add(
-            "Apply",
-            "",
-            partial(
-                calls.ApplyWrites,
-                calls.Application(body.subplan(), False, False, _prefetch_plan(body.operators)),
-            ),
-        )
-    builder.add(
-        "Foreach", "", partial(calls.ApplyWrites, calls.Application(outer.subplan(), False))
-    )
+        outer.add("Apply", "", partial(calls.ApplyWrites, _writing(body)))
+    builder.add("Foreach", "", partial(calls.ApplyWrites, _writing(outer)))
 
 
 def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder) -> None:
-    _query(call.query, inner := builder.branch())
+    batched = call.query.writes and builder.statement.dependencies.is_batchable(call.query)
+    _query(call.query, inner := builder.branch(batched=batched))
     returns = bool(call.query.columns)
-    size = amount_of(call.rows_per_transaction, "IN TRANSACTIONS", builder)
-    if size is None and not call.query.writes:
+    if call.batching is None and not call.query.writes:
         _apply("Apply", inner, builder, optional=call.optional, returns=returns)
         return
-    application = calls.Application(
-        inner.subplan(), returns, call.optional, _prefetch_plan(inner.operators)
-    )
-    if size is None:
+    application = _writing(inner, returns=returns, optional=call.optional)
+    if (batching := call.batching) is None:
         builder.add("Apply", "", partial(calls.ApplyWrites, application))
     else:
-        builder.add("InTransactions", "", partial(calls.InTransactions, application, size))
+        size = amount_of(batching.rows, "IN TRANSACTIONS", builder)
+        assert size is not None
+        concurrency = optional_evaluator(batching.concurrency, builder)
+        stage = partial(InTransactions, application, batching, size, concurrency)
+        builder.add("InTransactions", "", stage)
 
 
 def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 import numpy as np
 
 from cluster_core.columns.arrays import VECTOR_ROWS, Array
-from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.procedures import Procedure
 from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Row, Rows
@@ -20,7 +20,6 @@ from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BatchStage,
-    BlockingStage,
     Pipeline,
     Stage,
     Subplan,
@@ -28,9 +27,8 @@ from cluster_core.cypher.runtime.pipeline import (
     flow_batches,
     prefetch,
 )
-from cluster_core.cypher.runtime.rows import Amount
+from cluster_core.cypher.runtime.updates import OrderedStage
 from cluster_core.cypher.runtime.vectors import Numbers, integers
-from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
 
 _BUFFERED_MAX: Final = 10 * BATCH
@@ -119,13 +117,15 @@ class Apply(BatchStage):
 
 
 @dataclass
-class ApplyWrites(BlockingStage):
+class ApplyWrites(OrderedStage):
     application: Application
 
     async def finish(self) -> Batches:
+        self.restore_order()
         results: Rows = []
-        for rows in batched(self.rows):
-            results += await self.applied(rows)
+        with self.lending():
+            for rows in batched(self.rows):
+                results += await self.applied(rows)
         for batch in batched(results):
             yield batch
 
@@ -137,42 +137,6 @@ class ApplyWrites(BlockingStage):
                 if self.application.returns:
                     await self.count(some)
         return results
-
-
-@dataclass
-class InTransactions(ApplyWrites):
-    size: Amount
-
-    async def finish(self) -> Batches:
-        store, results = self.run.store, []
-        if not (size := await self.size.of(self)):
-            raise argument_error("IN TRANSACTIONS needs at least 1 row").at(self.size.start)
-        for rows in batched(self.rows, size):
-            results += await store.in_transaction(partial(self._in, rows))
-        store.renew()
-        for batch in batched(results):
-            yield await self._adopted(batch)
-
-    async def _in(self, rows: Rows, store: Store) -> Rows:
-        run = self.run
-        outer = run.store, run.function_context
-        run.store, run.function_context = (
-            store,
-            replace(run.function_context, digest_of=store.digest_of),
-        )
-        try:
-            return await self.applied(await self._adopted(rows))
-        finally:
-            run.store, run.function_context = outer
-
-    async def _adopted(self, rows: Rows) -> Rows:
-        adopted: dict[int, Datum] = {}  # many rows may share one long list
-        for row in rows:
-            for value in row:
-                if id(value) not in adopted:
-                    adopted[id(value)] = self.run.store.adopt(value)
-                    await self.run.spend(self.run.handle(value) // 64 + 1)
-        return [[adopted[id(value)] for value in row] for row in rows]
 
 
 @dataclass

@@ -126,6 +126,8 @@ def _property(expression: expressions.Property, part: Parts) -> Closure:
 
     def looked_up(row: Row, run: ExecutionContext) -> Datum:
         value = subject(row, run)
+        if type(value) is dict:
+            return value.get(key)
         try:
             if isinstance(value, Element):
                 return value.current_properties().get(key)

@@ -8,7 +8,8 @@ flight (*passing*).
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
@@ -91,12 +92,23 @@ class ExecutionContext:
         """The work done since the last yield."""
         self.kept_bytes = 0
         self.passing_bytes = 0
+        self.peak_bytes = 0
+        """The most memory held since an operator last reset this."""
+        self.holders: list[Callable[[Datum], bool]] = []
+        """For each operator that is running a subplan, tests whether it has counted a value."""
         self._governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
+
+    def fork(self, store: Store) -> ExecutionContext:
+        """Return a context for an inner transaction on ``store``. The caller must close it."""
+        functions = replace(self.function_context, digest_of=store.digest_of)
+        inner = ExecutionContext(store, self.parameters, functions, self._governor, self.limits)
+        inner.profile = self.profile
+        return inner
 
     @property
     def graph(self) -> GraphView:
@@ -107,6 +119,19 @@ class ExecutionContext:
     def batch_rows(self) -> int:
         """The length of the longest batch that an operator may build."""
         return min(self.limits.cypher_memory_bytes_max // _BYTES_PER_BATCH_ROW, VECTOR_ROWS)
+
+    @cached_property
+    def parameter_ids(self) -> frozenset[int]:
+        """The identities of the parameters, and of the values in those that are maps.
+
+        The request accounts for their memory. They may be larger than a value that the statement
+        builds, so they are passed on without being weighed.
+        """
+        given = list(islice(self.parameters.values(), BATCH))
+        for value in given:  # visits the appended values too
+            if type(value) is dict:
+                given += islice(value.values(), BATCH - len(given))
+        return frozenset(id(value) for value in given if type(value) in (list, dict))
 
     async def pause(self) -> None:
         self.work = 0
@@ -156,6 +181,7 @@ class ExecutionContext:
         self.kept_bytes += kept
         self.passing_bytes += passing
         held = self.kept_bytes + self.passing_bytes
+        self.peak_bytes = max(self.peak_bytes, held)
         if held > self.limits.cypher_memory_bytes_max:
             raise TooLarge.beyond(
                 "cypher_memory_bytes_max",
@@ -192,6 +218,12 @@ class ExecutionContext:
         """Return the size in bytes of a value that is about to be retained."""
         if type(value) not in WITH_ELEMENTS:
             return weight(value)
+        if isinstance(value, Element):
+            value.is_retained = True
+            self.work += 3
+            return ITEM_BYTES + size_of(value)
+        if type(value) is dict and WITH_ELEMENTS.isdisjoint(map(type, value.values())):
+            return self.handle(value)
         size = self.handle(value)
         sample = list(islice(elements_in(value), BATCH))
         for element in sample:

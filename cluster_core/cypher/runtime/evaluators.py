@@ -117,6 +117,18 @@ class Plain(Evaluator):
             return Objects(await self.column(run, batch.rows()))
         return await self.on_columns().vector(run, batch)
 
+    async def value(self, run: ExecutionContext, row: Row) -> Datum:
+        if run.work > PAUSE_AFTER or run.scheduler.is_used_up:
+            await run.pause()
+        try:
+            value = self.closure(row, run)
+        except NotLoaded:
+            return (await self.column(run, [row]))[0]
+        if self.makes and type(value) in BULKY:
+            run.take(passing=run.handle(value))
+        run.work += 1 + self.size // 4
+        return value
+
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         closure, work, makes = self.closure, 1 + self.size // 4, self.makes
         values: list[Datum] = []
@@ -129,7 +141,7 @@ class Plain(Evaluator):
             except NotLoaded as missing:
                 value, unloaded[len(values)] = None, missing.element
             values.append(value)
-            if makes and type(value) in BULKY:
+            if makes and type(value) in BULKY and id(value) not in run.parameter_ids:
                 run.take(passing=run.handle(value))
             run.work += work
             if run.work > PAUSE_AFTER:

@@ -29,6 +29,8 @@ from cluster_core.graph.values import INT_MIN
 
 __all__ = ["DenseIds", "Grouper", "repeats_in"]
 
+_FEW_KEYS: Final = 500
+"""Up to here, a dictionary is faster than the fixed cost of the numpy calls."""
 _DIRECT_SPAN_MIN: Final = 1 << 16
 _DIRECT_SPAN_PER_KEY: Final = 8
 _QUADRUPLED_MAX: Final = 1 << 18
@@ -57,12 +59,14 @@ class _Layout(NamedTuple):
 class DenseIds:
     """A table from 64-bit integers to consecutive ids.
 
-    Keys within a narrow range are their own slots. Otherwise it is an open-addressing hash table
-    with linear probing, where all keys of a batch probe together.
+    The first few keys are kept in a dictionary. Beyond them, keys within a narrow range are their
+    own slots. Otherwise it is an open-addressing hash table with linear probing, where all keys of
+    a batch probe together.
     """
 
     def __init__(self) -> None:
         self.count = 0
+        self._few: dict[int, int] | None = {}
         self._layout = _Layout(0, 0, 0)
         self._range = (0, -1)
         self._slots = _NO_SLOTS
@@ -73,6 +77,8 @@ class DenseIds:
     @property
     def keys(self) -> Array:
         """The known keys in the order of their ids."""
+        if self._few is not None:
+            return np.fromiter(self._few, np.int64, self.count)
         return self._keys[1 : self.count + 1]
 
     @property
@@ -81,6 +87,8 @@ class DenseIds:
 
     def assign(self, keys: Array) -> tuple[Array, Array]:
         """Return each key's id, and the ascending indexes of the first occurrences of new keys."""
+        if (assigned := self._assign_few(keys)) is not None:
+            return assigned
         if (layout := self._layout_for(keys)) is not None:
             self._rebuild(layout)
         return self._assign(keys)
@@ -92,6 +100,9 @@ class DenseIds:
 
         Memory is accounted for before it is allocated.
         """
+        if (assigned := self._assign_few(keys)) is not None:
+            await run.spend(10)
+            return assigned
         if (layout := self._layout_for(keys)) is not None:
             keep(layout.size_bytes - self.size_bytes)
             await compute(self.count, partial(self._rebuild, layout))
@@ -105,6 +116,15 @@ class DenseIds:
             firsts.append(begin + new)
             await run.spend(10 + len(some) // 8)
         return np.concatenate(ids), np.concatenate(firsts)
+
+    def _assign_few(self, keys: Array) -> tuple[Array, Array] | None:
+        """Assign by the dictionary, or return None if it is outgrown."""
+        few, before = self._few, self.count
+        if few is None or before + len(keys) > _FEW_KEYS:
+            return None
+        ids = np.array([few.setdefault(key, len(few)) for key in keys.tolist()], np.int64)
+        self.count = len(few)
+        return ids, np.maximum.accumulate(ids).searchsorted(np.arange(before, self.count))
 
     def _assign(self, keys: Array) -> tuple[Array, Array]:
         table, count = self._slots, self.count
@@ -141,6 +161,8 @@ class DenseIds:
         most, (slots, room, first) = self.count + len(keys), self._layout
         if first is not None:
             low, high = int(keys.min()), int(keys.max())
+            if self._few:
+                self._range = min(self._few), max(self._few)
             if self.count:
                 low, high = min(low, self._range[0]), max(high, self._range[1])
             self._range, span = (low, high), high - low + 1
@@ -155,7 +177,7 @@ class DenseIds:
 
     def _rebuild(self, layout: _Layout) -> None:
         """Frees the old slots first and works in chunks, so it needs little beyond ``layout``."""
-        keys, self._slots = self.keys, _NO_SLOTS
+        keys, self._slots, self._few = self.keys, _NO_SLOTS, None
         self._layout, self._keys = layout, np.empty(1 + layout.keys, np.int64)
         self._keys[1 : 1 + len(keys)] = keys
         keys = self.keys

@@ -16,7 +16,7 @@ from __future__ import annotations
 import weakref
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import ClassVar, Final, Protocol, TypeAlias, TypeVar
@@ -61,6 +61,9 @@ _SMALL: Final = frozenset((type(None), bool, int, float))
 FREED_AT_ONCE_BYTES: Final = 8 << 20
 """Freeing Python objects of this size takes about 5 ms."""
 _ADDRESS_BITS: Final = 20
+_TRIAL_ROWS: Final = 2
+_SUBPLAN_MEMORY_SHARE: Final = 16
+"""A batched subplan aims to use one in so many bytes of the memory that is left."""
 
 
 class _Expression(Protocol):
@@ -157,11 +160,15 @@ class BlockingStage(Stage):
         yield []
 
     async def count(self, rows: Rows) -> None:
+        run, size = self.run, 0
         for row in rows:
-            self.keep(row_bytes(row) + self._size_of(row))
-            self.run.work += 2 + len(row) // 16
-            if self.run.work > PAUSE_AFTER:
-                await self.run.pause()
+            size += row_bytes(row) + self._size_of(row)
+            run.work += 2 + len(row) // 16
+            if run.work > PAUSE_AFTER:
+                self.keep(size)
+                size = 0
+                await run.pause()
+        self.keep(size)
 
     async def count_batch(self, batch: Batch) -> None:
         """Like :meth:`count`. It gathers the batch's columns, which frees those they came from."""
@@ -184,10 +191,24 @@ class BlockingStage(Stage):
                 await self.run.spend(2)
         await self.run.spend(len(vector) // _VECTOR_ROWS_PER_WORK)
 
+    @contextmanager
+    def lending(self) -> Iterator[None]:
+        """Spare a subplan from measuring again, for each row, the values that this stage holds."""
+        counted = self._counted
+        self.run.holders.append(lambda it: id(it) in counted.get(id(it) >> _ADDRESS_BITS, ()))
+        try:
+            yield
+        finally:
+            self.run.holders.pop()
+
     def _size_of(self, values: Iterable[Datum]) -> int:
-        size, counted = 0, self._counted
+        size, counted, given = 0, self._counted, self.run.parameter_ids
         for value in values:
+            if id(value) in given:
+                continue
             if value is not None and id(value) not in counted.get(id(value) >> _ADDRESS_BITS, ()):
+                if self.run.holders and any(holds(value) for holds in self.run.holders):
+                    continue
                 size += (own := self.run.held(value))
                 if own > 4 * ITEM_BYTES:
                     counted[id(value) >> _ADDRESS_BITS].add(id(value))
@@ -376,7 +397,7 @@ class Subplan:
     async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
         """Run the pipeline on copies of the rows."""
         start = 0
-        for part in batch.slices(len(batch) if self.together else 1):
+        for part in self._parts(run, batch):
             copy = part.copy()
             if len(part) == 1:
                 copy.set(self.tag, Scalar(start, 1))
@@ -386,6 +407,28 @@ class Subplan:
             async with aclosing(flow_batches(self.pipeline, run, copy)) as outputs:
                 async for output in outputs:
                     yield output
+
+    def _parts(self, run: ExecutionContext, batch: Batch) -> Iterator[Batch]:
+        return batch.slices(len(batch) if self.together else 1)
+
+
+@dataclass(frozen=True, slots=True)
+class BatchedSubplan(Subplan):
+    """A writing subplan that runs for many input rows at once, and keeps their order.
+
+    Its writes buffer the rows of all of them. The first few show how many fit in memory.
+    """
+
+    def _parts(self, run: ExecutionContext, batch: Batch) -> Iterator[Batch]:
+        begin, size = 0, _TRIAL_ROWS
+        while begin < len(batch):
+            held = run.kept_bytes + run.passing_bytes
+            outer_peak, run.peak_bytes = run.peak_bytes, held
+            yield batch.slice(begin, begin + size)
+            begin += size
+            room = (run.limits.cypher_memory_bytes_max - held) // _SUBPLAN_MEMORY_SHARE
+            size = max(1, size * room // max(1, run.peak_bytes - held))
+            run.peak_bytes = max(run.peak_bytes, outer_peak)
 
 
 def batched(items: list[T], size: int = BATCH) -> Iterator[list[T]]:

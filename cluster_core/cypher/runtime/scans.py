@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.ids import as_integer_id, refuse_numbers
+from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
@@ -31,6 +32,8 @@ _PUSHED_BYTES_MAX: Final = 2 << 20
 """Size limit of pushed-down values, which every server receives. The rest is filtered here."""
 _SEEK_BYTES: Final = 512 << 10
 """Size of the values in one seek. Rows may share a large value, but each builds its own key."""
+_SHORT_KEY_MAX: Final = 4
+"""Keys of up to so many short values are sought for a whole batch without being measured."""
 
 
 class Pushed(NamedTuple):
@@ -219,6 +222,11 @@ class Seek(Stage):
         asking: list[tuple[Row, tuple[Datum, ...]]] = []
         asked_bytes = 0
         keys = zip(rows, zip(*columns, strict=True), strict=True)
+        if not any(self.lists) and len(columns) <= _SHORT_KEY_MAX and all(map(are_short, columns)):
+            await run.spend(2 * len(columns) * len(rows))
+            for batch in await self._found(list(keys)):
+                yield batch
+            return
         for row, values in await self._unwound(keys) if any(self.lists) else keys:
             if any(isinstance(it, CypherError) for it in values):
                 # Every node is a candidate; the filter after this stage raises for a match.

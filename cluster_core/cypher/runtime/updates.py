@@ -1,4 +1,4 @@
-"""Write operators: ``CREATE``, ``SET``, ``REMOVE``, ``DELETE`` and ``MERGE``.
+"""Write operators: ``CREATE``, ``SET``, ``REMOVE`` and ``DELETE``.
 
 Each is eager: it consumes all of its input, and makes all of its changes before the next stage
 sees a row.
@@ -6,30 +6,46 @@ sees a row.
 
 from __future__ import annotations
 
-from contextlib import aclosing
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelationship
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.operators import stored
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
-from cluster_core.cypher.runtime.batches import RowBatch
-from cluster_core.cypher.runtime.context import ExecutionContext, Row, Rows, elements_in, size_of
+from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.runtime.context import (
+    PAUSE_AFTER,
+    ExecutionContext,
+    Row,
+    Rows,
+    elements_in,
+    size_of,
+)
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.expand import make_paths
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BlockingStage,
-    Pipeline,
     batched,
-    flow_batches,
-    prefetch,
 )
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.graph.values import Value
 
 _CHANGE_WORK: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class PropertyMap(Evaluator):
+    """A short map literal in a pattern. The write buffer accounts for its size."""
+
+    keys: list[str]
+    values: list[Evaluator]
+
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+        columns = [await value.column(run, rows) for value in self.values]
+        return [dict(zip(self.keys, it, strict=True)) for it in zip(*columns, strict=True)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,34 +55,58 @@ class Creation:
     merging: bool
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
-        for element, evaluator in self.elements:
-            maps = [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
-            for row, properties in zip(rows, maps, strict=True):
-                try:
-                    row[element.slot] = self._made(run, element, row, properties)
-                except CypherError as error:
-                    raise (error.at(it.start) if (it := element.properties) else error) from None
-                await run.spend(_CHANGE_WORK)
+        for new, evaluator in self.elements:
+            for row, given in zip(rows, await maps_of(evaluator, run, rows), strict=True):
+                create(run, new, row, self.checked(run, new, given))
+                if run.work > PAUSE_AFTER:
+                    await run.pause()
         await make_paths(self.paths, run, rows)
 
-    def _made(
-        self, run: ExecutionContext, new: NewNode | NewRelationship, row: Row, given: Datum
-    ) -> Element:
-        properties = _storable(run, given)
+    def checked(
+        self, run: ExecutionContext, new: NewNode | NewRelationship, given: Datum
+    ) -> dict[str, Value]:
+        """Return ``given`` if a new element can have these properties."""
+        run.work += _CHANGE_WORK
+        try:
+            properties = _storable(run, given)
+        except CypherError as error:
+            raise _located(error, new) from None
         if self.merging and any(map(_has_null, properties.values())):
             message = (
                 "MERGE cannot match a property that is null, or a list that contains null: "
                 "set it with ON CREATE SET"
             )
-            raise CypherError("SemanticError", "MergeReadOwnWrites", message)
-        if isinstance(new, NewNode):
-            return run.store.create_node(new.labels, properties)
-        source, target = row[new.source], row[new.target]
-        for end in (source, target):
-            if type(end) is not Node:
-                found = "null" if end is None else kind_of(end)
-                raise type_error(f"both ends of a new relationship must be nodes, not {found}")
-        return run.store.create_relationship(new.type, source, target, properties)
+            raise _located(CypherError("SemanticError", "MergeReadOwnWrites", message), new)
+        return properties
+
+
+async def maps_of(evaluator: Evaluator | None, run: ExecutionContext, rows: Rows) -> list[Datum]:
+    return [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
+
+
+def create(
+    run: ExecutionContext, new: NewNode | NewRelationship, row: Row, properties: dict[str, Value]
+) -> None:
+    """Create an element, and bind it in ``row``."""
+    if isinstance(new, NewNode):
+        row[new.slot] = run.store.create_node(new.labels, properties)
+        return
+    try:
+        source, target = end_node(row[new.source]), end_node(row[new.target])
+        row[new.slot] = run.store.create_relationship(new.type, source, target, properties)
+    except CypherError as error:
+        raise _located(error, new) from None
+
+
+def end_node(value: Datum) -> Node:
+    if type(value) is not Node:
+        found = "null" if value is None else kind_of(value)
+        raise type_error(f"both ends of a new relationship must be nodes, not {found}")
+    return value
+
+
+def _located(error: CypherError, new: NewNode | NewRelationship) -> CypherError:
+    return error if new.properties is None else error.at(new.properties.start)
 
 
 def _has_null(value: Value) -> bool:
@@ -78,6 +118,9 @@ def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:
     if type(properties) is not dict:
         found = "null" if properties is None else kind_of(properties)
         raise type_error(f"properties must be a map, not {found}")
+    if are_short(properties.values()):
+        run.work += len(properties) // 2
+        return properties
     run.work += run.handle(properties) // 64
     return {key: stored(value) for key, value in properties.items()}
 
@@ -85,7 +128,7 @@ def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:
 class Setting(NamedTuple):
     change: Change
     subject: Evaluator
-    key: Evaluator | None
+    key: Evaluator | str | None
     value: Evaluator | None
 
 
@@ -115,16 +158,25 @@ class Settings:
     """The slots that the items reference. Their records are loaded for all rows at once."""
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
-        await run.load(row[slot] for row in rows for slot in self.slots)
-        for row in rows:
-            passing = run.passing_bytes
-            for group in self.groups:
-                try:
-                    await _set(group, run, row)
-                except CypherError as error:
-                    raise error.at(group[0].change.subject.start) from None
-                await run.spend(_CHANGE_WORK)
-            run.passing_bytes = passing
+        if self.groups:
+            await self.load(run, rows)
+            for row in rows:
+                await self.apply_to(run, row)
+
+    async def load(self, run: ExecutionContext, rows: Rows) -> None:
+        await run.load(row[slot] for slot in self.slots for row in rows)
+
+    async def apply_to(self, run: ExecutionContext, row: Row) -> None:
+        passing = run.passing_bytes
+        for group in self.groups:
+            try:
+                await _set(group, run, row)
+            except CypherError as error:
+                raise error.at(group[0].change.subject.start) from None
+            run.work += _CHANGE_WORK
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        run.passing_bytes = passing
 
 
 async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
@@ -134,43 +186,70 @@ async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
         return
     if not isinstance(subject, Node if isinstance(change, SetLabels) else Element):
         raise type_error(f"this SET or REMOVE cannot be applied to {kind_of(subject)}")
-    await run.load((subject,))
-    run.work += size_of(subject) // 128  # the whole record is validated again
+    if subject.properties is None:
+        await run.load((subject,))
     if isinstance(change, SetLabels):
         assert isinstance(subject, Node)
         added, removed = (change.labels, ()) if change.present else ((), change.labels)
         run.store.set_labels(subject, add=added, remove=removed)
-    elif isinstance(change, SetProperty):
-        run.store.set_properties(subject, await _assigned(group, run, row))
+        return
+    if isinstance(change, SetProperty):
+        properties, replace = await _assigned(group, run, row), False
     else:
         assert first.value is not None
-        await run.load((value := await first.value.value(run, row),))
-        properties = value.current_properties() if isinstance(value, Element) else value
-        run.store.set_properties(subject, _storable(run, properties), replace=change.replace)
+        if isinstance(value := await first.value.value(run, row), Element):
+            await run.load((value,))
+            value = value.current_properties()
+        properties, replace = _storable(run, value), change.replace
+    if run.store.set_properties(subject, properties, replace=replace):
+        run.work += size_of(subject) // 128
 
 
 async def _assigned(group: list[Setting], run: ExecutionContext, row: Row) -> dict[str, Value]:
     """Evaluate property assignments without writing. The last value for a key wins."""
     properties: dict[str, Value] = {}
-    for setting in group:
-        assert setting.key is not None
+    for change, _, name, evaluator in group:
+        assert name is not None
         try:
-            value = None if setting.value is None else await setting.value.value(run, row)
-            if type(key := await setting.key.value(run, row)) is not str:
+            value = None if evaluator is None else await evaluator.value(run, row)
+            key = name if isinstance(name, str) else await name.value(run, row)
+            if type(key) is not str:
                 raise type_error("a property key must be a string")
-            properties |= _storable(run, {key: value})
+            properties[key] = value if are_short((value,)) else _storable(run, {key: value})[key]
         except CypherError as error:
-            raise error.at(setting.change.subject.start) from None
+            raise error.at(change.subject.start) from None
     return properties
 
 
+@dataclass(kw_only=True)
+class OrderedStage(BlockingStage):
+    """A blocking stage whose result depends on the order of its rows."""
+
+    order_slot: int | None = None
+    """In a :class:`~cluster_core.cypher.runtime.pipeline.BatchedSubplan`, its tag."""
+
+    def restore_order(self) -> None:
+        """Sort the rows by input row, since a scan or an expansion may have interleaved them."""
+        if self.order_slot is not None:
+            self.rows.sort(key=itemgetter(self.order_slot))
+
+
 @dataclass
-class Write(BlockingStage):
+class RestoreOrder(OrderedStage):
+    async def finish(self) -> Batches:
+        self.restore_order()
+        for batch in batched(self.rows):
+            yield batch
+
+
+@dataclass
+class Write(OrderedStage):
     """``CREATE``, ``SET`` and ``REMOVE``."""
 
     action: Creation | Settings
 
     async def finish(self) -> Batches:
+        self.restore_order()
         for batch in batched(self.rows):
             passing = self.run.passing_bytes
             await self.action.apply(self.run, batch)
@@ -189,6 +268,9 @@ class Delete(BlockingStage):
         for batch in batched(self.rows):
             for target in self.targets:
                 for value in await target.column(self.run, batch):
+                    if isinstance(value, Element):
+                        to_delete[value] = None
+                        continue
                     await self.run.spend(self.run.handle(value) // 32)
                     to_delete.update(dict.fromkeys(_deletable(value)))
         await self.run.store.delete(to_delete, detach=self.detach)
@@ -201,38 +283,3 @@ def _deletable(value: Datum) -> list[Element]:
         if item is not None and not isinstance(item, Element | Path):
             raise type_error(f"DELETE takes nodes, relationships and paths, not {kind_of(item)}")
     return list(elements_in(value))
-
-
-@dataclass
-class Merge(BlockingStage):
-    """``MERGE``. It runs row by row, because each row must see what earlier rows created."""
-
-    search: Pipeline
-    prefetch: Pipeline
-    creation: Creation
-    on_create: Settings
-    on_match: Settings
-
-    async def finish(self) -> Batches:
-        run, given, self.rows = self.run, self.rows, []
-        for batch in batched(given):
-            await prefetch(self.prefetch, run, batch)
-            for row in batch:
-                passing = run.passing_bytes
-                if matches := await self._matches(row):
-                    await self.on_match.apply(run, matches)
-                else:
-                    await self.creation.apply(run, [row])
-                    await self.on_create.apply(run, [row])
-                self.rows += matches or [row]
-                run.passing_bytes = passing
-        for batch in batched(self.rows):
-            yield batch
-
-    async def _matches(self, row: Row) -> Rows:
-        matches: Rows = []
-        async with aclosing(flow_batches(self.search, self.run, RowBatch([row.copy()]))) as batches:
-            async for batch in batches:
-                matches += (rows := batch.rows())
-                await self.count(rows)
-        return matches

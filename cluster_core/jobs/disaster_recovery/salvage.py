@@ -33,7 +33,7 @@ from cluster_core.jobs.rebalance.local_replicas import (
 )
 from cluster_core.raft.messages import Entry, HardState
 from cluster_core.replication.command import Command, decode_command
-from cluster_core.replication.intents import Intent, decode_intent
+from cluster_core.replication.intents import StoredIntent, decode_stored_intent
 from cluster_core.replication.log_store import INITIAL_TERM, LogStore
 from cluster_core.replication.replica import applied_state, read_applied
 from cluster_core.storage import keys
@@ -147,7 +147,7 @@ def _last_run(log: LogStore, up_to: int) -> list[Entry]:
 
 def _mutations(group: GroupId, commands: Iterable[Command]) -> Iterator[_Write]:
     """The writes of ``commands``, in order, as far as the log has all that they refer to."""
-    intents: dict[bytes, Intent] = {}
+    intents: dict[bytes, StoredIntent] = {}
     written: set[bytes] = set()
     for command in commands:
         puts = dict(zip(command.puts[::2], command.puts[1::2], strict=True))
@@ -157,7 +157,7 @@ def _mutations(group: GroupId, commands: Iterable[Command]) -> Iterator[_Write]:
                 written.update(pairs)
                 yield from pairs.items()
         for transaction in command.prepared:
-            intents[transaction] = decode_intent(puts[keys.intent(group, transaction)])
+            intents[transaction] = decode_stored_intent(puts[keys.intent(group, transaction)])
         written.update(puts)
         yield from puts.items()
         yield from ((key, None) for key in command.deletes)

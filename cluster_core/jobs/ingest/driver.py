@@ -96,8 +96,7 @@ def give_up(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
     """Abort the job: start returning the partitions and indexes to their former state."""
     draft.enter(evaluation.mode.next("open"))
     if job.state != "preparing":
-        for index in job.indexes:
-            drop_in(draft, evaluation.definitions[index.id])
+        drop_in(draft, *(evaluation.definitions[index.id] for index in job.indexes))
     return replace(job, state="emptying")
 
 
@@ -326,5 +325,5 @@ class IngestDriver:
 
 
 def _declare(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
-    declared = (declare_in(draft, evaluation, index) for index in job.indexes)
-    return replace(job, state="indexing", indexes=tuple(filter(None, declared)), problem="")
+    declared = declare_in(draft, evaluation, *job.indexes)
+    return replace(job, state="indexing", indexes=declared, problem="")

@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, id_of
-from cluster_core.catalog.indexes import INDEXES_MAX
+from cluster_core.catalog.indexes import require_room_for
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
@@ -27,7 +27,6 @@ from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
     NotFound,
-    TooLarge,
     Unavailable,
 )
 from cluster_core.graph.indexes import IndexDefinition, IndexState
@@ -49,6 +48,9 @@ INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
 
 JOB_BYTES_MAX: Final = 1 << 20
 """The job is written to the meta log every second. A thousand API keys take a sixth of this."""
+
+INDEX_BYTES_MAX: Final = 256
+"""The job may be larger by this much for each index, which typically takes 60 bytes."""
 
 _NEVER: Final = "this cluster was never restored"
 
@@ -82,6 +84,7 @@ class Restores:
         on_change: Callable[[IngestJob], None],
     ) -> None:
         self._meta = meta
+        self._cluster_version = router.cluster_version
         self._clock = clock
         self._config = config
         self._targets = targets
@@ -143,7 +146,8 @@ class Restores:
             keeps_keys=is_alike and not forget_keys,
             wait_until=0 if are_found or forget_keys else expire,
         )
-        if len(encode_job(job)) > JOB_BYTES_MAX:
+        for_indexes = INDEX_BYTES_MAX * min(len(job.indexes), self._config.limits.indexes_max)
+        if len(encode_job(job)) > JOB_BYTES_MAX + for_indexes:
             raise BackupDamaged(
                 "backup.json names more indexes or API keys than a cluster can have"
             )
@@ -178,6 +182,10 @@ class Restores:
     async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
         """Check emptiness first, so that a cluster in use never starts refusing writes."""
         asked = decode_job(body)
+        if asked.indexes:
+            indexes = (*self._meta.leading()[1].definitions.values(), *asked.indexes)
+            count = len({(one.label, one.property, one.unique) for one in indexes})
+            require_room_for(count, self._config.limits, self._cluster_version())
         before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:
             await self.partitions.require_empty()
@@ -280,13 +288,6 @@ def begun(
         )
     if evaluation.mode.name != "open":
         raise evaluation.mode.refusal()
-    named = {
-        (one.label, one.property, one.unique)
-        for one in (*evaluation.definitions.values(), *asked.indexes)
-    }
-    if len(named) > INDEXES_MAX:
-        why = f"with those of the backup there would be more than {INDEXES_MAX} indexes"
-        raise TooLarge(why, limit=INDEXES_MAX)
     mode, now = evaluation.mode.next("restoring"), draft.timestamp
     draft.enter(mode)
     return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)

@@ -15,7 +15,7 @@ includes an *undo record* of the keys it wrote. Three rules apply:
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -23,6 +23,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timestamp, group_of
+from cluster_core.common.versions import MANY_INDEXES
 from cluster_core.errors import Conflict, InvalidRequest
 from cluster_core.graph.derived import Pair, entries_of
 from cluster_core.graph.indexes import IndexDefinition, IndexState, maintained
@@ -42,6 +43,9 @@ __all__ = ["StandbyPartitions"]
 
 BUILD_ENTITIES: Final = 500
 """Entities per log entry of an index backfill: 5 ms."""
+
+BUILD_INDEXES: Final = 128
+"""Indexes that one request tries to build together."""
 
 _HEAD: Final = b"window"
 _UNDO: Final = b"undo"
@@ -79,6 +83,17 @@ class _Build(msgspec.Struct, array_like=True, frozen=True):
     position: bytes | None
 
 
+class _BuildSmall(msgspec.Struct, array_like=True, frozen=True):
+    """Builds, in one log entry, those of the first ``indexes`` that need only a few local entries.
+
+    The response says for each index that was tried whether it is built.
+    """
+
+    group: DataGroup
+    window: Window
+    indexes: list[IndexDefinition]
+
+
 class _Enter(msgspec.Struct, array_like=True, frozen=True):
     group: DataGroup
     mode: Mode
@@ -99,6 +114,10 @@ _decode_head: Final = msgspec.msgpack.Decoder(_Head).decode
 _decode_undo: Final = msgspec.msgpack.Decoder(_Undo).decode
 _decode_take: Final = msgspec.msgpack.Decoder(_Take).decode
 _decode_build: Final = msgspec.msgpack.Decoder(_Build).decode
+_decode_build_small: Final = msgspec.msgpack.Decoder(_BuildSmall).decode
+_decode_built: Final = msgspec.msgpack.Decoder(
+    Annotated[list[bool], msgspec.Meta(min_length=1)]
+).decode
 _decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
 _decode_done: Final = msgspec.msgpack.Decoder(_Done).decode
 
@@ -117,6 +136,7 @@ class StandbyPartitions:
         self._clock = clock
         partitions.serve("follow.take", self._serve_take)
         partitions.serve("follow.build", self._serve_build)
+        partitions.serve("follow.build_small", self._serve_build_small)
         partitions.serve("follow.enter", self._serve_enter)
 
     async def _ask(self, method: str, asked: _Take | _Build) -> _Done:
@@ -194,22 +214,73 @@ class StandbyPartitions:
 
     # Indexes.
 
-    async def build(self, turn: int, at: Timestamp, index: IndexDefinition) -> None:
-        """Backfill an index as of ``at``, the end of the last window.
+    async def build(self, turn: int, at: Timestamp, indexes: list[IndexDefinition]) -> None:
+        """Backfill indexes as of ``at``, the end of the last window.
 
         Entries get that timestamp, since a later one would hide what the next windows write.
         """
         window = Window(turn, at, at + 1)
         for group in self._groups:
-            for kind in (VERTEX,) if index.unique else (VERTEX, EDGE):
-                position: bytes | None = keys.label_prefix(group, kind, index.label)
-                while position is not None:
-                    done = await self._ask("follow.build", _Build(group, window, index, position))
-                    owners, position = Loads(window, self.count), done.position
-                    for pair in done.owners:
-                        owners.add_pair(pair)
-                    await self.take(window, owners, stays=True)
-            await self._ask("follow.build", _Build(group, window, index, None))
+            for index in await self._build_small(group, window, indexes):
+                await self._build_in_steps(group, window, index)
+
+    async def _build_small(
+        self, group: GroupId, window: Window, indexes: list[IndexDefinition]
+    ) -> list[IndexDefinition]:
+        """Build the indexes that are small in this partition, and return the others."""
+        if self._router.cluster_version() < MANY_INDEXES:
+            return indexes
+        built: list[bool] = []
+        while some := indexes[len(built) : len(built) + BUILD_INDEXES]:
+            asked = _BuildSmall(group, window, some)
+            answer = await self._partitions.ask(group, "follow.build_small", asked)
+            built += decoded(answer, _decode_built)
+        return [one for one, is_built in zip(indexes, built, strict=False) if not is_built]
+
+    async def _build_in_steps(self, group: GroupId, window: Window, index: IndexDefinition) -> None:
+        position: bytes | None
+        for start in _starts(group, index):
+            position = start
+            while position is not None:
+                done = await self._ask("follow.build", _Build(group, window, index, position))
+                owners, position = Loads(window, self.count), done.position
+                for pair in done.owners:
+                    owners.add_pair(pair)
+                await self.take(window, owners, stays=True)
+        await self._ask("follow.build", _Build(group, window, index, None))
+
+    async def _serve_build_small(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_build_small(body)
+        group, window = asked.group, asked.window
+        replica, evaluation = self._following(group, window)
+        head = _admitted(evaluation, window)
+        built, ready, own, read = [], [], [], 0
+        for index in asked.indexes:
+            known = evaluation.definition(index.id)
+            if known is not None and known.state > IndexState.BUILDING:
+                built.append(True)
+                continue
+            steps = [
+                self._entries(_Build(group, window, index, it)) for it in _starts(group, index)
+            ]
+            pairs = [pair for found, _ in steps for pair in found]
+            is_whole = all(position is None for _, position in steps)
+            built.append(is_whole and not (index.unique and pairs))
+            if built[-1]:
+                ready.append(
+                    msgspec.structs.replace(index, state=IndexState.READY, since=window.upto)
+                )
+                own += pairs
+            read += len(pairs)
+            if read >= BUILD_ENTITIES or not is_whole:
+                break
+        replica.require_room()
+        draft = self._draft(replica)
+        draft.define(*ready)
+        _write(draft, evaluation, own)
+        _move_head(draft, evaluation, head)
+        await replica.propose(draft, within(TIMEOUT_S))
+        return _encode(built)
 
     async def _serve_build(self, peer: NodeId, body: bytes) -> bytes:
         asked = _decode_build(body)
@@ -279,6 +350,12 @@ class StandbyPartitions:
                     prefix = keys.table_prefix(asked.group, table)
                     draft.clear(prefix, keys.after(prefix))
             await replica.propose(draft, within(TIMEOUT_S))
+
+
+def _starts(group: GroupId, index: IndexDefinition) -> list[bytes]:
+    """Return the first backfill position for each kind of entity that the index covers."""
+    kinds = (VERTEX,) if index.unique else (VERTEX, EDGE)
+    return [keys.label_prefix(group, kind, index.label) for kind in kinds]
 
 
 def _parted(pairs: list[Pair]) -> tuple[list[Pair], list[Pair]]:

@@ -7,8 +7,9 @@ number: it is fenced once, and then either cancels or hands over, never both.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -19,9 +20,10 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import STANDBY_PIN_PREFIX
-from cluster_core.common.types import NodeId
+from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
-from cluster_core.graph.indexes import IndexState
+from cluster_core.graph.blocks import digest_of
+from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.standby.changes import Changes
@@ -36,6 +38,7 @@ from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["Primary", "pin_of"]
 
@@ -45,6 +48,25 @@ _decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
 def pin_of(follower: str) -> str:
     """Return the name of the pin that keeps history for a standby cluster."""
     return (STANDBY_PIN_PREFIX + follower)[:64]
+
+
+class _ListedIndexes(NamedTuple):
+    """The ready ``indexes`` of a ``catalog``, for all windows that start at a ``valid`` time."""
+
+    catalog: Sequence[IndexDefinition]
+    valid: range
+    indexes: list[IndexDefinition]
+    digest: bytes
+
+
+def _list_indexes(catalog: Sequence[IndexDefinition], at: Timestamp) -> _ListedIndexes:
+    ready = [one for one in catalog if one.state is IndexState.READY]
+    indexes = [one for one in ready if one.since <= at]
+    valid = range(
+        max((one.since for one in indexes), default=0),
+        min((one.since for one in ready if one.since > at), default=TIMESTAMP_MAX),
+    )
+    return _ListedIndexes(catalog, valid, indexes, digest_of(encode(indexes)))
 
 
 class Primary:
@@ -77,6 +99,7 @@ class Primary:
         self._count = partition_count
         self._backups = backups
         self._indexes = indexes
+        self._listed = _list_indexes((), 0)
         self._api_keys = api_keys
         self._restart_fence = restart_fence
         self._address = address
@@ -178,13 +201,15 @@ class Primary:
             answer = replace(answer, pages=pages, place=place)
         if asked.renews and asked.after <= closed:
             await self._backups.pins.advance(pin_of(asked.follower), asked.after, deadline)
-        indexes = [
-            one
-            for one in await self._indexes.newest(deadline)
-            if one.state is IndexState.READY and one.since <= asked.after
-        ]
+        catalog = await self._indexes.newest(deadline)
+        listed = self._listed
+        if listed.catalog is not catalog or asked.after not in listed.valid:
+            listed = self._listed = _list_indexes(catalog, asked.after)
+        indexes = [] if listed.digest == asked.indexes_digest else listed.indexes
         api_keys = list(await self._api_keys.list(deadline))
-        return replace(answer, upto=upto, indexes=indexes, api_keys=api_keys)
+        return replace(
+            answer, upto=upto, indexes=indexes, api_keys=api_keys, indexes_digest=listed.digest
+        )
 
     # At the leader of the meta group.
 

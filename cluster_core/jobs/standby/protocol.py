@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Meta
 
 from cluster_core.catalog.api_keys import KEYS_MAX, ApiKey, id_of
-from cluster_core.catalog.indexes import INDEXES_MAX
+from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import OtherCluster
 from cluster_core.common.types import Timestamp
@@ -72,6 +72,8 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     renews: bool = False
     """If true, the pin moves to ``after`` and its lease is renewed."""
     switch: _Time = 0
+    indexes_digest: bytes = b""
+    """The digest of the indexes that the standby already has, from an earlier response."""
 
 
 class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
@@ -85,8 +87,10 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     pages: list[bytes] = []
     place: Place | None = None
     """The place to continue from, if more remains."""
-    indexes: Annotated[list[IndexDefinition], Meta(max_length=INDEXES_MAX)] = []
+    indexes: Annotated[list[IndexDefinition], Meta(max_length=INDEXES_CEILING)] = []
     api_keys: Annotated[list[ApiKey], Meta(max_length=KEYS_MAX)] = []
+    indexes_digest: Annotated[bytes, Meta(max_length=32)] = b""
+    """If it equals the request's, ``indexes`` is left out. An older primary sends no digest."""
 
     def is_sound(self) -> bool:
         """Validate the fields that end up in the meta group's log and in every status."""
@@ -171,7 +175,7 @@ class PrimaryLink:
         self,
         standby_state: StandbyState,
         what: _What,
-        **more: Timestamp | Place | bool,
+        **more: Timestamp | Place | bool | bytes,
     ) -> PrimaryResponse:
         """Try each address in turn. If all fail, prefer an error other than NotFound."""
         asked = msgspec.structs.replace(self._asked(what, standby_state.other), **more)

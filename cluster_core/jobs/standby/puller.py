@@ -63,6 +63,8 @@ class WindowPuller:
         self._clock = clock
         self._limits = limits
         self._span = SPAN_MIN
+        self._matched = b""
+        """The digest of the primary's indexes, once they are all ready here."""
         self._knows_indexes = False
         """True if the state's log indexes cover all writes. An index backfill resets this."""
 
@@ -77,6 +79,7 @@ class WindowPuller:
             upto=standby_state.window,
             span=self._span,
             renews=renews,
+            indexes_digest=self._matched,
         )
         window = Window(
             turn,
@@ -84,7 +87,7 @@ class WindowPuller:
             standby_state.window or max(answer.upto, standby_state.applied),
         )
         if not standby_state.window:
-            if not await self._match_indexes(standby_state, turn, answer.indexes):
+            if not await self._match_indexes(standby_state, turn, answer):
                 return False
             await self._await_clock(window.upto)
             if answer.pages or answer.place:
@@ -114,7 +117,12 @@ class WindowPuller:
         indexes = await self._take(window, answer.pages)
         while answer.place is not None:
             answer = await self._link.ask(
-                standby_state, "window", after=window.after, upto=window.upto, place=answer.place
+                standby_state,
+                "window",
+                after=window.after,
+                upto=window.upto,
+                place=answer.place,
+                indexes_digest=answer.indexes_digest,
             )
             indexes |= await self._take(window, answer.pages)
         return indexes if self._knows_indexes else await self._partitions.indexes(window)
@@ -158,9 +166,12 @@ class WindowPuller:
         self._knows_indexes = True
 
     async def _match_indexes(
-        self, standby_state: StandbyState, turn: int, wanted: list[IndexDefinition]
+        self, standby_state: StandbyState, turn: int, answer: PrimaryResponse
     ) -> bool:
         """Return True if the primary's indexes are all ready here; otherwise work towards that."""
+        if self._matched and answer.indexes_digest == self._matched:
+            return True
+        wanted, self._matched = answer.indexes, b""
         _, evaluation = self._meta.leading()
         own = _alive(evaluation)
         if set(map(_meaning, own)) != set(map(_meaning, wanted)):
@@ -174,9 +185,10 @@ class WindowPuller:
             await self._standby_states.note(
                 standby_state, standby_state
             )  # make sure that the definitions are committed
-            for index in building:
-                await self._partitions.build(turn, standby_state.applied, index)
+            await self._partitions.build(turn, standby_state.applied, building)
             await asyncio.sleep(EVERY_S)
+        else:
+            self._matched = answer.indexes_digest
         return not building
 
 
@@ -199,9 +211,6 @@ def _with_indexes(
     wanted: list[IndexDefinition], standby_state: StandbyState, evaluation: Evaluation, draft: Draft
 ) -> StandbyState:
     meanings = set(map(_meaning, wanted))
-    for index in _alive(evaluation):
-        if _meaning(index) not in meanings:
-            drop_in(draft, index)
-    for index in wanted:
-        declare_in(draft, evaluation, index)
+    drop_in(draft, *(one for one in _alive(evaluation) if _meaning(one) not in meanings))
+    declare_in(draft, evaluation, *wanted)
     return standby_state

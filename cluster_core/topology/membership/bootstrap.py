@@ -120,6 +120,8 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
     """After disaster recovery (``jobs/disaster_recovery/``): the time ranges ``(since, until]`` in
     which writes may have been lost.
     """
+    cluster_version: int = FIRST_CLUSTER_VERSION
+    """The newest protocol that all initial members support."""
 
     def __post_init__(self) -> None:
         if len(self.groups) != self.partition_count + 1 or any(
@@ -129,7 +131,9 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
             raise ValueError("the groups do not match the members")
 
     @classmethod
-    def of(cls, members: Iterable[Profile], config: ClusterConfig) -> InitialCluster:
+    def of(
+        cls, members: Iterable[Profile], config: ClusterConfig, version: int = SPOKEN.newest
+    ) -> InitialCluster:
         """Build the cluster of ``members``. Its id is a hash of their names and stores."""
         ordered = tuple(sorted(members, key=lambda member: member.node_id))
         text = "\n".join(f"{member.node_id} {member.store_id}" for member in ordered)
@@ -152,6 +156,7 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
                 config.replication_factor,
             ),
             admin_key=config.keys.admin,
+            cluster_version=version,
         )
 
     def require_kept(self, seen: Timestamp, who: str) -> None:
@@ -306,7 +311,7 @@ class Bootstrap:
             return Join(members)
         elif not self._peers:
             if self._may_be_alone and self._no_voter() is None:
-                return Found(InitialCluster.of((self._own,), self._config))
+                return Found(InitialCluster.of((self._own,), self._config, self._version()))
         elif (agreed := self._agreed()) is not None and not self._may_be_sought(agreed):
             return Propose(agreed)
         unheard = tuple(peer for peer in self.peers if peer not in self._reports)
@@ -339,7 +344,15 @@ class Bootstrap:
             return None
         if any(self._reports[peer].seen != seen for peer in self._peers):
             return None
-        return InitialCluster.of(seen, self._config)
+        return InitialCluster.of(seen, self._config, self._version())
+
+    def _version(self) -> int:
+        """Return the newest version that all support, or that of a proposal which predates it."""
+        theirs = (
+            one.protocols.newest if one.proposed is None else one.proposed.cluster_version
+            for one in self._reports.values()
+        )
+        return min([self.protocols.newest, *theirs])
 
     def _all_proposed(self, initial_cluster: InitialCluster) -> bool:
         """Return True if every member, by name and store, has persisted this exact proposal."""

@@ -349,7 +349,13 @@ def initial_members(initial_cluster: InitialCluster) -> MemberList:
         Member(profile.node_id, number, profile, "active")
         for number, profile in zip(numbers, profiles, strict=True)
     )
-    return MemberList(0, members, tuple(numbers[: meta.voters]), next_number=numbers.stop)
+    return MemberList(
+        0,
+        members,
+        tuple(numbers[: meta.voters]),
+        next_number=numbers.stop,
+        cluster_version=initial_cluster.cluster_version,
+    )
 
 
 def _taken(name: str) -> str:

@@ -226,10 +226,11 @@ async def test_bookmarks_map_to_sessions_and_timeouts_are_capped(
     *_, (_, summary) = [await wire.next() for _ in range(3)]
     bookmarks = ["kotoba:1.00000", summary["bookmark"]]
     await wire.ask((BEGIN, {"bookmarks": bookmarks, "tx_timeout": 1 << 40, "db": "neo4j"}))
+    assert database.calls[-1][1].pop("client").username == "writer"
     assert database.calls[-1][1] == {
         "read_only": False,
         "session": TIMESTAMP,
-        "timeout_ms": 60_000,
+        "timeout_ms": 3_600_000,
         "eager_constraints": True,
         "integer_ids": True,
         "stream": True,

@@ -82,9 +82,9 @@ async def run(runner, statement):
         ("SHOW INDEXES YIELD name, absent", SYNTAX, "SHOW INDEXES has no column `absent`"),
         ("CREATE VECTOR INDEX FOR (n:A) ON n.v", SYNTAX, "VECTOR indexes are not supported"),
         (
-            "UNWIND range(0, 10000) AS i CREATE ()",
+            "UNWIND range(0, 300000) AS i CREATE ()",
             "ClientError.Request.Invalid",
-            "changes more than 10,000 nodes and relationships",
+            "changes more than 300,000 nodes and relationships",
         ),
     ],
 )

@@ -84,3 +84,16 @@ def test_long_values_decode_with_yields_and_deep_ones_encode_without_recursion()
     for _ in range(5_000):
         deep = [deep]
     assert packed(deep) == b"\x91" * 5_000 + b"\x90"
+
+
+@pytest.mark.parametrize("count", [7, 8, 4_097])
+def test_packed_floats_equal_those_of_the_driver(count: int) -> None:
+    floats = [-0.0, float("inf"), *(at / 3 for at in range(count - 2))]
+    check([floats, 1.5, [*floats, 1, *floats], dict(zip(map(str, floats), floats, strict=True))])
+
+
+def test_every_truncation_of_a_message_is_refused() -> None:
+    data = packed(Structure(1, [[0.5] * 9, {"a": 1_000, "b": [b"x", -1]}, "text"]))
+    for end in range(1, len(data)):
+        with pytest.raises(Violation, match="ends in the middle"):
+            unpacked(data[:end])

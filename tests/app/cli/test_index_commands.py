@@ -34,10 +34,12 @@ def kotoba(*arguments: str) -> int:
 
 @respx.mock
 def test_the_index_list_shows_build_progress(capsys: pytest.CaptureFixture[str]) -> None:
-    respx.get(f"{URL}/v1/indexes").respond(json={"indexes": [index("building", 17)]})
+    respx.get(f"{URL}/v1/indexes").respond(
+        json={"indexes": [index("building", 17) | {"population_percent": 27.5}]}
+    )
     assert kotoba("list") == 0
     printed = capsys.readouterr().out
-    for part in ("Person", "name", "building", "17 of 64"):
+    for part in ("Person", "name", "building", "17 of 64", "27.5%"):
         assert part in printed
     assert kotoba("list", "--json") == 0
     assert json.loads(capsys.readouterr().out)["indexes"][0]["partitions_done"] == 17

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import fields
 from functools import partial
 from hashlib import sha256
 from itertools import chain
@@ -11,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import ClientSettings
 from kotoba_server.settings import (
@@ -88,6 +90,26 @@ def test_settings_reach_the_database_configuration() -> None:
     assert config.partition_count == 8
     assert config.zone == "b"
     assert config.limits.timeout_ms == 70
+
+
+def test_every_limit_is_a_setting() -> None:
+    assert {one.name for one in fields(LimitConfig)} <= NodeSettings.model_fields.keys()
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({}, (60_000, 60_000, 3_600_000)),
+        ({"timeout_ms": 700}, (700, 60_000, 3_600_000)),
+        ({"timeout_ms_max": 9_000}, (9_000, 9_000, 9_000)),
+        ({"timeout_ms": 700, "cypher_timeout_ms": 60_000}, (60_000, 60_000, 3_600_000)),
+        ({"cypher_timeout_ms": 7_000_000, "cypher_timeout_ms_max": 7_000_000}, (7_000_000,) * 3),
+    ],
+)
+def test_a_general_timeout_applies_to_cypher_unless_it_has_its_own(given, expected) -> None:
+    timeouts = attrgetter("cypher_timeout_ms", "open_transaction_ms", "cypher_timeout_ms_max")
+    assert timeouts(load_settings(NodeSettings, given).cluster_config().limits) == expected
+    assert timeouts(LimitConfig(**given)) == expected
 
 
 def test_every_setting_is_read_somewhere() -> None:

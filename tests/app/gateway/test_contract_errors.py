@@ -379,7 +379,7 @@ async def test_a_batch_of_too_many_operations_is_refused(client: httpx.AsyncClie
     for body in (many, malformed):
         problem = check_problem(await client.post(BATCH, json=body), 413, "too_large")
         assert (problem["limit"], problem["name"]) == (5, "batch_operations_max")
-        assert "setting" not in problem
+        assert problem["setting"] == "--batch-operations-max"
     lines = await client.post(
         BATCH, content=b"{}\n" * 6, headers={"content-type": "application/x-ndjson"}
     )

@@ -70,7 +70,7 @@ async def test_invalid_parameters_are_refused(
 
 async def test_parsing_many_parameters_yields_the_event_loop() -> None:
     transport = httpx.ASGITransport(create_app(FakeDatabase()))
-    asked = {"statement": "CREATE", "parameters": {"a": [0] * 10_000}, "session": "1.00000"}
+    asked = {"statement": "CREATE", "parameters": {"a": [[]] * 10_000}, "session": "1.00000"}
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         answer = await while_others_run(client.post(PATH, json=asked))
     assert answer.json()["detail"] == "session: applies only to read-only statements"

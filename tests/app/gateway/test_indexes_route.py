@@ -23,6 +23,7 @@ async def test_a_new_index_is_201_and_a_known_one_200(client: httpx.AsyncClient)
         **BY_NAME,
         "state": "building",
         "partitions_done": 3,
+        "population_percent": 5.5,
         "partition_count": 64,
         "since": None,
         "unique": False,

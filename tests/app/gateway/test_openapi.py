@@ -248,6 +248,7 @@ def test_error_codes_have_their_documented_statuses() -> None:
         "precondition_failed": 412,
         "conflict": 409,
         "has_edges": 409,
+        "terminated": 409,
         "idempotency_key_reused": 422,
         "dependency_failed": 424,
         "unauthorized": 401,

@@ -362,7 +362,7 @@ async def test_large_queries_are_parsed_one_after_another(monkeypatch: pytest.Mo
         parsed.append(turn)
         raise InvalidRequest("no query", errors=[])
 
-    monkeypatch.setattr(bodies, "_read_request", parse)
+    monkeypatch.setattr(bodies, "request_of", parse)
     gateway = create_app(FakeDatabase())
     async with httpx.AsyncClient(
         transport=httpx.ASGITransport(gateway), base_url="http://localhost"

@@ -190,3 +190,25 @@ def test_backoff_handles_a_server_that_is_down_for_days() -> None:
 
 def test_an_invalid_cid_is_sent_to_any_server_for_rejection() -> None:
     assert known_cluster("a:8080").leader("ann@example.org") is None
+
+
+@pytest.mark.parametrize(
+    ("whose", "timeout_s", "expected_s"),
+    [("server", 30, 90), ("client", 2, 2), ("client", 900, 900), ("client", 9_000, 3_600)],
+)
+def test_the_first_attempt_of_a_statement_gets_the_whole_timeout(whose, timeout_s, expected_s):
+    cluster = Cluster(["a:1"])
+    status = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
+    cluster.learn({**status, "cypher_timeout_ms": 90_000, "cypher_timeout_ms_max": 3_600_000})
+    request = Request(method="POST", path="/v1/cypher", statement_timeout=whose)
+    assert Attempts(cluster, request, timeout_s, 0).place(0).answer_s == expected_s
+
+
+def test_a_statement_fails_over_once_after_a_long_silence():
+    request = Request(method="POST", path="/v1/cypher", repeatable=True, statement_timeout="server")
+    attempts = Attempts(Cluster(["a:1", "b:1"]), request, 30, 0)
+    silence = Unreachable(first := attempts.place(0).url, TimeoutError())
+    assert attempts.unanswered(silence, 61, sent=True) == 0
+    assert attempts.place(61).url != first
+    with pytest.raises(Unreachable):
+        attempts.unanswered(silence, 122, sent=True)

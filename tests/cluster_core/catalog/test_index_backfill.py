@@ -9,9 +9,10 @@ from typing import cast
 
 import pytest
 
-from cluster_core.catalog import indexes as index_table
+from cluster_core.catalog import unique_backfill
+from cluster_core.catalog.key_claims import KeyClaims
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA
 from cluster_core.common.status import IndexStatus
 from cluster_core.errors import InvalidRequest, NotFound, TooLarge
@@ -25,6 +26,7 @@ from cluster_core.scan.plan import Comparison, Count, FindNodes, OrderBy
 from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys
 from tests.cluster_core.single_node import execute, single_node
+from tests.simulation.schedules.steps import HeldUp
 
 BUILD_S = 20.0
 
@@ -159,12 +161,70 @@ async def test_invalid_label_and_property_names_are_refused(
     assert [problem["where"] for problem in refused.value.extra["errors"]] == [where]
 
 
-async def test_the_number_of_indexes_is_bounded(
+async def test_the_number_of_indexes_is_bounded() -> None:
+    config = ClusterConfig(partition_count=4, limits=LimitConfig(indexes_max=2))
+    async with single_node(config) as cluster:
+        await cluster.declare_index("A", "p")
+        await cluster.declare_index("B", "p")
+        with pytest.raises(TooLarge, match="indexes_max"):
+            await cluster.declare_index("C", "p")
+        await cluster.declare_index("B", "p")
+
+
+async def test_an_unfinished_upgrade_keeps_the_old_limit_and_backfill(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(index_table, "INDEXES_MAX", 2)
-    await cluster.declare_index("A", "p")
-    await cluster.declare_index("B", "p")
-    with pytest.raises(TooLarge):
+    monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: 7)
+    monkeypatch.delattr(KeyClaims, "_send")
+    await execute(cluster, [CreateNode(("A",), {"p0": at}) for at in range(20)])
+    for at in range(64):
+        await cluster.declare_index("B" if at else "A", f"p{at}", unique=not at)
+    with pytest.raises(TooLarge, match="cluster version 8"):
         await cluster.declare_index("C", "p")
-    await cluster.declare_index("B", "p")
+    await until_ready(cluster)
+    found = await cluster.execute_cypher("MATCH (a:A {p0: 7}) SET a.seen = true RETURN a.p0")
+    assert found.rows == [[7]]
+
+
+async def test_a_long_build_reports_progress_and_delays_no_index_on_an_unused_label(
+    cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send, shown = KeyClaims.send, []
+    show = "SHOW INDEXES YIELD name, populationPercent WHERE name = 'a' RETURN populationPercent"
+
+    async def observed(self, batch):
+        await cluster.execute_cypher(
+            "CREATE CONSTRAINT IF NOT EXISTS FOR (b:B) REQUIRE b.p IS UNIQUE"
+        )
+        shown.append((await cluster.execute_cypher(show)).rows[0][0])
+        return await send(self, batch)
+
+    monkeypatch.setattr(KeyClaims, "send", observed)
+    monkeypatch.setattr(unique_backfill, "BATCH_MAX", 30)
+    await execute(cluster, [CreateNode(("A",), {"p": at}) for at in range(400)])
+    await cluster.execute_cypher("CREATE CONSTRAINT a FOR (a:A) REQUIRE a.p IS UNIQUE")
+    assert shown == sorted(shown)
+    assert len(set(shown)) > 8, "it moves within a partition too"
+    assert shown[-1] < 100
+    assert (await cluster.execute_cypher(show)).rows == [[100.0]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    ["CREATE CONSTRAINT IF NOT EXISTS FOR (a:A) REQUIRE a.p IS UNIQUE", "CALL db.awaitIndexes()"],
+)
+async def test_a_statement_that_waits_for_a_build_shows_its_progress(
+    cluster: KotobaCluster, statement: str
+) -> None:
+    await execute(cluster, [CreateNode(("A",), {"p": 1})])
+    claims = HeldUp(cluster.node._index_builder._unique._claims, "send")
+    await cluster.declare_index("A", "p", unique=True)
+    waiting = asyncio.ensure_future(cluster.execute_cypher(statement))
+    async with asyncio.timeout(BUILD_S):
+        while True:
+            shown = await cluster.execute_cypher("SHOW TRANSACTIONS YIELD statusDetails")
+            if ["Building index unique_A_p: 75.0%"] in shown.rows:
+                break
+            await asyncio.sleep(0.02)
+    claims.release()
+    await waiting

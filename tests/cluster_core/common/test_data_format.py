@@ -15,7 +15,13 @@ import pytest
 
 from cluster_core import ClusterConfig, KotobaCluster
 from cluster_core.common import data_format
-from cluster_core.common.data_format import FORMAT_VERSION, OLDEST_READ, begin_folder, check_folder
+from cluster_core.common.data_format import (
+    FORMAT_AT_START,
+    FORMAT_VERSION,
+    OLDEST_READ,
+    begin_folder,
+    check_folder,
+)
 from cluster_core.common.ports import DATA, Protocols
 from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.storage import RocksEngine
@@ -127,7 +133,7 @@ def test_an_older_readable_format_is_upgraded_before_anything_else(
     check_folder(folder)
     assert b"0.0.9" in (folder / "FORMAT").read_bytes()
     RocksEngine(folder).close()
-    assert b'"format":%d' % FORMAT_VERSION in (folder / "FORMAT").read_bytes()
+    assert b'"format":%d' % FORMAT_AT_START in (folder / "FORMAT").read_bytes()
     assert not (folder / "FORMAT.new").exists()
 
 
@@ -135,7 +141,7 @@ def test_a_folder_without_data_is_reinitialized(tmp_path: Path) -> None:
     """The power may fail between the two."""
     (tmp_path / "FORMAT").write_bytes(b"")
     begin_folder(tmp_path)
-    assert b'"format":%d' % FORMAT_VERSION in (tmp_path / "FORMAT").read_bytes()
+    assert b'"format":%d' % FORMAT_AT_START in (tmp_path / "FORMAT").read_bytes()
     check_folder(tmp_path)
 
 
@@ -160,7 +166,7 @@ async def test_the_format_rises_with_the_cluster_version(tmp_path, monkeypatch) 
     with monkeypatch.context() as next_release:
         next_release.setattr(data_format, "FORMAT_VERSION", FORMAT_VERSION + 1)
         RocksEngine(tmp_path).close()
-        assert b'"format":%d' % FORMAT_VERSION in (tmp_path / "FORMAT").read_bytes()
+        assert b'"format":%d' % FORMAT_AT_START in (tmp_path / "FORMAT").read_bytes()
         await run_next_release()
         RocksEngine(tmp_path).close()
     with pytest.raises(StorageFailed, match=f"has format {FORMAT_VERSION + 1}"):

@@ -9,7 +9,6 @@ import pytest_asyncio
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.cypher.engine import STATEMENT_CHARACTERS_MAX
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.token_stream import NESTING_MAX
 from cluster_core.errors import OutcomeUnknown, TooLarge
@@ -96,7 +95,7 @@ async def test_one_expression_cannot_block_the_event_loop(node: KotobaCluster) -
     with pytest.raises(TooLarge, match="split it"):
         await rows_of(node, f"RETURN {' AND '.join(['$s = $s'] * 50)}", s="x" * (8 << 20))
     with pytest.raises(TooLarge, match="characters"):
-        await rows_of(node, "RETURN 1" + " " * STATEMENT_CHARACTERS_MAX)
+        await rows_of(node, "RETURN 1" + " " * LimitConfig().cypher_characters_max)
 
 
 @pytest.mark.parametrize(

@@ -79,7 +79,7 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("MATCH (n:$($label)) RETURN n", "IN labels(n)"),
         ("RETURN 1 IS :: INTEGER", "type predicates are not supported"),
         ("MATCH (n) ORDER BY n.a RETURN n", "WITH *"),
-        ("CALL { CREATE () } IN 2 CONCURRENT TRANSACTIONS", "concurrent transactions are not"),
+        ("CALL { CREATE () } IN TRANSACTIONS REPORT STATUS AS s", "needs ON ERROR CONTINUE"),
         ("CALL apoc.periodic.iterate('a', 'b', {})", "IN TRANSACTIONS"),
         ("RETURN apoc.coll.sum([1])", "no APOC"),
         ("CALL db.indexes()", "SHOW INDEXES"),

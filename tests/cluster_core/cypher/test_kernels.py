@@ -74,12 +74,13 @@ def test_a_unary_kernel_is_exact_or_declines(name):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_dense_ids_number_keys_by_first_occurrence(seed):
+@pytest.mark.parametrize("rows", [400, 3_000])
+def test_dense_ids_number_keys_by_first_occurrence(seed, rows):
     """The ranges grow from batch to batch, so the table moves, starts to hash, and is resized."""
     random, table, known = np.random.default_rng(seed), DenseIds(), {}
     low = (0, INT_MIN, INT_MAX - (1 << 62), -500)[seed % 4]
     for span in (5, 300, 300, 40_000, 1 << 20, 50, 1 << 62, 300):
-        keys = low + random.integers(0, span, random.integers(1, 3_000))
+        keys = low + random.integers(0, span, random.integers(1, rows))
         before = len(known)
         expected = [known.setdefault(key, len(known)) for key in keys.tolist()]
         ids, firsts = table.assign(keys)

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import write_buffer
+from cluster_core.coordinator.statements import change_index, write_buffer
 from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.cypher.sizes import weight
 from cluster_core.errors import TooLarge
@@ -68,7 +68,7 @@ async def test_join_matches_are_bounded(node: KotobaCluster) -> None:
 async def test_a_repeatedly_updated_node_is_examined_once(node: KotobaCluster) -> None:
     statement = """CREATE (:B) MERGE (n:A {k: 0}) FOREACH (i IN range(1, 50) | SET n.k = i)
         WITH n UNWIND [0, 49, 50] AS k MATCH (m:A {k: k}) RETURN collect(k)"""
-    with spy(write_buffer, "values_key") as keyed:
+    with spy(change_index, "values_key") as keyed:
         assert await value_of(node, statement) == [50]
     assert keyed.call_count == 1
 
@@ -77,13 +77,13 @@ async def test_a_repeatedly_updated_node_is_examined_once(node: KotobaCluster) -
     ("statement", "owner", "name"),
     [
         (
-            "CREATE (n {list: range(1, 2000)}) WITH n UNWIND range(1, 100) AS i SET n.i = i",
+            "CREATE (n {list: range(1, 2000)}) WITH n UNWIND range(1, 100) AS i SET n.i = [i]",
             write_buffer.WriteBuffer,
             "set_properties",
         ),
         (
             "UNWIND range(1, 20) AS i CREATE (:A {k: $k}) WITH max(i) AS i MERGE (:A {k: i})",
-            write_buffer,
+            change_index,
             "values_key",
         ),
     ],

@@ -44,6 +44,12 @@ class DictView:
         versions = self.versions.get(user_key)
         return versions[-1] if versions else None
 
+    def newest_each(self, user_keys: list[bytes]) -> dict[bytes, tuple[Timestamp, bytes]]:
+        return {key: self.versions[key][-1] for key in user_keys if key in self.versions}
+
+    def is_written_after(self, timestamp: Timestamp) -> bool:
+        return any(versions[-1][0] > timestamp for versions in self.versions.values())
+
     def owner(self, user_key: bytes) -> Digest | None:
         records = [record for _, record in self.versions.get(user_key, []) if record]
         return record_entity(keys.entity_id(user_key), records[-1]) if records else None

@@ -14,6 +14,8 @@ from cluster_core.graph.blocks import (
     first_edge_block,
     first_node_block,
     next_block,
+    next_edge_block,
+    next_node_block,
 )
 from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.records import (
@@ -143,3 +145,21 @@ def test_a_damaged_edge_is_no_id_collision() -> None:
     record[5] ^= 1
     with pytest.raises(StorageFailed):
         is_named(digest, bytes(record))
+
+
+@pytest.mark.slow
+@given(labels, names, properties, st.lists(digests, min_size=4, max_size=4))
+def test_later_versions_are_concatenated_and_sliced_as_the_codec_would(
+    drawn_labels: tuple[str, ...], label: str, drawn: dict[str, Value], links: list[bytes]
+) -> None:
+    source, target, entity, prev = links
+    content = decode_block(first_edge_block(label, source, target, drawn, NONCE))
+    block = next_edge_block(label, source, target, drawn, entity, prev)
+    assert block == next_block(content, entity, prev)
+
+    content = decode_block(first_node_block(drawn_labels, drawn, NONCE))
+    block = next_node_block(drawn_labels, drawn, entity, prev)
+    assert block == next_block(content, entity, prev)
+    record = next_record(VERTEX, entity, digest_of(block), 1, block)
+    assert list(record_labels(record)) == content["labels"]
+    assert exact(decode_record(id_of(entity), 2, record).properties) == exact(content["properties"])

@@ -99,8 +99,8 @@ class QueryNode:
     def steady_s(self) -> float:
         return asyncio.get_running_loop().time()
 
-    def indexes(self) -> list[IndexDefinition]:
-        return self.known
+    def indexes(self, labels) -> list[IndexDefinition]:
+        return [one for one in self.known if one.label in labels]
 
     def serving_node(self, partition: int, point: ReadPoint | None = None) -> NodeId:
         names = sorted(self._rpc)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.graph.parts import LockKind
+from cluster_core.replication.intents import WIDE_HOLDERS_MAX, WIDE_LOCKS_MIN
 from cluster_core.replication.locks import LockTable
 
 SHARED, WRITE, EXCLUSIVE = LockKind
@@ -87,3 +90,33 @@ async def test_releasing_either_kind_of_lock_wakes_a_waiter() -> None:
         table.release([(b"a", kind)], b"1")
         assert waiting.done()
         assert not table
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_wide_and_narrow_holders_follow_the_same_rule(seed: int) -> None:
+    chance = random.Random(seed)
+
+    def some(most: int) -> list[tuple[bytes, LockKind]]:
+        kinds = chance.choices(list(LockKind), k=chance.randint(1, most))
+        return [(b"%d" % chance.randrange(200), kind) for kind in kinds]
+
+    table, plain, held = LockTable(), PlainTable(), {}
+    for _ in range(500):
+        holder = b"%d" % chance.randrange(4 * WIDE_HOLDERS_MAX)
+        if holder in held:
+            table.release(held[holder], holder)
+            plain.release(held.pop(holder), holder)
+        else:
+            held[holder] = some(3 * WIDE_LOCKS_MIN)
+            table.acquire(held[holder], priority_of(holder))
+            plain.acquire(held[holder], holder)
+        wanted = some(3)
+        assert table.conflict(wanted, holder) == plain.conflict(wanted, holder)
+
+
+async def test_a_wide_holder_wakes_only_its_own_waiters() -> None:
+    table, locks = LockTable(), [(b"%d" % n, SHARED) for n in range(WIDE_LOCKS_MIN)]
+    table.acquire(locks, (1, b"1"))
+    own, other = table.released(b"0"), table.released(b"other")
+    table.release(locks, b"1")
+    assert (own.done(), other.done(), bool(table)) == (True, False, False)

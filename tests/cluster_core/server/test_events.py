@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from cluster_core.server.events import member_events
 from cluster_core.topology.membership.bootstrap import Profile
+from cluster_core.topology.membership.handshake import SPOKEN
 from cluster_core.topology.membership.members import Member, MemberList
 
 
 def profile(name: str, disk: int = 1) -> Profile:
-    return Profile(node_id=name, store_id=f"{name}/{disk}", address=f"{name}:1")
+    return Profile(
+        node_id=name,
+        store_id=f"{name}/{disk}",
+        address=f"{name}:1",
+        supported_version=SPOKEN.newest,
+    )
 
 
 MEMBERS = MemberList(

@@ -23,7 +23,7 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.raft.messages import CONFIGURATION
 from cluster_core.replication.command import decode_command
-from cluster_core.replication.intents import Intent
+from cluster_core.replication.intents import StoredIntent
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.plan import Count, FindNodes, Get, Traverse
 from cluster_core.scan.results import CountRow
@@ -155,7 +155,7 @@ async def test_node_reads_wait_until_the_deletion_is_applied(
 async def test_ignoring_the_home_intent_is_detected(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Intent, "only_holds", property(lambda intent: bool(intent.detach)))
+    monkeypatch.setattr(StoredIntent, "only_holds", property(lambda intent: bool(intent.detach)))
     assert await nodes_once_deleted(cluster, monkeypatch) == 51
 
 
@@ -291,7 +291,9 @@ async def test_a_retry_resumes_where_the_last_attempt_failed(
     await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=60_000)
     assert await count(cluster, "edges") == 0
     assert begins[failed_at] == begins[failed_at - 1] != b""
-    assert not deletion._reached
+    (transaction, prefix), _ = deletion._reached
+    monkeypatch.setattr(deletion, "_page", None)  # a repeated request reads no tombstones
+    assert await deletion.delete_edges(int.from_bytes(prefix[:2]), transaction, prefix[3:], 1)
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ from cluster_core.common.config import ClusterConfig, ReplicationConfig
 from cluster_core.common.types import Digest, GroupId, NodeId, partition_of
 from cluster_core.errors import NoLeader, NotFound
 from cluster_core.graph.operations import BatchOperation, CreateNode, DeleteNode
-from cluster_core.replication.intents import Intent
+from cluster_core.replication.intents import Intent, decode_stored_intent, encode_intent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
@@ -58,7 +58,9 @@ async def test_no_group_waits_for_another(
     swept = dict.fromkeys(cluster.node.host.replicas, 0)
     for group, replica in cluster.node.host.replicas.items():
         (intent,) = intents(1, group)
-        replica.intents.add(intent, asyncio.get_running_loop().time())
+        replica.intents.add(
+            decode_stored_intent(encode_intent(intent)), asyncio.get_running_loop().time()
+        )
 
     async def recover(self: Recovery, replica: Replica, silent_since: float) -> None:
         swept[replica.group] += 1

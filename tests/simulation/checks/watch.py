@@ -27,6 +27,7 @@ from tests.simulation.checks.invariants.own_tables import OwnTables
 from tests.simulation.checks.invariants.redundant_quarantine import watch_quarantines
 from tests.simulation.checks.invariants.remembered_requests import RememberedRequests
 from tests.simulation.checks.invariants.replica_equality import ReplicaEquality
+from tests.simulation.checks.invariants.segment_atomicity import SegmentAtomicity
 from tests.simulation.checks.invariants.settled_placement import SettledPlacement
 from tests.simulation.checks.invariants.state_machine_safety import StateMachineSafety
 from tests.simulation.checks.invariants.transaction_atomicity import TransactionAtomicity
@@ -59,6 +60,7 @@ class Watch:
         safety = StateMachineSafety()
         self.chain = ConfigurationChain()
         self.columns = ColumnCoherence(world)
+        self.segments = SegmentAtomicity()
         self._logs: list[Invariant] = [
             LogMatching(),
             LeaderAppendOnly(),
@@ -68,6 +70,7 @@ class Watch:
             ClockBounds(world.loop.time),
             self.closed,
             self.chain,
+            self.segments,
             VotersRemember(self.chain),
             MemberLists(),
             ClusterVersions(world),

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.graph.evaluate_transaction import evaluate_independent
+from cluster_core.graph.evaluate_bundle import evaluate_independent
 from cluster_core.graph.operations import CreateEdge
 from cluster_core.graph.parts import PutEdge
 from cluster_core.txn import edge_batches, participant, two_phase_commit

@@ -6,15 +6,13 @@ from collections.abc import Iterable
 
 import pytest
 
-from cluster_core.catalog.index_backfill import IndexBackfill
-from cluster_core.common.types import Digest, GroupId, Timestamp
+from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.graph import evaluate, indexes
-from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState
-from cluster_core.replication import evaluation
+from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.replica import Replica
-from tests.simulation.mutants.hunt import Mutant, Whole
+from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
+from tests.simulation.schedules.index_builds import declare_over_an_intent
 
 __all__ = ["MUTANTS"]
 
@@ -34,39 +32,44 @@ def keeps_old_entries(patch: pytest.MonkeyPatch) -> None:
 def maintains_only_ready_indexes(patch: pytest.MonkeyPatch) -> None:
     """Writes do not maintain an index while it is being built."""
 
-    def only_ready(definitions: Iterable[IndexDefinition]) -> Indexes:
-        return indexes.maintained(one for one in definitions if one.state is IndexState.READY)
+    define = Evaluation._define
 
-    patch.setattr(evaluation, "maintained", only_ready)
+    def only_ready(self: Evaluation, changed: list[IndexDefinition]) -> None:
+        define(self, changed)
+        if self.group:
+            known = self.definitions.values()
+            self.indexes = indexes.maintained(it for it in known if it.state is IndexState.READY)
+
+    patch.setattr(Evaluation, "_define", only_ready)
 
 
 def maintains_new_index_from_next_term(patch: pytest.MonkeyPatch) -> None:
     """Writes evaluated after BUILDING in the same term do not maintain the index."""
 
-    def later(self: Evaluation, definition: IndexDefinition) -> None:
-        self.definitions[definition.id] = definition
+    define = Evaluation._define
+
+    def later(self: Evaluation, changed: list[IndexDefinition]) -> None:
+        if self.group and hasattr(self, "has_loaded"):
+            self.definitions |= {one.id: one for one in changed}
+        else:
+            define(self, changed)
+            vars(self)["has_loaded"] = True
 
     patch.setattr(Evaluation, "_define", later)
 
 
 def skips_backfill(patch: pytest.MonkeyPatch) -> None:
     """An index becomes ready without a backfill."""
-
-    def nothing(
-        self: IndexBackfill, group: GroupId, kind: int, label: str, after: Digest
-    ) -> list[Digest]:
-        return []
-
-    patch.setattr(IndexBackfill, "_labelled", nothing)
+    patch.setattr(PartitionIndexes, "labelled", lambda *_: [])
 
 
 def backfills_before_intents_resolve(patch: pytest.MonkeyPatch) -> None:
     """The backfill starts while intents that predate the index are undecided."""
 
-    async def at_once(self: IndexBackfill, replica: Replica, since: Timestamp) -> None:
+    async def at_once(self: PartitionIndexes, definitions: list[IndexDefinition]) -> None:
         return None
 
-    patch.setattr(IndexBackfill, "_wait_for_earlier", at_once)
+    patch.setattr(PartitionIndexes, "_wait_for_earlier", at_once)
 
 
 MUTANTS = [
@@ -110,10 +113,7 @@ MUTANTS = [
         broken=backfills_before_intents_resolve,
         area=AREA,
         rule="the backfill waits for intents from before BUILDING",
-        # One seed in six detects it, given few faults and many transactions.
-        scenario=Whole(Plan(seconds=15, pace=3.0)),
-        first=5016,
-        within=30,
-        quick=False,
+        scenario=Everywhere(declare_over_an_intent),
+        within=3,
     ),
 ]

@@ -38,8 +38,8 @@ def responds_before_sync(patch: pytest.MonkeyPatch) -> None:
     """Votes and acknowledgements are sent before their state is durable."""
     ready = Raft.ready
 
-    def hasty(raft: Raft) -> Ready:
-        taken = ready(raft)
+    def hasty(raft: Raft, *, apply: bool = True) -> Ready:
+        taken = ready(raft, apply=apply)
         late = taken.messages_after_persist
         return msgspec.structs.replace(
             taken,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any
@@ -10,9 +11,12 @@ import msgspec
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements import retry, statements, transactions
+from cluster_core.coordinator.statements import batch_commit, retry, statements, transactions
+from cluster_core.coordinator.statements.activity import Activity
+from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.retry import RetryLoop
+from cluster_core.errors import Outdated
 from cluster_core.graph.read_set import ReadSet
 from cluster_core.replication import evaluation
 from cluster_core.replication.evaluation import Evaluation
@@ -32,6 +36,11 @@ from tests.simulation.schedules.statements import (
     repeat_what_finds_nothing_to_do,
     write_at_a_new_leader,
     write_what_is_held,
+)
+from tests.simulation.schedules.termination import (
+    lose_commits_of_batches,
+    terminate_around_a_commit,
+    terminate_batches,
 )
 
 __all__ = ["MUTANTS"]
@@ -156,6 +165,30 @@ def records_no_empty_statement(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(statements, "committed", forgetful)
 
 
+def commits_after_termination(patch: pytest.MonkeyPatch) -> None:
+    """A commit begins without a check for termination."""
+    patch.setattr(Activity, "begin_commit", lambda self: setattr(self, "is_committing", True))
+
+
+def reports_a_commit_as_terminated(patch: pytest.MonkeyPatch) -> None:
+    """The registry does not record that a commit has begun."""
+    patch.setattr(Activity, "begin_commit", Activity.require_alive)
+
+
+def counts_batches_before_they_end(patch: pytest.MonkeyPatch) -> None:
+    """A failed statement does not wait for its committing batches."""
+    patch.setattr(Batches, "_drain", lambda _: asyncio.sleep(0))
+
+
+def repeats_a_batch_in_doubt(patch: pytest.MonkeyPatch) -> None:
+    """A batch whose commit got no response simply runs again."""
+
+    async def assume_failure(*_: object) -> None:
+        raise Outdated("assumed")
+
+    patch.setattr(batch_commit, "_resolve", assume_failure)
+
+
 def _seen_by(
     broken: Break,
     rule: str,
@@ -215,6 +248,20 @@ MUTANTS = [
         detach_what_is_held,
         replace(SIM_CONFIG, limits=HUB_LIMITS),
     ),
+    _seen_by(
+        commits_after_termination,
+        "a terminated transaction begins no commit",
+        terminate_around_a_commit,
+    ),
+    _seen_by(
+        reports_a_commit_as_terminated,
+        "a termination reports a commit in flight",
+        terminate_around_a_commit,
+    ),
+    _seen_by(
+        counts_batches_before_they_end, "an error counts every committed batch", terminate_batches
+    ),
+    _seen_by(repeats_a_batch_in_doubt, "a batch commits at most once", lose_commits_of_batches),
     _seen_by(logs_no_read_set, "premises rest in the log", write_at_a_new_leader),
     _seen_by(
         commits_replays_with_other_results,

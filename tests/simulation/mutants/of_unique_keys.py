@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.index_backfill import IndexBackfill
+from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.types import GroupId, id_of
+from cluster_core.common.types import id_of
 from cluster_core.coordinator.write import delivery, merges
 from cluster_core.errors import OutcomeUnknown, RetryError
 from cluster_core.graph import decompose_transaction, evaluate, key_ownership, parts, unique
@@ -94,16 +94,15 @@ def backfills_stale_keys(patch: pytest.MonkeyPatch) -> None:
 
 def ignores_duplicates(patch: pytest.MonkeyPatch) -> None:
     """A backfill pass that found duplicates is not repeated before the index becomes ready."""
-    look = IndexBackfill._pass
-    seen: set[GroupId] = set()
+    run_pass = UniqueBackfill.run_pass
 
-    async def once(self: IndexBackfill, replica: Any, evaluation: Any, definition: Any) -> bool:
-        if replica.group in seen:
-            return True
-        seen.add(replica.group)
-        return await look(self, replica, evaluation, definition)
+    async def once(self: UniqueBackfill, index: Any, partitions: list[Any]) -> None:
+        for one in partitions:
+            if one.cursors[index.id].paused_until:
+                one.cursors[index.id].after = b"\xff" * 8
+        await run_pass(self, index, partitions)
 
-    patch.setattr(IndexBackfill, "_pass", once)
+    patch.setattr(UniqueBackfill, "run_pass", once)
 
 
 def uses_only_local_index_definitions(patch: pytest.MonkeyPatch) -> None:

@@ -37,6 +37,18 @@ def test_servers_are_upgraded_one_at_a_time() -> None:
     play(1, scenario)
 
 
+@pytest.mark.parametrize("newest", [SPOKEN.oldest, SPOKEN.newest])
+def test_a_new_cluster_starts_at_the_version_of_its_oldest_server(newest) -> None:
+    async def scenario(world: World) -> None:
+        world.nodes[1].protocols = Protocols(SPOKEN.oldest, newest)
+        await at_home(world)
+        for node in world.nodes:
+            assert node.founded.member_directory.members.version == 0
+            assert node.founded.router.cluster_version() == node.folder_version == newest
+
+    play(1, scenario)
+
+
 def test_skipping_a_version_is_refused() -> None:
     async def scenario(world: World) -> None:
         await at_home(world)

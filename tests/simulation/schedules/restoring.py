@@ -215,7 +215,8 @@ async def crash_at_each_step(world: World) -> None:
         await require_graph(node, past.graph(as_of))
     await require_graph(world.nodes[0], past.graph(as_of), as_of=as_of)
     assert not clients.written or await are_there(world.nodes[0], *clients.written)
-    assert len(world.nodes[0].cluster.node.indexes.ready()) == 1
+    indexes = world.nodes[0].cluster.node.indexes
+    assert len(indexes.scannable_on(one.label for one in indexes.known())) == 1
 
 
 async def _fail_power(world: World) -> None:
@@ -449,6 +450,8 @@ async def lead_again_with_a_table(world: World) -> None:
     await _hand_over(world, leader)
     held.release()
     await writing
+    applied = max(replica_of(node, group).applied for node in world.nodes)
+    await world.until(lambda: replica.applied >= applied, 5, "it has applied the file")
     assert next(replica.scan(keys.ENTITY), None), "a table lacks a page that its log has"
 
 

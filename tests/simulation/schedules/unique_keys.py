@@ -97,11 +97,11 @@ async def resolve_duplicates(world: World) -> None:
 
 
 async def delete_while_an_index_is_built(world: World) -> None:
-    """Vertices are deleted after the backfill has read them and before it assigns their keys."""
+    """Vertices with contested claims are deleted just before transactions assign their keys."""
     watch, history = Watch(world), History()
     await settle(world)
     node = world.nodes[0]
-    emails = [f"{number}@example.org" for number in range(8)]
+    emails = [f"{number}@example.org" for number in range(8)] * 2
     made = [(await execute(node, person(email))).digest for email in emails]
     entering = HeldUp(node.cluster.node._index_builder._unique._owners, "find")
     await declare(node)
@@ -117,7 +117,7 @@ async def hear_late_of_an_index(world: World) -> None:
     watch, history = Watch(world), History()
     vertices = await at_home(world)
     (home, slow), (_, quick), _ = at_three_leaders(world, vertices).items()
-    building = HeldUp(slow.cluster.node._index_builder, "_follow_all")
+    building = HeldUp(slow.cluster.node._index_builder, "_begin_all")
     await declare(quick)
     await building.begun()
     led = [replica_of(quick, group) for group in led_by(quick) if group]

@@ -7,7 +7,7 @@ from typing import Any
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import cid_text, parse_cid
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row
+from kotoba_server.cli.bulk_io.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row
 
 __all__ = ["Creations", "cid_called", "repeated", "unknown"]
 
@@ -32,6 +32,14 @@ class Creations:
         assert isinstance(row, NodeRow)
         return {"op": "create_node", "labels": row.labels, "properties": row.properties}
 
+    def edges(self, rows: ColumnBatch) -> list[dict[str, Any]] | None:
+        """Batched :meth:`operation`, or None unless all ends are nodes of the ledger."""
+        sources, targets = (list(filter(None, self._ledger.digests(end))) for end in rows.named)
+        if len(sources) < len(rows) or len(targets) < len(rows):
+            return None
+        ends = map(cid_text, sources), map(cid_text, targets)
+        return list(map(_create_edge, rows.labels, *ends, rows.properties_by_row()))
+
     def claim(self, file: int, row: NodeRow | BadRow) -> RowError | None:
         """Claim the row's name; return an error if the row cannot become a node."""
         is_first = row.key is None or self._ledger.claim(row.key, file, row.line)
@@ -45,13 +53,7 @@ class Creations:
         source, target = cid_called(self._ledger, row.source), cid_called(self._ledger, row.target)
         if source is None or target is None:
             return unknown(row.line, row.source if source is None else row.target)
-        return {
-            "op": "create_edge",
-            "label": row.label,
-            "source_cid": source,
-            "target_cid": target,
-            "properties": row.properties,
-        }
+        return _create_edge(row.label, source, target, row.properties)
 
     def _repeated(self, file: int, line: int, key: Key) -> RowError:
         first = self._ledger.holder(key)
@@ -60,6 +62,18 @@ class Creations:
         self.known_before += 1
         why = f"the node {_called(key)} was imported before"
         return RowError(line, "repeated_key", f"{why}; the same command with --update changes it")
+
+
+def _create_edge(
+    label: str, source: str, target: str, properties: dict[str, Any]
+) -> dict[str, Any]:
+    return {
+        "op": "create_edge",
+        "label": label,
+        "source_cid": source,
+        "target_cid": target,
+        "properties": properties,
+    }
 
 
 def cid_called(ledger: Ledger, key: Key) -> str | None:

@@ -52,7 +52,7 @@ _VARIABLES_MAX: Final = 999
 _CACHE_KIB: Final = 65_536
 """Size of SQLite's page cache."""
 _RECENT_MAX: Final = 500_000
-"""Node digests of this run that are cached in memory (about 80 MB). A look-up in the file takes as
+"""Node digests that are cached in memory (about 80 MB). A look-up in the file takes as
 long as all other work for one end of an edge.
 """
 _RECENT_MAX_AT_FIRST: Final = 2_000_000
@@ -452,8 +452,9 @@ class Ledger:
         recent = list(map(self._recent[named.space].get, named.names))
         if all(recent):
             return recent
-        texts = list(map("\0".join, named.keys))
-        wanted = sorted(text for text, digest in zip(texts, recent, strict=True) if not digest)
+        missing = {name for name, digest in zip(named.names, recent, strict=True) if not digest}
+        names = {_text((named.space, name)): name for name in sorted(missing)}
+        wanted = list(names)
         found: dict[str, bytes | None] = {}
         for at in range(0, len(wanted), _VARIABLES_MAX):
             some = wanted[at : at + _VARIABLES_MAX]
@@ -461,7 +462,10 @@ class Ledger:
             found.update(
                 self._db.execute(f"SELECT key, digest FROM nodes WHERE key IN ({marks})", some)
             )
-        return list(map(found.get, texts, recent))
+        known = {names[text]: digest for text, digest in found.items() if digest}
+        if self._has_room():
+            self._recent[named.space].update(known)
+        return list(map(known.get, named.names, recent))
 
     def error_count(self) -> int:
         count: int = self._db.execute("SELECT count(*) FROM errors").fetchone()[0]

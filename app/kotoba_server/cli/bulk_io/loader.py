@@ -17,15 +17,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, repeat
 from typing import Any, Final, NamedTuple, Protocol
 
+import msgspec
 import orjson
 
 from cluster_core.graph.cid import parse_cid
 from kotoba_server.cli.bulk_io.create_operations import Creations
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger, RowError
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.rows import ColumnBatch, Key, NodeRow, Row, Rows
 from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.api import TRANSIENT, Api, ApiResponse
 from kotoba_server.command_errors import CommandFailed
@@ -42,7 +43,8 @@ __all__ = [
 ]
 
 CHUNK_ROWS: Final = 2_000
-"""A chunk of edges costs two entries of each partition's log, however many rows it has."""
+NEW_EDGES_CHUNK_ROWS: Final = 5_000
+"""A chunk of new edges costs two entries of each partition's log, however many rows it has."""
 CHUNK_ROWS_MAX: Final = 10_000
 """A server's default limit on the operations in one batch."""
 CONNECTIONS: Final = 4
@@ -147,8 +149,24 @@ class _Work:
 
     operations: list[bytes]
     """The JSON of each operation."""
-    rows: list[NodeRow | EdgeRow]
+    lines: list[int]
+    keys: list[Key | None]
+    """The name of each operation's node, if it has one."""
     errors: list[RowError]
+
+
+class _Result(msgspec.Struct, gc=False):
+    cid: str = ""
+    version: str = ""
+    timestamp: str = ""
+    error: dict[str, Any] | None = None
+
+
+class _Response(msgspec.Struct):
+    results: list[_Result]
+
+
+_decode_response: Final = msgspec.json.Decoder(_Response).decode
 
 
 class _Batch(NamedTuple):
@@ -170,7 +188,7 @@ class Loader:
         watcher: Watcher,
         *,
         connections: int,
-        chunk_rows: int = CHUNK_ROWS,
+        chunk_rows: int | None = None,
         errors_max: int | None = None,
         update: Update | None = None,
         carry: Carry | None = None,
@@ -216,7 +234,9 @@ class Loader:
         self, source: Source, identity: bytes, stamp: tuple[int, int, int]
     ) -> FileReport:
         _require_unchanged(source, stamp)
-        progress = self._ledger.open_file(identity, str(source.path), self._chunk_rows)
+        creates_edges = source.kind == "edges" and self._update is None
+        chunk_rows = self._chunk_rows or (NEW_EDGES_CHUNK_ROWS if creates_edges else CHUNK_ROWS)
+        progress = self._ledger.open_file(identity, str(source.path), chunk_rows)
         self._watcher.began(source, source.size)
         if not progress.done:
             await self._load_chunks(source, identity, progress.file, progress.chunk_rows)
@@ -269,25 +289,24 @@ class Loader:
             free.release()
 
     async def _in_batches(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
-        rows = list(chain(*chunk))
-        work = self._work(file, rows)
-        results = await self._results(work, key, rows[0].line)
+        work = self._work(file, chunk)
+        first = next(chain.from_iterable(rows[:1] for rows in chunk))
+        results = await self._results(work, key, first.line)
         nodes: list[tuple[Key, bytes]] = []
         created = changed = 0
-        for row, result in zip(work.rows, results, strict=True):
-            problem = result.get("error")
-            if problem is not None:
-                work.errors.append(RowError(row.line, problem["code"], problem["detail"]))
+        for line, name, result in zip(work.lines, work.keys, results, strict=True):
+            if result.error is not None:
+                work.errors.append(RowError(line, result.error["code"], result.error["detail"]))
                 continue
-            if isinstance(row, NodeRow) and row.key is not None:
-                nodes.append((row.key, parse_cid(result["cid"])))
-            if result["timestamp"] > self._began:
-                is_first = result["version"] == result["cid"]
+            if name is not None:
+                nodes.append((name, parse_cid(result.cid)))
+            if result.timestamp > self._began:
+                is_first = result.version == result.cid
                 created, changed = created + is_first, changed + (not is_first)
         return Arrived(nodes, work.errors, created, changed)
 
-    async def _results(self, work: _Work, key: str | None, first_line: int) -> list[dict[str, Any]]:
-        results: list[dict[str, Any]] = []
+    async def _results(self, work: _Work, key: str | None, first_line: int) -> list[_Result]:
+        results: list[_Result] = []
         for batch in _batches(work, first_line):
             answer = await self._api.request(
                 "POST",
@@ -297,7 +316,7 @@ class Loader:
                 idempotency_key=None if key is None else f"{key}:{batch.first_line}",
                 unsettled=_unsettled,
             )
-            results += answer.json()["results"]
+            results += _decode_response(answer.content).results
         return results
 
     def _count_errors(self, errors: Sequence[RowError]) -> None:
@@ -311,19 +330,33 @@ class Loader:
 
     # Conversion of rows to operations
 
-    def _work(self, file: int, rows: Sequence[Row]) -> _Work:
+    def _work(self, file: int, chunk: list[Rows]) -> _Work:
         """Convert rows deterministically: every attempt yields the same operations in order."""
-        work = _Work([], [], [])
-        for row in rows:
-            made = self._writing.operation(file, row)
-            written = made if isinstance(made, RowError) else _json(row.line, made)
-            if isinstance(written, RowError):
-                work.errors.append(written)
-            else:
-                assert not isinstance(row, BadRow)
-                work.operations.append(written)
-                work.rows.append(row)
+        work = _Work([], [], [], [])
+        for rows in chunk:
+            for line, key, made in self._operations(file, rows):
+                written = made if isinstance(made, RowError) else _json(line, made)
+                if isinstance(written, RowError):
+                    work.errors.append(written)
+                else:
+                    work.operations.append(written)
+                    work.lines.append(line)
+                    work.keys.append(key)
         return work
+
+    def _operations(
+        self, file: int, rows: Rows
+    ) -> Iterator[tuple[int, Key | None, dict[str, Any] | RowError]]:
+        """Return each row's line, the name of its node, and its operation."""
+        if self._update is None and isinstance(rows, ColumnBatch) and rows.has_edges:
+            edges = self._creations.edges(rows)
+            if edges is not None:
+                return zip(rows.lines, repeat(None), edges)
+        convert = self._writing.operation
+        return (
+            (row.line, row.key if isinstance(row, NodeRow) else None, convert(file, row))
+            for row in rows
+        )
 
 
 def _require_unchanged(source: Source, stamp: tuple[int, int, int]) -> None:
@@ -339,16 +372,16 @@ def _json(line: int, operation: dict[str, Any]) -> bytes | RowError:
         return RowError(line, "unreadable", f"cannot be sent: {error}")
     if len(written) > _BATCH_BYTES:
         return RowError(line, "too_large", f"is longer than {_BATCH_BYTES} bytes, as JSON")
-    return written
+    return b"%b" % written  # orjson's result keeps a buffer of several kilobytes
 
 
 def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
     """Split the operations of a chunk that begins at ``first_line`` into bounded batches."""
     batch, size = _Batch(first_line, []), 0
-    for row, operation in zip(work.rows, work.operations, strict=True):
+    for line, operation in zip(work.lines, work.operations, strict=True):
         if batch.operations and size + len(operation) > _BATCH_BYTES:
             yield batch
-            batch, size = _Batch(row.line, []), 0
+            batch, size = _Batch(line, []), 0
         batch.operations.append(operation)
         size += len(operation)
     if batch.operations:

@@ -107,12 +107,16 @@ class ColumnBatch:
         properties = {name: values[some] for name, values in self.properties.items()}
         return ColumnBatch(self.lines[some], named, self.labels[some], properties, self.keeps_null)
 
-    def __iter__(self) -> Iterator[Row]:
+    def properties_by_row(self) -> list[dict[str, Any]]:
         properties: list[dict[str, Any]] = [{} for _ in self.lines]
         for name, values in self.properties.items():
             for found, value in zip(properties, values, strict=True):
                 if value is not None or self.keeps_null:
                     found[name] = value
+        return properties
+
+    def __iter__(self) -> Iterator[Row]:
+        properties = self.properties_by_row()
         keys = [names.keys for names in self.named]
         if self.has_edges:
             return map(EdgeRow, self.lines, keys[0], keys[1], self.labels, properties)

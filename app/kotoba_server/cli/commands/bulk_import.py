@@ -22,7 +22,7 @@ from kotoba_server.cli.bulk_io.bulk_load import CHUNK_ROWS as PAGE_ROWS
 from kotoba_server.cli.bulk_io.bulk_load import PAGES_AT_ONCE, BulkLoad
 from kotoba_server.cli.bulk_io.columns import BadColumn, Column, parse_column
 from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
-from kotoba_server.cli.bulk_io.loader import CHUNK_ROWS, CONNECTIONS, FileReport, Loader, Update
+from kotoba_server.cli.bulk_io.loader import CONNECTIONS, FileReport, Loader, Update
 from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges
 from kotoba_server.cli.bulk_io.progress import Meter, duration_text, metered
 from kotoba_server.cli.bulk_io.sources import BadSource, Format, Kind, Source, guess_format
@@ -135,7 +135,7 @@ async def _load(
                 ledger,
                 meter,
                 connections=options.connections or (PAGES_AT_ONCE if first else CONNECTIONS),
-                chunk_rows=options.chunk_rows or (PAGE_ROWS if first else CHUNK_ROWS),
+                chunk_rows=options.chunk_rows or (PAGE_ROWS if first else None),
                 errors_max=options.errors_max,
                 update=update,
                 carry=None if first is None else first.carry,

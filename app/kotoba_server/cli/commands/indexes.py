@@ -31,15 +31,29 @@ def show(url: str, *, as_json: bool) -> None:
     for name in ("label", "property", "", "state"):
         table.add_column(name)
     table.add_column("partitions", justify="right")
+    table.add_column("built", justify="right")
     for index in answer["indexes"]:
         done = f"{index['partitions_done']} of {index['partition_count']}"
         kind = "unique" if index["unique"] else ""
-        table.add_row(index["label"], ", ".join(index["properties"]), kind, index["state"], done)
+        table.add_row(
+            index["label"],
+            ", ".join(index["properties"]),
+            kind,
+            index["state"],
+            done,
+            _percent(index),
+        )
     console().print(table)
     for index in answer["indexes"]:
         for one, other in index["twins"]:
             same = " and ".join(index["properties"])
             console().print(f"{one} and {other} have the same {same}")
+
+
+def _percent(index: dict[str, Any]) -> str:
+    """Return the progress of a running build. An older server reports none."""
+    percent = index.get("population_percent")
+    return f"{percent:g}%" if percent is not None and index["state"] == "building" else ""
 
 
 def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: float) -> None:

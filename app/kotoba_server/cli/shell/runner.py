@@ -19,7 +19,6 @@ from kotoba_client import (
     Unreachable,
     cypher_lines,
 )
-from kotoba_client.routing import ANSWER_S_MAX
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 from kotoba_server.cli.connection.single_request import failure_line
@@ -29,6 +28,8 @@ from kotoba_server.command_errors import Misused
 
 __all__ = ["Runner"]
 
+_WAIT_S: Final = 86_400.0
+"""The server enforces the timeout, which starts anew for each batch of ``IN TRANSACTIONS``."""
 _NOT_KNOWN: Final = (
     "; if the statement writes, check whether it took effect before you run it again"
 )
@@ -80,7 +81,7 @@ class Runner:
             method="POST",
             path="/v1/cypher",
             body=content,
-            answer_s=ANSWER_S_MAX,
+            once_s=_WAIT_S,
             timed=False,
             streamed=True,
         )

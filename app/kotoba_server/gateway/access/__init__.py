@@ -1,7 +1,7 @@
 """Access control for HTTP, WebSocket and Bolt: authentication, roles, rate limits and audit."""
 
 from kotoba_server.gateway.access.admission import Access
-from kotoba_server.gateway.access.authentication import digest_of, identity_of, new_key
+from kotoba_server.gateway.access.authentication import client_of, digest_of, identity_of, new_key
 from kotoba_server.gateway.access.roles import OPEN, READ, ROLES, ROUTES, Need
 
 __all__ = [
@@ -11,6 +11,7 @@ __all__ = [
     "ROUTES",
     "Access",
     "Need",
+    "client_of",
     "digest_of",
     "identity_of",
     "new_key",

@@ -11,12 +11,13 @@ from typing import Any, Final
 from starlette.types import Scope
 
 from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.common.activity import ClientInfo
 from cluster_core.common.types import Digest
 from kotoba_server.gateway.access.roles import Need
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Unauthorized
 
-__all__ = ["VISITOR", "Authenticator", "digest_of", "identity_of", "new_key"]
+__all__ = ["VISITOR", "Authenticator", "client_of", "digest_of", "identity_of", "new_key"]
 
 KEY_BYTES_MAX: Final = 256
 
@@ -93,3 +94,9 @@ def _digest_in(authorization: bytes) -> Digest | None:
     """Hash a bearer token. Clients repeat their key, so the cache saves 1 µs a request."""
     kind, _, key = authorization.partition(b" ")
     return digest_of(key.strip()) if kind.lower() == b"bearer" else None
+
+
+def client_of(scope: Scope) -> ClientInfo:
+    """Describe the client of an admitted request."""
+    key = identity_of(scope)
+    return ClientInfo(key.name, key.id, key.role == "admin", scope["type"], scope.get("client"))

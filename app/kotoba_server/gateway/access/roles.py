@@ -94,6 +94,8 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/query"): READ,
     ("POST", "/v1/query/explain"): READ,
     ("POST", "/v1/cypher"): READ,  # the statement may require more
+    ("GET", "/v1/cypher/transactions"): READ,  # only an admin reaches those of other keys
+    ("DELETE", "/v1/cypher/transactions/{id}"): READ,
     ("GET", "/v1/indexes"): READ,
     (WEBSOCKET, "/v1/events"): READ,
     ("POST", "/v1/operations"): WRITE,

@@ -54,6 +54,7 @@ class _CypherInputs:
         "already_exists",
         "has_edges",
         "conflict",
+        "terminated",
         *NO_HISTORY,
         *UNAVAILABLE,
         *NOT_WRITABLE,

@@ -34,6 +34,8 @@ router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)
 )
 async def get_status(database: ServedDatabase, request: Request) -> Response:
     status = msgspec.to_builtins(await database.get_status())
+    status["cypher_timeout_ms"] = database.config.limits.cypher_timeout_ms
+    status["cypher_timeout_ms_max"] = database.config.limits.cypher_timeout_ms_max
     return to_fastapi(json_response({**status, "cautions": list(request.app.state.cautions())}))
 
 

@@ -8,19 +8,17 @@ from fastapi.openapi.models import Example
 from pydantic import Field, TypeAdapter
 from typing_extensions import TypeAliasType
 
-from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Consistency
-from cluster_core.cypher.values import Datum
-from cluster_core.graph.values import value_from_json
-from kotoba_server.gateway.problems import invalid
-from kotoba_server.gateway.schemas.operations import TimeoutMs
 from kotoba_server.gateway.schemas.queries import StalenessMs
 from kotoba_server.gateway.schemas.values import (
+    COUNT_MAX,
+    LIMITS,
     Omissible,
     PastTimeText,
     RequestModel,
     ResponseModel,
     TimestampText,
+    between,
 )
 
 __all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest"]
@@ -28,7 +26,16 @@ __all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherReq
 DEPTH_MAX: Final = 32
 """Nesting limit for lists and maps in a parameter."""
 
-_NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
+_TimeoutMs = Annotated[
+    int,
+    Field(ge=1, le=COUNT_MAX),
+    between(
+        1,
+        LIMITS.cypher_timeout_ms_max,
+        description="After this time the statement fails with `timeout`. Default: the server's "
+        "`cypher_timeout_ms`, one minute.",
+    ),
+]
 
 CypherValue = TypeAliasType(
     "CypherValue",
@@ -64,45 +71,10 @@ class CypherRequest(RequestModel):
     max_staleness_ms: Annotated[
         StalenessMs | None, Field(description="With `eventual`: the maximum age of the data.")
     ] = None
-    timeout_ms: TimeoutMs | None = None
-
-    async def given(self, pace: TimeSlice) -> dict[str, Datum]:
-        """Convert the parameters to Cypher values. Raises InvalidRequest."""
-        return await _entries(self.parameters or {}, "parameters", 0, pace)
+    timeout_ms: _TimeoutMs | None = None
 
 
 CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)
-
-
-async def _datum(document: Any, where: str, depth: int, pace: TimeSlice) -> Datum:
-    """Convert one value. Each counts against the time slice: a zoned date takes 20 µs."""
-    await pace.spend(1)
-    if depth > DEPTH_MAX:
-        raise invalid(where, f"is nested more than {DEPTH_MAX} deep")
-    match document:
-        case list():
-            places = enumerate(document)
-            return [await _datum(item, f"{where}.{at}", depth + 1, pace) for at, item in places]
-        case dict() if document.keys() != {"/"}:
-            return await _entries(document, where, depth, pace)
-        case {"/": {"map": dict(entries), **more}} if not more:
-            return await _entries(entries, where, depth, pace)
-        case {"/": {"float": str(name), **more}} if name in _NOT_FINITE and not more:
-            return float(name)
-        case {"/": {"node": _} | {"edge": _} | {"path": _}}:
-            raise invalid(
-                where, "cannot be a parameter; pass a CID and compare it with elementId()"
-            )
-    return value_from_json(document, where)
-
-
-async def _entries(
-    document: dict[str, Any], where: str, depth: int, pace: TimeSlice
-) -> dict[str, Datum]:
-    return {
-        key: await _datum(item, f"{where}.{key:.40}", depth + 1, pace)
-        for key, item in document.items()
-    }
 
 
 class CypherStatistics(ResponseModel):

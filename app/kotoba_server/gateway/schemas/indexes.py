@@ -75,6 +75,9 @@ class Index(ResponseModel):
         int, Field(description="Partitions that have finished building or dropping the index.")
     ]
     partition_count: int
+    population_percent: Annotated[
+        float, Field(description="Estimated progress of the build; 100 when the index is `ready`.")
+    ] = 0.0
     since: Annotated[
         TimestampText | None,
         Field(description="When `ready`: queries `as_of` this time or later use it."),

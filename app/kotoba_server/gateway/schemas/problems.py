@@ -91,6 +91,13 @@ class Problem(BaseModel):
         None
     )
     index: Annotated[Omissible[int], Field(description="The index of the failed operation.")] = None
+    committed: Annotated[
+        Omissible[int],
+        Field(description="With `IN TRANSACTIONS`: the batches that have committed."),
+    ] = None
+    in_doubt: Annotated[
+        Omissible[int], Field(description="Further batches whose commit has an unknown outcome.")
+    ] = None
     ref: Annotated[
         Omissible[str],
         Field(description="With `dependency_failed`: the `ref` of the failed operation."),

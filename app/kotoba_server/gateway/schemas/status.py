@@ -146,6 +146,12 @@ class ClusterStatus(ResponseModel):
         Follow | None, Field(description="The standby state, as in `GET /v1/follow`.")
     ]
     upgrade: Upgrade | None = None
+    cypher_timeout_ms: Annotated[
+        int | None, Field(description="This server's default timeout of a Cypher statement.")
+    ] = None
+    cypher_timeout_ms_max: Annotated[
+        int | None, Field(description="The longest timeout that a Cypher statement may ask for.")
+    ] = None
     cautions: Annotated[
         list[str],
         Field(

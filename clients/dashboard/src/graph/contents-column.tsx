@@ -80,7 +80,7 @@ export function Contents() {
   );
 }
 
-function stateOf({ state, unique, partitions_done, partition_count }: Index): string {
-  if (state === "building") return `${Math.round((100 * partitions_done) / partition_count)} %`;
+function stateOf({ state, unique, population_percent }: Index): string {
+  if (state === "building") return `${Math.floor(population_percent ?? 0)} %`;
   return state === "ready" && unique ? "unique" : state;
 }

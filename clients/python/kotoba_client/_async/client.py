@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
@@ -33,6 +34,8 @@ from kotoba_client.models import (
     PathRow,
     Problem,
     Restore,
+    RunningTransactions,
+    Termination,
     TraversedNode,
     Version,
     entity_from_json,
@@ -54,7 +57,7 @@ from kotoba_client.operations import (
     place_of,
 )
 from kotoba_client.pages import Page, read_page
-from kotoba_client.routing import ANSWER_S_MAX, Request, new_key
+from kotoba_client.routing import Request, new_key
 
 __all__ = ["AsyncClient"]
 
@@ -86,12 +89,13 @@ class AsyncClient:
         *addresses: str,
         api_key: str | None = None,
         tls: Tls = None,
-        timeout_s: float = TIMEOUT_S,
+        timeout_s: float | None = None,
         session: str | None = None,
         on_retry: Callable[[KotobaError], None] | None = None,
     ) -> None:
         self._connection = AsyncConnection(addresses, api_key, tls, session, on_retry)
-        self._timeout_s = timeout_s
+        self._timeout_s = TIMEOUT_S if timeout_s is None else timeout_s
+        self._has_timeout = timeout_s is not None
         self._reading: dict[str, Any] = {}
 
     async def __aenter__(self) -> AsyncClient:
@@ -138,6 +142,7 @@ class AsyncClient:
         other = copy(self)
         other._reading = {**self._reading, **{k: v for k, v in given.items() if v is not None}}
         other._timeout_s = self._timeout_s if timeout_s is None else timeout_s
+        other._has_timeout = self._has_timeout or timeout_s is not None
         return other
 
     async def cypher(
@@ -151,6 +156,8 @@ class AsyncClient:
 
         A statement that writes is applied only once, even if it is retried. An invalid statement
         raises InvalidRequest, whose ``problem.cypher`` gives the position of the error.
+
+        It may run for ``timeout_s`` if that was given, else for the server's default of a minute.
         """
         return await self._answer(self._statement(statement, parameters, idempotency_key), Table)
 
@@ -167,7 +174,7 @@ class AsyncClient:
         and not retried. Closing the generator stops the statement.
         """
         request = self._statement(statement, parameters, idempotency_key)
-        lines = cypher_lines(await self.ask(replace(request, streamed=True, answer_s=ANSWER_S_MAX)))
+        lines = cypher_lines(await self.ask(replace(request, streamed=True)))
         try:
             columns: list[str] = []
             async for line in lines:
@@ -190,6 +197,8 @@ class AsyncClient:
             body={"statement": statement, "parameters": given, **self._reading},
             idempotency_key=idempotency_key or new_key(),
             repeatable=True,
+            statement_timeout="client" if self._has_timeout else "server",
+            batched=bool(re.search(r"(?i)\b(IN|CONCURRENT)\s+TRANSACTIONS\b", statement)),
         )
 
     # Writes
@@ -524,6 +533,15 @@ class AsyncClient:
     async def status(self) -> ClusterStatus:
         """Return the cluster status as seen by one server."""
         return await self._answer(_plain("GET", "/v1/status"), ClusterStatus)
+
+    async def running_transactions(self) -> RunningTransactions:
+        """List the running Cypher transactions: all for an admin, else those of this API key."""
+        return await self._answer(_plain("GET", "/v1/cypher/transactions"), RunningTransactions)
+
+    async def terminate_transaction(self, id: str) -> Termination:
+        """Roll back a running Cypher transaction. Raises NotFound if it has ended."""
+        path = f"/v1/cypher/transactions/{quote(id, safe='')}"
+        return await self._answer(_plain("DELETE", path), Termination)
 
     async def indexes(self) -> list[Index]:
         return (await self._answer(_plain("GET", "/v1/indexes"), _Indexes)).indexes

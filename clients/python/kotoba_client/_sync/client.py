@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
@@ -35,6 +36,8 @@ from kotoba_client.models import (
     PathRow,
     Problem,
     Restore,
+    RunningTransactions,
+    Termination,
     TraversedNode,
     Version,
     entity_from_json,
@@ -56,7 +59,7 @@ from kotoba_client.operations import (
     place_of,
 )
 from kotoba_client.pages import Page, read_page
-from kotoba_client.routing import ANSWER_S_MAX, Request, new_key
+from kotoba_client.routing import Request, new_key
 
 __all__ = ["Client"]
 
@@ -88,12 +91,13 @@ class Client:
         *addresses: str,
         api_key: str | None = None,
         tls: Tls = None,
-        timeout_s: float = TIMEOUT_S,
+        timeout_s: float | None = None,
         session: str | None = None,
         on_retry: Callable[[KotobaError], None] | None = None,
     ) -> None:
         self._connection = Connection(addresses, api_key, tls, session, on_retry)
-        self._timeout_s = timeout_s
+        self._timeout_s = TIMEOUT_S if timeout_s is None else timeout_s
+        self._has_timeout = timeout_s is not None
         self._reading: dict[str, Any] = {}
 
     def __enter__(self) -> Client:
@@ -140,6 +144,7 @@ class Client:
         other = copy(self)
         other._reading = {**self._reading, **{k: v for k, v in given.items() if v is not None}}
         other._timeout_s = self._timeout_s if timeout_s is None else timeout_s
+        other._has_timeout = self._has_timeout or timeout_s is not None
         return other
 
     def cypher(
@@ -153,6 +158,8 @@ class Client:
 
         A statement that writes is applied only once, even if it is retried. An invalid statement
         raises InvalidRequest, whose ``problem.cypher`` gives the position of the error.
+
+        It may run for ``timeout_s`` if that was given, else for the server's default of a minute.
         """
         return self._answer(self._statement(statement, parameters, idempotency_key), Table)
 
@@ -169,7 +176,7 @@ class Client:
         and not retried. Closing the generator stops the statement.
         """
         request = self._statement(statement, parameters, idempotency_key)
-        lines = cypher_lines(self.ask(replace(request, streamed=True, answer_s=ANSWER_S_MAX)))
+        lines = cypher_lines(self.ask(replace(request, streamed=True)))
         try:
             columns: list[str] = []
             for line in lines:
@@ -192,6 +199,8 @@ class Client:
             body={"statement": statement, "parameters": given, **self._reading},
             idempotency_key=idempotency_key or new_key(),
             repeatable=True,
+            statement_timeout="client" if self._has_timeout else "server",
+            batched=bool(re.search(r"(?i)\b(IN|CONCURRENT)\s+TRANSACTIONS\b", statement)),
         )
 
     # Writes
@@ -522,6 +531,15 @@ class Client:
     def status(self) -> ClusterStatus:
         """Return the cluster status as seen by one server."""
         return self._answer(_plain("GET", "/v1/status"), ClusterStatus)
+
+    def running_transactions(self) -> RunningTransactions:
+        """List the running Cypher transactions: all for an admin, else those of this API key."""
+        return self._answer(_plain("GET", "/v1/cypher/transactions"), RunningTransactions)
+
+    def terminate_transaction(self, id: str) -> Termination:
+        """Roll back a running Cypher transaction. Raises NotFound if it has ended."""
+        path = f"/v1/cypher/transactions/{quote(id, safe='')}"
+        return self._answer(_plain("DELETE", path), Termination)
 
     def indexes(self) -> list[Index]:
         return (self._answer(_plain("GET", "/v1/indexes"), _Indexes)).indexes

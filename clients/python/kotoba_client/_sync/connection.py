@@ -31,6 +31,10 @@ Tls: TypeAlias = ssl.SSLContext | str | os.PathLike[str] | None
 CONNECT_S: Final = 2.0
 ON_THE_WAY_S: Final = 1.0
 """Added to the server-side timeout so that the server's own timeout response can arrive."""
+PARSED_BYTES_PER_S: Final = 2 << 20
+"""A busy server parses a body at this rate, before the server-side timeout starts."""
+BATCHED_S: Final = 86_400.0
+"""The wait for ``IN TRANSACTIONS``, which a disconnect would stop halfway."""
 IDLE_S: Final = 60.0
 """Keep-alive expiry. Servers close idle connections after 75 s."""
 NOT_SENT: Final = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -138,13 +142,17 @@ class Connection:
             headers["Content-Type"] = request.content_type
         if request.streamed:
             headers["Accept"] = "application/x-ndjson"
+        content = request.content_at(place)
+        wait_s = place.answer_s + ON_THE_WAY_S + len(content or b"") // PARSED_BYTES_PER_S
         built = self._http.build_request(
             request.method,
             place.url + request.path,
             params=request.parameters_at(place) or None,
-            content=request.content_at(place),
+            content=content,
             headers=headers,
-            timeout=httpx.Timeout(place.answer_s + ON_THE_WAY_S, connect=CONNECT_S),
+            timeout=httpx.Timeout(
+                wait_s, read=BATCHED_S if request.batched else wait_s, connect=CONNECT_S
+            ),
         )
         response = self._http.send(built, stream=request.streamed)
         if request.streamed and not response.is_success:

@@ -6,15 +6,14 @@ import asyncio
 import gc
 import math
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import batches, read_tracker, transactions
-from cluster_core.cypher.errors import CypherError, StatementTimedOut
+from cluster_core.coordinator.statements import read_tracker, transactions
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.statements import Effects
 from cluster_core.errors import (
     AlreadyExists,
@@ -22,7 +21,6 @@ from cluster_core.errors import (
     IdempotencyKeyReused,
     InvalidRequest,
     KotobaError,
-    OutcomeUnknown,
     Overloaded,
     TooLarge,
 )
@@ -282,38 +280,23 @@ async def test_an_error_reports_how_many_transactions_committed(cluster: KotobaC
 
 
 @pytest.mark.slow
-async def test_a_timeout_during_the_commit_of_a_batch_is_in_doubt_and_logs_nothing(
-    cluster, monkeypatch, caplog
-):
+async def test_a_commit_that_its_caller_cancels_logs_nothing(cluster, monkeypatch, caplog):
     await rows(
         cluster, "UNWIND range(1, 30) AS i CALL (i) { CREATE (:A) } IN TRANSACTIONS OF 1 ROW"
     )
-    timeouts = []
 
-    def in_time(_deadline):
-        timeouts.append(asyncio.timeout(None))
-        return as_outcome_unknown(timeouts[-1])
-
-    @asynccontextmanager
-    async def as_outcome_unknown(timeout):
-        try:
-            async with timeout:
-                yield
-        except TimeoutError:
-            raise OutcomeUnknown("timed out") from None
+    timeout = asyncio.timeout(None)
 
     async def time_out_while_preparing(*_arguments):
         for replica in cluster.node.host.replicas.values():
             replica.expire(math.inf)
-        timeouts[-1].reschedule(0)
+        timeout.reschedule(0)
         await asyncio.Event().wait()
 
-    monkeypatch.setattr(batches, "in_time", in_time)
     monkeypatch.setattr(Participant, "_locks_released", time_out_while_preparing)
-    with pytest.raises(OutcomeUnknown) as raised:
-        await rows(cluster, "MATCH (a:A) CALL (a) { SET a.n = 1 } IN TRANSACTIONS")
-    assert not isinstance(raised.value, StatementTimedOut)
-    del raised
+    with pytest.raises(TimeoutError):
+        async with timeout:
+            await rows(cluster, "MATCH (a:A) SET a.n = 1")
     await asyncio.sleep(0)
     gc.collect()
     assert "never retrieved" not in caplog.text

@@ -10,11 +10,12 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
 from cluster_core.topology.membership import members
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.handshake import SPOKEN
 from cluster_core.topology.membership.members import MemberList, State, initial_members
 
 
 def profile(name: str, disk: int = 1) -> Profile:
-    return Profile(name, f"disk {disk} of {name}", f"{name}:1")
+    return Profile(name, f"disk {disk} of {name}", f"{name}:1", supported_version=SPOKEN.newest)
 
 
 FOUNDED = initial_members(InitialCluster.of(map(profile, "abc"), ClusterConfig()))

@@ -1,0 +1,47 @@
+"""``kotoba transactions``: lists and terminates running Cypher transactions."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any, Final
+from urllib.parse import quote
+
+from kotoba_server.cli.commands.client import print_json
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["show", "terminate"]
+
+_PATH: Final = "/v1/cypher/transactions"
+_COUNTERS: Final = ("scanned", "rows", "changes", "committed_batches")
+
+
+def show(url: str, *, as_json: bool) -> None:
+    answer = request(url, "GET", _PATH)
+    if as_json:
+        print_json(answer)
+        return
+    outermost = [one for one in answer["transactions"] if one["outer_id"] is None]
+    print("\n\n".join(map(_described, outermost)) or "no transactions are running")
+    if answer["unreachable"]:
+        print(f"no response from {', '.join(answer['unreachable'])}", file=sys.stderr)
+
+
+def _described(one: dict[str, Any]) -> str:
+    elapsed = f"{one['elapsed_ms'] / 1000:,.1f} s"
+    head = (one["id"], one["state"], elapsed, one["server"], one["username"], one["client_address"])
+    counters = (f"{name.replace('_', ' ')} {one[name]:,}" for name in _COUNTERS if one[name])
+    lines = (one["statement"], ", ".join(counters), one["details"])
+    return "\n  ".join(["  ".join(filter(None, head)), *map(_printable, filter(None, lines))])
+
+
+def _printable(text: str) -> str:
+    """Return another client's text as one line without terminal control characters."""
+    return "".join(it if it.isprintable() else "?" for it in " ".join(text.split()))
+
+
+def terminate(url: str, id: str) -> None:
+    result = request(url, "DELETE", f"{_PATH}/{quote(id, safe='')}")
+    if result["outcome"] != "terminated":
+        raise CommandFailed(result["message"])
+    print(result["message"])

@@ -1,0 +1,115 @@
+"""Reader of Cypher requests over HTTP: parses the body and converts the parameters to values."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
+from starlette.types import Message, Receive, Scope
+
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.cypher.values import Datum
+from cluster_core.graph.values import are_plain, are_simple, problem_of, value_from_json
+from kotoba_server.gateway.bodies import PARSED_AT_ONCE_BYTES_MAX, Bodies, request_of
+from kotoba_server.gateway.parameter_memory import Claim
+from kotoba_server.gateway.problems import invalid
+from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
+
+__all__ = ["read_cypher_request"]
+
+_NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
+_ITEMS_AT_ONCE: Final = 4_096
+_ITEMS_PER_WORK: Final = 64
+_FIELDS_MAX: Final = 100
+"""A request with more fields has unknown ones among the first so many."""
+
+
+async def read_cypher_request(
+    bodies: Bodies, scope: Scope, receive: Receive, claim: Claim
+) -> tuple[CypherRequest, dict[str, Datum]]:
+    """Return the request and its parameters, whose memory is added to ``claim``."""
+
+    async def receive_and_claim() -> Message:
+        message = await receive()
+        claim.add(len(message.get("body", b"")))
+        return message
+
+    body = await bodies.json(scope, receive_and_claim, setting="cypher_body_bytes_max")
+    time_slice = bodies.time_slice()
+    if len(body) <= PARSED_AT_ONCE_BYTES_MAX:
+        request = request_of(CYPHER_REQUEST, body)
+    else:
+        from kotoba_server.gateway.large_json import parse_object  # imports numpy
+
+        request = _validated(await parse_object(body, time_slice, claim.add))
+    parameters = await _map(request.parameters or {}, "parameters", 0, time_slice)
+    claim.add(-len(body))
+    return request, parameters
+
+
+def _validated(document: dict[str, Any]) -> CypherRequest:
+    """Validate a parsed request by its outline, in which arrays and objects are empty."""
+    outline = {
+        name: type(value)() if isinstance(value, list | dict) else value
+        for name, value in islice(document.items(), _FIELDS_MAX)
+    }
+    if type(outline.get("statement")) is str:
+        outline["statement"] = ""
+    text = msgspec.json.encode(outline)
+    if len(text) > PARSED_AT_ONCE_BYTES_MAX:
+        raise invalid("body", "has a long field other than statement and parameters")
+    request = request_of(CYPHER_REQUEST, text)
+    request.statement, request.parameters = document["statement"], document.get("parameters")
+    return request
+
+
+# Conversion works in place, and changes only typed values.
+
+
+async def _value(document: Any, where: str, depth: int, time_slice: TimeSlice) -> Datum:
+    await time_slice.spend(1)  # a zoned date takes 20 µs
+    if type(document) is list:
+        return await _list(document, where, depth, time_slice)
+    if type(document) is dict and not (len(document) == 1 and "/" in document):
+        return await _map(document, where, depth, time_slice)
+    match document:
+        case {"/": dict(typed)} if len(typed) != 1:
+            pass
+        case {"/": {"map": dict(entries)}}:
+            return await _map(entries, where, depth, time_slice)
+        case {"/": {"float": str(name)}} if name in _NOT_FINITE:
+            return float(name)
+        case {"/": {"node": _} | {"edge": _} | {"path": _}}:
+            raise invalid(
+                where, "cannot be a parameter; pass a CID and compare it with elementId()"
+            )
+    return value_from_json(document, where)
+
+
+async def _list(items: list[Any], where: str, depth: int, time_slice: TimeSlice) -> list[Datum]:
+    _require_shallow(items, where, depth)
+    for start in range(0, len(items), _ITEMS_AT_ONCE):
+        some = items[start : start + _ITEMS_AT_ONCE]
+        await time_slice.spend(len(some) // _ITEMS_PER_WORK)
+        if not are_plain(some):
+            for at, item in enumerate(some, start):
+                items[at] = await _value(item, f"{where}.{at}", depth + 1, time_slice)
+    return items
+
+
+async def _map(
+    entries: dict[str, Any], where: str, depth: int, time_slice: TimeSlice
+) -> dict[str, Datum]:
+    _require_shallow(entries, where, depth)
+    is_short = len(entries) <= _ITEMS_PER_WORK
+    if not (is_short and are_simple(entries)):
+        for key, item in entries.items():
+            if not is_short or type(item) is list or problem_of(item):
+                entries[key] = await _value(item, f"{where}.{key:.40}", depth + 1, time_slice)
+    return entries
+
+
+def _require_shallow(container: object, where: str, depth: int) -> None:
+    if container and depth >= DEPTH_MAX:
+        raise invalid(where, f"is nested more than {DEPTH_MAX} deep")

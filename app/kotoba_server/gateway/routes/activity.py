@@ -1,0 +1,55 @@
+"""Endpoints that list and terminate running Cypher transactions."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+from fastapi import APIRouter, Depends, Path, Request, Response
+
+from cluster_core.errors import NotFound, OutcomeUnknown
+from kotoba_server.gateway.access import client_of
+from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
+from kotoba_server.gateway.rendering import json_response, to_fastapi
+from kotoba_server.gateway.schemas import activity as schemas
+from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
+
+__all__ = ["router"]
+
+router: Final = APIRouter(tags=["cypher"], dependencies=[Depends(no_parameters)])
+
+
+@router.get(
+    "/v1/cypher/transactions",
+    summary="List running Cypher transactions",
+    response_model=schemas.RunningTransactions,
+    responses=problems("invalid_request", *UNAVAILABLE),
+)
+async def get_running_transactions(request: Request, database: ServedDatabase) -> Response:
+    """Lists the transactions on all servers, oldest first. An `admin` sees all of them, and other
+    roles those of their own API key.
+    """
+    running = await database.running_transactions(client=client_of(request.scope))
+    return to_fastapi(json_response(msgspec.to_builtins(running)))
+
+
+@router.delete(
+    "/v1/cypher/transactions/{id}",
+    summary="Terminate a Cypher transaction",
+    response_model=schemas.Termination,
+    responses=problems("invalid_request", "not_found", *UNAVAILABLE),
+)
+async def terminate_transaction(
+    id: Annotated[str, Path(examples=["neo4j-transaction-42"])],
+    request: Request,
+    database: ServedDatabase,
+) -> Response:
+    """Rolls back a transaction on any server. A commit that has begun is not interrupted, and
+    committed batches stay. Only an `admin` may terminate the transactions of other API keys.
+    """
+    result = await database.terminate_transaction(id, client=client_of(request.scope))
+    if result.outcome == "not_found":
+        raise NotFound(result.message)
+    if result.outcome == "unknown":
+        raise OutcomeUnknown(result.message)
+    return to_fastapi(json_response({**msgspec.to_builtins(result), "message": result.message}))

@@ -1,0 +1,172 @@
+"""Bulk key claims: the backfill of a unique index assigns uncontested keys without transactions.
+
+A vertex's leader reads its key from the applied state, and the key's leader later writes the entry.
+No lock is held in between, so the vertex may have given up the key meanwhile. The key's leader
+detects that on its own:
+
+1. The vertex is read after its partition has logged BUILDING and resolved all earlier intents. Any
+   change that the read missed therefore has a part in the key's partition.
+2. If that part comes after the claim, it finds the entry and releases it as usual.
+3. If it came before, it holds the key's lock or has left a version: giving up a key that has no
+   owner writes a tombstone (``graph/key_ownership.py``).
+4. That version is above the claim's ``read_at``, so it still exists while the GC threshold is not.
+
+A key is thus assigned only if it is unlocked and has no version at all. Any other claim is
+*contested*, and decided by a transaction (``unique_backfill.py``). The argument needs no live
+leader at the vertex, so a request may be delayed or repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Annotated, Final
+
+import msgspec
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import Digest, EntityId, NodeId, Timestamp, group_of
+from cluster_core.errors import Unavailable
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.parts import LockKind
+from cluster_core.graph.records import all_properties, record_entity
+from cluster_core.graph.unique import DROPPED, UniqueKey, lock_of, partition_of_key, unique_key
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.rpc import decoded
+from cluster_core.storage import keys
+
+__all__ = ["ClaimBatch", "KeyClaims"]
+
+CLAIMS_MAX: Final = 1_000
+"""Claims in one log entry: about 4 ms of evaluation and 80 kB."""
+
+REQUESTS_MAX: Final = 8
+"""Requests that one server has in flight, to leave capacity for clients."""
+
+_Key = Annotated[UniqueKey, msgspec.Meta(min_length=36, max_length=36)]
+_Vertex = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
+
+
+class _Request(msgspec.Struct, array_like=True, frozen=True):
+    group: Annotated[int, msgspec.Meta(ge=1, lt=1 << 16)]
+    index_id: int
+    read_at: Timestamp
+    claims: list[tuple[_Key, _Vertex]]
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_request: Final = msgspec.msgpack.Decoder(_Request).decode
+_decode_contested: Final = msgspec.msgpack.Decoder(list[_Vertex]).decode
+
+
+class ClaimBatch:
+    """The claims of vertices from any number of partitions, grouped by the partition of the key."""
+
+    def __init__(self, index: IndexDefinition, engine: Engine, partition_count: int) -> None:
+        self._index = index
+        self._engine = engine
+        self._claims: list[list[tuple[UniqueKey, Digest]]] = [[] for _ in range(partition_count)]
+        self._read_at: Timestamp = keys.TIMESTAMP_MAX
+        """Every change that a read has missed commits above this time."""
+
+    def read(self, replica: Replica, vertices: list[EntityId]) -> None:
+        """Add the claims of ``vertices``, which the label index has listed in this turn."""
+        undecided = (intent.prepared - 1 for intent in replica.intents.all())
+        self._read_at = min(self._read_at, replica.applied_timestamp, *undecided)
+        prefix = keys.table_prefix(replica.group, keys.ENTITY)
+        found = self._engine.firsts([prefix + vertex for vertex in vertices], b"")
+        live = [pair for pair in found if pair[1]]
+        contents = all_properties([record for _, record in live])
+        index, names, claims = self._index.id, self._index.unique, self._claims
+        for (stored, record), properties in zip(live, contents, strict=True):
+            key = unique_key(index, [properties.get(name) for name in names])
+            if key is not None:
+                vertex = record_entity(keys.entity_id(stored), record)
+                claims[partition_of_key(key, len(claims))].append((key, vertex))
+
+    def requests(self) -> Iterator[_Request]:
+        for partition, claims in enumerate(self._claims):
+            for at in range(0, len(claims), CLAIMS_MAX):
+                some = sorted(claims[at : at + CLAIMS_MAX])
+                yield _Request(group_of(partition), self._index.id, self._read_at, some)
+
+
+class KeyClaims:
+    """Sends and serves bulk claims."""
+
+    def __init__(self, router: Router, clock: HybridClock, timeout_s: float) -> None:
+        self._router = router
+        self._clock = clock
+        self._timeout_s = timeout_s
+        router.rpc.handle("index.claim", self._serve)
+
+    async def send(self, batch: ClaimBatch) -> list[Digest]:
+        """Return the vertices whose claims are contested. All others have durably got their keys.
+
+        After an error, any of the claims may have been assigned.
+        """
+        requests = batch.requests()
+        contested: list[Digest] = []
+
+        async def drain() -> None:
+            for request in requests:
+                contested.extend(await self._send(request))
+
+        senders = (drain() for _ in range(REQUESTS_MAX))
+        for outcome in await asyncio.gather(*senders, return_exceptions=True):
+            if outcome is not None:
+                raise outcome
+        return contested
+
+    async def _send(self, request: _Request) -> list[Digest]:
+        body, deadline = _encode(request), within(self._timeout_s)
+
+        async def ask(node: NodeId) -> bytes:
+            if node == self._router.node_id:
+                return await self._serve(node, body)
+            return await self._router.rpc.request(node, "index.claim", body, deadline=deadline)
+
+        answer = await self._router.at_leader(request.group, deadline, ask)
+        return decoded(answer, _decode_contested)
+
+    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
+        request = _decode_request(body)
+        replica, evaluation = self._router.leading(request.group)
+        replica.require_open()
+        if _is_dropped(evaluation, request.index_id):
+            raise Unavailable(DROPPED)
+        if _may_have_collected(evaluation, request.read_at):
+            return _encode([vertex for _, vertex in request.claims])
+        draft = replica.draft()
+        draft.advance(self._clock.now())
+        prefix, has_locks = keys.unique(request.group, b""), bool(evaluation.locks)
+        contested = []
+        for key, vertex in request.claims:
+            if has_locks and _is_locked(evaluation, key):
+                contested.append(vertex)
+            elif (found := evaluation.newest(prefix + key)) is None:
+                draft.write(prefix + key, vertex, draft.timestamp)
+            elif found[1] != vertex:
+                contested.append(vertex)
+        if draft:
+            await replica.propose(draft, within(self._timeout_s))
+        else:
+            await confirm(replica)  # the entries that it found may be in flight
+        return _encode(contested)
+
+
+def _is_dropped(evaluation: Evaluation, index: int) -> bool:
+    definition = evaluation.definition(index)
+    return definition is not None and definition.state >= IndexState.DROPPING
+
+
+def _may_have_collected(evaluation: Evaluation, read_at: Timestamp) -> bool:
+    return evaluation.horizon > read_at
+
+
+def _is_locked(evaluation: Evaluation, key: UniqueKey) -> bool:
+    return evaluation.locks.conflict([(lock_of(key), LockKind.EXCLUSIVE)], b"") is not None

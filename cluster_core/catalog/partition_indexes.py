@@ -1,0 +1,323 @@
+"""The steps of building and dropping indexes in one partition, at its leader.
+
+Every step is a bounded, idempotent command in the partition's log, so any leader can continue where
+another stopped. ``index_backfill.py`` describes their order and schedules them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from cluster_core.catalog.duplicates import (
+    Duplicate,
+    decode_duplicates,
+    duplicates_key,
+    encode_duplicates,
+)
+from cluster_core.catalog.index_cache import IndexCache
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import ID_BYTES, EntityId, id_of
+from cluster_core.errors import Conflict, NoLeader, Overloaded
+from cluster_core.graph.indexes import (
+    PRESENT,
+    IndexDefinition,
+    IndexState,
+    value_key,
+)
+from cluster_core.graph.parts import LockKind
+from cluster_core.graph.records import (
+    EDGE,
+    VERTEX,
+    edge_ends,
+    record_kind,
+    record_labels,
+    record_properties,
+)
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.waiters import ignore_outcome
+from cluster_core.storage import keys, mvcc
+
+__all__ = ["Cursor", "PartitionIndexes"]
+
+ENTRIES_MAX: Final = 128
+"""Entities in one command of a backfill: a millisecond of evaluation, some 50 kB of log."""
+
+CLEAR_MAX: Final = 1_000
+"""Entries deleted by one command."""
+
+DEFINITIONS_MAX: Final = 64
+"""Indexes whose state one command changes."""
+
+OVERLOAD_PAUSE_S: Final = 0.1
+
+LOCK_WAIT_S: Final = 0.05
+
+INTENT_WAIT_S: Final = 5.0
+"""Longer than an orphaned intent lives. A partition that is stuck is retried at the next poll."""
+
+
+@dataclass(slots=True)
+class Cursor:
+    """The position of a backfill. It survives errors, but not a change of leader."""
+
+    kinds: tuple[int, ...]
+    """The kinds of entities that have the label."""
+    kinds_done: int = 0
+    after: EntityId = b""
+    duplicates: list[Duplicate] = field(default_factory=list)
+    """The duplicates that this pass has found so far."""
+    paused_until: float = 0.0
+
+    @property
+    def fraction(self) -> float:
+        """The covered share of the entities. Ids are hashes, and therefore evenly spread."""
+        of_kind = int.from_bytes(self.after, "big") / (1 << 8 * ID_BYTES)
+        return (self.kinds_done + of_kind) / len(self.kinds)
+
+
+class PartitionIndexes:
+    """One partition's indexes during one leadership. Steps raise NoLeader once that has ended."""
+
+    def __init__(
+        self, replica: Replica, engine: Engine, clock: HybridClock, timeout_s: float
+    ) -> None:
+        assert replica.evaluation is not None
+        self.replica = replica
+        self.evaluation: Evaluation = replica.evaluation
+        self.cursors: dict[int, Cursor] = {}
+        """The indexes that may be backfilled: all intents from before BUILDING are resolved."""
+        self._engine = engine
+        self._clock = clock
+        self._timeout_s = timeout_s
+        self._compared: IndexCache | None = None
+        self._lacking: list[int] = []
+        """Indexes that the catalog calls ready and this partition does not, as after a salvage."""
+
+    def state_of(self, index: int) -> int:
+        """Return the state of an index in this partition's log, or 0 if it has none."""
+        own = self.evaluation.definitions.get(index)
+        return 0 if own is None else own.state
+
+    def require_leading(self) -> None:
+        if self.replica.evaluation is not self.evaluation:
+            raise NoLeader("leadership was lost; the next leader continues")
+
+    # Building.
+
+    def has_compared(self, catalog: IndexCache) -> bool:
+        """Return True if only the catalog's changing indexes can need work here."""
+        return self._compared is catalog and not self._lacking
+
+    async def begin(self, catalog: IndexCache) -> None:
+        """Start the new indexes. Each gets a cursor, or is ready if its label is unused."""
+        suspects = self._lacking if self._compared is catalog else catalog.by_id
+        self._compared = catalog
+        self._lacking = [
+            index
+            for index in suspects
+            if self.state_of(index) < IndexState.READY and index in catalog.by_id
+        ]
+        new = [
+            catalog.by_id[index]
+            for index in sorted({*self._lacking, *catalog.changing} - self.cursors.keys())
+            if self.state_of(index) < IndexState.READY
+            and catalog.by_id[index].state < IndexState.DROPPING
+        ]
+        for at in range(0, len(new), DEFINITIONS_MAX):
+            await self._begin(new[at : at + DEFINITIONS_MAX])
+
+    async def _begin(self, new: list[IndexDefinition]) -> None:
+        if not self._may_hide_entities():
+            await self.move(self._unused(new), IndexState.READY)
+            new = [one for one in new if self.state_of(one.id) < IndexState.READY]
+            if not new:
+                return
+        await self.move(new, IndexState.BUILDING)
+        await self._wait_for_earlier(new)
+        unused = []
+        for one in new:
+            if not (kinds := self._kinds(one.label, unique=bool(one.unique))):
+                unused.append(one)
+            elif self.state_of(one.id) == IndexState.BUILDING:
+                self.cursors[one.id] = Cursor(kinds)
+        await self.move(unused, IndexState.READY)
+
+    def _may_hide_entities(self) -> bool:
+        """Return True if there are evaluated writes that the stored label index does not show."""
+        return self.evaluation.is_writing
+
+    def _unused(self, definitions: list[IndexDefinition]) -> list[IndexDefinition]:
+        labels = dict.fromkeys(one.label for one in definitions)
+        used = {label for label in labels if self._kinds(label, unique=False)}
+        return [one for one in definitions if one.label not in used]
+
+    def _kinds(self, label: str, *, unique: bool) -> tuple[int, ...]:
+        kinds = (VERTEX,) if unique else (VERTEX, EDGE)
+        return tuple(kind for kind in kinds if self.labelled(kind, label, b"", 1))
+
+    async def move(self, definitions: Sequence[IndexDefinition], state: IndexState) -> None:
+        """Log ``state`` for those of ``definitions`` that have not reached it."""
+        behind = [one for one in definitions if self.state_of(one.id) < state]
+        if not behind:
+            return
+        draft, replace = self._draft(), msgspec.structs.replace
+        draft.define(*(replace(one, state=state, since=draft.timestamp) for one in behind))
+        for one in behind:
+            self.cursors.pop(one.id, None)
+        await self._propose(draft)
+
+    async def _wait_for_earlier(self, definitions: Sequence[IndexDefinition]) -> None:
+        """Wait until no intent is left that was evaluated before these indexes last changed state.
+
+        Once those entries are applied, the replica knows everything that was prepared before them.
+        """
+        self.require_leading()
+        replica = self.replica
+        since = max(self.evaluation.definitions[one.id].since for one in definitions)
+        try:
+            async with asyncio.timeout(INTENT_WAIT_S):
+                await replica.reached_while_leading(replica.raft.last_index)
+                while (intent := replica.intents.undecided(since, None)) is not None:
+                    await replica.intents.decided(intent.transaction)
+        except TimeoutError:
+            raise Conflict("a transaction is not decided yet") from None
+
+    def labelled(self, kind: int, label: str, after: EntityId, count: int) -> list[EntityId]:
+        """Return the next entities with ``label``. Each call opens a new scan, because a long-lived
+        one would keep the store from reclaiming overwritten data.
+        """
+        self.require_leading()
+        prefix = keys.label_prefix(self.replica.group, kind, label)
+        begin = prefix + after + keys.ALL_VERSIONS if after else prefix
+        found = mvcc.scan_newest(self._engine, begin, keys.after(prefix))
+        return [user_key[-ID_BYTES:] for user_key, _, _ in islice(found, count)]
+
+    async def backfill(self, definition: IndexDefinition) -> None:
+        """Finish a non-unique index that has a cursor."""
+        cursor = self.cursors[definition.id]
+        for kind in cursor.kinds[cursor.kinds_done :]:
+            while entities := self.labelled(kind, definition.label, cursor.after, ENTRIES_MAX):
+                await self._enter(definition, kind, entities)
+                cursor.after = entities[-1]
+            cursor.kinds_done, cursor.after = cursor.kinds_done + 1, b""
+        await self.move([definition], IndexState.READY)
+
+    async def _enter(
+        self, definition: IndexDefinition, kind: int, entities: list[EntityId]
+    ) -> None:
+        """Add the missing index entries of ``entities``, and wait until they are applied."""
+        evaluation = self.evaluation
+        while entities:
+            try:
+                draft = self._draft()
+            except Overloaded:
+                await asyncio.sleep(OVERLOAD_PAUSE_S)  # clients come first
+                continue
+            locked: list[EntityId] = []
+            for entity in entities:
+                if evaluation.locks.conflict(_locks_of(evaluation, kind, entity), b""):
+                    locked.append(entity)
+                    continue
+                key = missing_entry(evaluation, definition, kind, entity)
+                if key is not None:
+                    draft.write(key, PRESENT, draft.timestamp)
+            waits = [evaluation.locks.released(entity) for entity in locked[:1]]
+            if draft:
+                await self._propose(draft)
+            if waits:
+                await asyncio.wait(waits, timeout=LOCK_WAIT_S)
+                for wait in waits:
+                    wait.cancel()
+                    ignore_outcome(wait)
+            await asyncio.sleep(0)
+            entities = locked
+
+    async def note_duplicates(self, index: int, duplicates: list[Duplicate]) -> None:
+        key = duplicates_key(self.replica.group, index)
+        before = self.evaluation.plain(key)
+        if (decode_duplicates(before) if before else []) != duplicates:
+            draft = self._draft()
+            draft.put(key, encode_duplicates(duplicates))
+            await self._propose(draft)
+
+    # Dropping.
+
+    async def drop(self, definitions: Sequence[IndexDefinition]) -> None:
+        """Stop maintaining these indexes, and delete their entries."""
+        left = [one for one in definitions if self.state_of(one.id) < IndexState.GONE]
+        for at in range(0, len(left), DEFINITIONS_MAX):
+            some = left[at : at + DEFINITIONS_MAX]
+            await self.move(some, IndexState.DROPPING)
+            await self._wait_for_earlier(some)
+            await self._clear([self._range_of(one) for one in some])
+            await self.move(some, IndexState.GONE)
+
+    def _range_of(self, definition: IndexDefinition) -> tuple[bytes, bytes]:
+        prefix = keys.index_prefix(self.replica.group, definition.id)
+        if definition.unique:
+            prefix = keys.unique(self.replica.group, definition.id.to_bytes(4, "big"))
+        return prefix, keys.after(prefix)
+
+    async def _clear(self, ranges: list[tuple[bytes, bytes]]) -> None:
+        while ranges:
+            draft, room = self._draft(), CLEAR_MAX
+            while ranges and room:
+                begin, end = ranges.pop()
+                entries = [key for key, _ in islice(self._engine.scan(DATA, begin, end), room)]
+                room -= len(entries)
+                if not room:  # an older version must not outlive a newer one
+                    rest = keys.split_version(entries[-1])[0] + keys.ALL_VERSIONS
+                    ranges.append((rest, end))
+                    end = rest
+                draft.clear(begin, end)
+                for key in entries:  # for replicas of older releases, which ignore ranges
+                    draft.delete(key)
+            await self._propose(draft)
+
+    def _draft(self) -> Draft:
+        self.require_leading()
+        draft = self.replica.draft()
+        draft.advance(self._clock.now())
+        return draft
+
+    async def _propose(self, draft: Draft) -> None:
+        await self.replica.propose(draft, within(self._timeout_s))
+
+
+def _locks_of(
+    evaluation: Evaluation, kind: int, entity: EntityId
+) -> list[tuple[EntityId, LockKind]]:
+    """Return the locks to respect: the entity's and, for an edge, those of its ends, because a
+    detach delete of an end removes the edge.
+    """
+    locks = [(entity, LockKind.WRITE)]
+    if kind == EDGE and evaluation.locks:
+        found = evaluation.newest(keys.entity(evaluation.group, entity))
+        ends = () if found is None else edge_ends(found[1])
+        locks += [(id_of(end), LockKind.SHARED) for end in ends]
+    return locks
+
+
+def missing_entry(
+    evaluation: Evaluation, definition: IndexDefinition, kind: int, entity: EntityId
+) -> bytes | None:
+    """Return the index key that an entity lacks, if any, including writes in flight."""
+    found = evaluation.newest(keys.entity(evaluation.group, entity))
+    if found is None or not found[1]:
+        return None
+    record = found[1]
+    if record_kind(record) != kind or definition.label not in record_labels(record):
+        return None
+    value = value_key(record_properties(record).get(definition.property))
+    key = keys.valued(evaluation.group, definition.id, kind, value, entity)
+    entry = evaluation.newest(key)
+    return key if entry is None or not entry[1] else None

@@ -1,0 +1,102 @@
+"""Descriptions of running Cypher transactions and of their clients."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, Literal
+
+import msgspec
+
+__all__ = [
+    "DATABASE",
+    "ClientInfo",
+    "RunningTransaction",
+    "RunningTransactions",
+    "Termination",
+    "TerminationOutcome",
+]
+
+DATABASE: Final = "neo4j"
+"""The name of a cluster's only database, which is the default of Neo4j's drivers."""
+
+
+@dataclass(slots=True)
+class ClientInfo:
+    """The client of one transaction. The default is the program that embeds the server."""
+
+    username: str = ""
+    key_id: str = ""
+    is_admin: bool = True
+    """An admin may see and terminate all transactions; others only those of their ``key_id``."""
+    protocol: str = "embedded"
+    address: tuple[str, int] | None = None
+    connection_id: str = ""
+    metadata: Mapping[str, Any] | None = None
+    is_gone: bool = False
+    on_gone: Callable[[], object] | None = None
+
+    def leave(self) -> None:
+        """Stop this client's auto-commit statement. A commit that has begun is not interrupted."""
+        self.is_gone = True
+        if self.on_gone is not None:
+            self.on_gone()
+
+
+class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
+    """A transaction as its coordinating server reports it. Long texts and values are abridged."""
+
+    id: str
+    outer_id: str | None
+    """For a batch of ``IN TRANSACTIONS``: the transaction of its statement."""
+    server: str
+    username: str
+    protocol: str
+    client_address: str
+    connection_id: str
+    metadata: dict[str, Any]
+    state: Literal["running", "idle", "committing", "terminated"]
+    details: str
+    started_at: str
+    elapsed_ms: int
+    statement_id: str | None
+    statement: str | None
+    parameters: dict[str, Any]
+    statement_started_at: str | None
+    statement_elapsed_ms: int | None
+    scanned: int
+    rows: int
+    """Rows streamed to the client, or input rows of the batches that have ended."""
+    changes: int
+    """Nodes and relationships created, changed or deleted."""
+    committed_batches: int
+
+
+class RunningTransactions(msgspec.Struct, frozen=True):
+    transactions: list[RunningTransaction]
+    """Oldest first."""
+    unreachable: list[str]
+    """Servers whose transactions are missing, because they are down or of an older release."""
+
+
+TerminationOutcome = Literal["terminated", "committing", "schema_command", "not_found", "unknown"]
+
+_MESSAGES: Final[dict[TerminationOutcome, str]] = {
+    "terminated": "Transaction terminated.",
+    "committing": "Transaction is committing; it is terminated only if that commit fails.",
+    "schema_command": "A schema command cannot be terminated; drop its index or constraint.",
+    "not_found": "Transaction not found.",
+    "unknown": "Transaction not found, but not all servers responded.",
+}
+
+
+class Termination(msgspec.Struct, frozen=True):
+    """The result of terminating a transaction. After ``terminated`` it begins no commit."""
+
+    id: str
+    username: str | None
+    outcome: TerminationOutcome
+
+    @property
+    def message(self) -> str:
+        return _MESSAGES[self.outcome]

@@ -1,0 +1,57 @@
+"""Keeps Python's memory management from blocking the event loop while the heap is large.
+
+Freeing a million objects takes about 0.1 s, and a full garbage collection 0.3 s for each million
+that are alive. A large transaction holds several million.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+from collections.abc import Iterable
+from typing import ClassVar, Final
+
+__all__ = ["PostponedCollection", "free_gradually"]
+
+TURNS: Final = 64
+POSTPONEMENT: Final = 100
+"""Full collections become this much rarer, so cyclic garbage stays bounded under constant load."""
+
+
+def free_gradually(collections: Iterable[Iterable[object]], last: object = None) -> None:
+    """Keep the items of ``collections`` alive, and drop them over many event-loop turns, then
+    ``last``. The collections are not changed; their owner should drop them in this turn.
+    """
+    asyncio.get_running_loop().call_soon(_drop_some, list(map(list, collections)), TURNS, last)
+
+
+def _drop_some(lists: list[list[object]], turns: int, last: object) -> None:
+    for items in lists:
+        del items[len(items) - len(items) // turns :]
+    if turns > 1:
+        asyncio.get_running_loop().call_soon(_drop_some, lists, turns - 1, last)
+
+
+class PostponedCollection:
+    """Postpones the full garbage collections of this process while any instance is alive."""
+
+    _count: ClassVar[int] = 0
+    _usual: ClassVar[tuple[int, int, int]]
+
+    def __init__(self) -> None:
+        self._begin()
+        weakref.finalize(self, self._end)
+
+    @classmethod
+    def _begin(cls) -> None:
+        cls._count += 1
+        if cls._count == 1:
+            young, middle, old = cls._usual = gc.get_threshold()
+            gc.set_threshold(young, middle, POSTPONEMENT * old)
+
+    @classmethod
+    def _end(cls) -> None:
+        cls._count -= 1
+        if not cls._count:
+            gc.set_threshold(*cls._usual)

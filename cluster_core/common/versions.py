@@ -1,0 +1,37 @@
+"""Feature gates: the cluster version from which each feature may be used.
+
+A feature that an older server would misread compares ``Router.cluster_version()`` with its constant
+here, and falls back or refuses below it. ``catalog/cluster_version.py`` raises the version.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.errors import InvalidRequest
+
+SEGMENTS: Final = 8
+"""A large transaction is prepared in segments, and may delete hubs in chunks."""
+
+WRITE_SETS: Final = 8
+"""A statement commits as ``WriteSet`` parts."""
+PAIR_LOOKUPS: Final = 8
+"""``ExpandTask.targets``, which an older server would ignore."""
+
+TERMINATED_ERROR: Final = 8
+"""An idempotency record may hold the error code ``terminated``."""
+
+BULK_KEY_CLAIMS: Final = 8
+"""A unique index is backfilled without a transaction for each vertex."""
+
+MANY_INDEXES: Final = 8
+"""More than 64 indexes, and the requests that report on them and build them on a standby."""
+
+
+def require_version(current: int, needed: int, feature: str) -> None:
+    """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""
+    if current < needed:
+        raise InvalidRequest(
+            f"{feature} needs cluster version {needed}, and this cluster has version {current}; "
+            "upgrade the servers that `kotoba status` names"
+        )

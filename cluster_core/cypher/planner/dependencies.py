@@ -1,0 +1,265 @@
+"""Dependency analysis: decides which writes may run for many rows at once.
+
+Cypher defines ``MERGE``, ``FOREACH`` and ``CALL { … }`` row by row: a row sees what earlier rows
+wrote. Running a subquery clause by clause instead, each clause for all rows in their order, only
+exchanges steps of *different* clauses. The result is the same if those commute, which holds if no
+clause writes what another reads or writes. A :class:`Footprint` over-approximates both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Final, Literal, TypeAlias
+
+from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
+from cluster_core.cypher.binder.expressions import is_random, slots_of
+from cluster_core.cypher.parser import expressions as tree
+from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
+from cluster_core.cypher.parser.expressions import Expression, Slot
+from cluster_core.cypher.values import Kind
+
+__all__ = ["Dependencies"]
+
+_Aspect: TypeAlias = Literal["node property", "relationship property", "label", "type", "existence"]
+_Resource: TypeAlias = tuple[_Aspect, str | None]
+"""None stands for every name. A "type" is the set of the relationships of that type."""
+
+_CONTENT: Final[frozenset[_Resource]] = frozenset(
+    (("node property", None), ("relationship property", None), ("label", None))
+)
+_EXISTENCE: Final[_Resource] = ("existence", None)
+"""Only ``DELETE`` writes it."""
+_EVERYTHING: Final[frozenset[_Resource]] = frozenset((*_CONTENT, _EXISTENCE, ("type", None)))
+_IGNORING_CONTENT: Final = frozenset(("coalesce", "elementid", "id", "type", "size"))
+_CLAUSES_MAX: Final = 200
+"""A longer subquery runs row by row, which keeps the analysis short."""
+
+
+@dataclass(slots=True)
+class Footprint:
+    reads: set[_Resource] = field(default_factory=set)
+    writes: set[_Resource] = field(default_factory=set)
+    sought: set[frozenset[str]] = field(default_factory=set)
+    """The labels of each node that is matched."""
+    created: set[frozenset[str]] = field(default_factory=set)
+    """The labels of each node that is created."""
+    is_serial: bool = False
+    """The clause must get the rows of one input row at a time."""
+
+    def add(self, *others: Footprint) -> Footprint:
+        for other in others:
+            self.reads |= other.reads
+            self.writes |= other.writes
+            self.sought |= other.sought
+            self.created |= other.created
+            self.is_serial |= other.is_serial
+        return self
+
+    def affects(self, other: Footprint) -> bool:
+        return _overlap(self.writes, other.reads | other.writes) or any(
+            sought <= created for sought in other.sought for created in self.created
+        )
+
+
+def _overlap(some: set[_Resource], others: set[_Resource]) -> bool:
+    aspects = {aspect for aspect, _ in others}
+    return any(
+        aspect in aspects and (name is None or (aspect, name) in others or (aspect, None) in others)
+        for aspect, name in some
+    )
+
+
+class Dependencies:
+    """The analysis of one statement."""
+
+    def __init__(self, query: bound_tree.Query, kinds: Sequence[Kind]) -> None:
+        self._kinds = kinds
+        self._is_data: dict[int, bool] = {}
+        """True for a slot that cannot contain an element, such as an item of a parameter."""
+        if query.writes:
+            self._trace(_clauses_of(query))
+
+    def commute(self, clauses: Sequence[Clause]) -> bool:
+        """Return True if each clause may run for all rows before the next one starts."""
+        return len(clauses) <= _CLAUSES_MAX and _commute(map(self._of_clause, clauses))
+
+    def is_batchable(self, query: bound_tree.Query) -> bool:
+        """Like :meth:`commute`, for a subquery."""
+        deduplicates = len(query.branches) > 1 and query.distinct and query.columns
+        return not deduplicates and (self.commute(_clauses_of(query)) or self._only_deletes(query))
+
+    def _only_deletes(self, query: bound_tree.Query) -> bool:
+        """Recognize ``MATCH (n {…}) DELETE n``, where deleting a node again changes nothing."""
+        match [it for it in _clauses_of(query) if self._of_clause(it) != Footprint()]:
+            case [bound_tree.Match(graph), bound_tree.Delete([Slot(slot)])] if not query.columns:
+                others = set().union(*map(slots_of, graph.conditions)) - {slot}
+                is_alone = graph.nodes == [slot] and not graph.links
+                is_local = all(map(self._is_data.get, others))
+                return is_alone and is_local and not self._of_graph(graph).is_serial
+        return False
+
+    def has_stable_list(self, foreach: bound_tree.Foreach) -> bool:
+        """Return True if the lists of all rows may be evaluated before the first write."""
+        return _commute([self._of_values([foreach.source]), self._of_clauses(foreach.clauses)])
+
+    def is_keyed(self, merge: bound_tree.Merge) -> bool:
+        """Return True if only rows with equal values and ends affect each other.
+
+        The exception is a change to those values in a merged element, which the operator detects.
+        """
+        elements, links = merge.create.elements, merge.graph.links
+        if len(links) > 1 or (len(elements) == 3 and links[0].direction == "both"):
+            return False  # what one row creates could match another in a different position
+        maps = [it.properties for it in elements if it.properties is not None]
+        for it in maps:
+            if not isinstance(it, tree.MapOf) or len({*it.keys}) < len(it.keys) or is_random(it):
+                return False
+        values, pattern = self._of_values(maps), self._of_graph(merge.graph)
+        merged = [Slot(it.slot) for it in elements]
+        for change in (*merge.on_create, *merge.on_match):
+            footprint = self._of_change(change)
+            is_detected = change.subject in merged and not isinstance(change, SetLabels)
+            if footprint.affects(values if is_detected else pattern):
+                return False
+        return not values.is_serial
+
+    # Slots without elements
+
+    def _trace(self, clauses: Iterable[Clause]) -> None:
+        for clause in clauses:
+            match clause:
+                case bound_tree.Unwind():
+                    self._assign(clause.slot, clause.source)
+                case bound_tree.Foreach():
+                    self._assign(clause.slot, clause.source)
+                    self._trace(clause.clauses)
+                case bound_tree.Projection():
+                    for slot, value in (*clause.values, *clause.aggregates, *clause.results):
+                        self._assign(slot, value)
+                case bound_tree.CallSubquery():
+                    self._trace(_clauses_of(clause.query))
+
+    def _assign(self, slot: int, value: Expression) -> None:
+        """A column of a ``UNION`` is assigned in each branch."""
+        self._is_data[slot] = self._is_data.get(slot, True) and not self._has_elements(value)
+
+    def _has_elements(self, value: Expression) -> bool:
+        match value:
+            case Slot(slot):
+                return not self._is_data.get(slot)
+            case tree.Property(Slot(slot)) if self._kinds[slot] in (Kind.NODE, Kind.RELATIONSHIP):
+                return False
+        return isinstance(value, Nested) or any(map(self._has_elements, value.parts()))
+
+    # Footprints
+
+    def _of_clauses(self, clauses: Iterable[Clause]) -> Footprint:
+        return Footprint().add(*map(self._of_clause, clauses))
+
+    def _of_clause(self, clause: Clause) -> Footprint:
+        match clause:
+            case bound_tree.Match():
+                return self._of_graph(clause.graph)
+            case bound_tree.Unwind():
+                return self._of_values([clause.source])
+            case bound_tree.Projection(
+                aggregates=[], distinct=False, order=[], skip=None, limit=None
+            ):
+                return self._of_values([*(value for _, value in clause.values), clause.where])
+            case bound_tree.Foreach():
+                return self._of_values([clause.source]).add(self._of_clauses(clause.clauses))
+            case bound_tree.CallSubquery(query) if query.writes:
+                return self._of_clauses(_clauses_of(query))
+        return self._of_write(clause)
+
+    def _of_write(self, clause: Clause) -> Footprint:
+        match clause:
+            case bound_tree.Create(elements):
+                found = self._of_values(it.properties for it in elements)
+                found.created = {frozenset(it.labels) for it in elements if isinstance(it, NewNode)}
+                found.writes = {("type", it.type) for it in elements if not isinstance(it, NewNode)}
+                return found
+            case bound_tree.Update(changes):
+                return Footprint().add(*map(self._of_change, changes))
+            case bound_tree.Merge(graph, create, on_create, on_match):
+                actions = self._of_clauses([create, bound_tree.Update(on_create + on_match)])
+                return actions.add(self._of_graph(graph))
+            case bound_tree.Delete(targets) if all(isinstance(it, Slot) for it in targets):
+                return Footprint(writes=set(_EVERYTHING))
+        return Footprint(is_serial=True)
+
+    def _of_graph(self, graph: bound_tree.Graph) -> Footprint:
+        each = [condition for link in graph.links for _, condition in link.each]
+        found = self._of_values(graph.conditions + each)
+        labels: dict[int, set[str]] = {it: set() for it in graph.nodes if it in graph.declares}
+        for condition in graph.conditions:
+            match condition:
+                case tree.HasLabels(Slot(slot), wanted) if slot in labels:
+                    labels[slot].update(wanted.names("all") or ())
+        found.sought = set(map(frozenset, labels.values()))
+        found.reads |= {("type", name) for link in graph.links for name in link.types or (None,)}
+        found.reads.add(_EXISTENCE)
+        return found
+
+    def _of_change(self, change: Change) -> Footprint:
+        match change:
+            case SetLabels(subject, labels):
+                found = self._of_values([subject])
+                found.writes = {("label", label) for label in labels}
+            case SetProperty(subject, key, value):
+                found = self._of_values([subject, key, value])
+                found.writes = self._properties(subject, _name_in(key))
+            case SetProperties(subject, value):
+                found = self._of_values([subject, value])
+                found.reads |= self._properties(value, None)
+                found.writes = self._properties(subject, None)
+        return found
+
+    def _of_values(self, values: Iterable[Expression | None]) -> Footprint:
+        found = Footprint()
+        for part in (part for value in values if value is not None for part in value.walk()):
+            found.is_serial |= isinstance(part, Nested)
+            found.reads |= self._read_by(part)
+        return found
+
+    def _read_by(self, part: Expression) -> set[_Resource]:
+        match part:
+            case tree.Property(subject, key):
+                return self._properties(subject, key)
+            case tree.Subscript(subject) | tree.MapProjection(subject):
+                return self._properties(subject, None)
+            case tree.HasLabels(_, labels):
+                return {("label", name) for name in labels.names("all") or (None,)}
+            case tree.Call(name) if self._has_elements(part):
+                return {_EXISTENCE} if name in _IGNORING_CONTENT else set(_CONTENT)
+        return set()
+
+    def _properties(self, subject: Expression, name: str | None) -> set[_Resource]:
+        if not self._has_elements(subject):
+            return set()
+        kind = self._kinds[subject.index] if isinstance(subject, Slot) else Kind.ANY
+        found: set[_Resource] = set()
+        if kind is not Kind.RELATIONSHIP:
+            found.add(("node property", name))
+        if kind is not Kind.NODE:
+            found.add(("relationship property", name))
+        return found
+
+
+def _commute(footprints: Iterable[Footprint]) -> bool:
+    earlier = Footprint()
+    for one in footprints:
+        if one.is_serial or one.affects(earlier) or earlier.affects(one):
+            return False
+        earlier.add(one)
+    return True
+
+
+def _clauses_of(query: bound_tree.Query) -> list[Clause]:
+    return [clause for branch in query.branches for clause in branch]
+
+
+def _name_in(key: Expression) -> str | None:
+    return key.value if isinstance(key, tree.Constant) and isinstance(key.value, str) else None

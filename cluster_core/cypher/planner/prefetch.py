@@ -1,0 +1,57 @@
+"""Prefetch plans: the lookups of a pipeline that must run row by row, without its writes.
+
+Such a plan first runs on a whole batch, and the store caches what it reads from the snapshot. Its
+rows are discarded, so a lookup that it misses or adds affects only speed.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, cast
+
+from cluster_core.cypher.planner.plan_builder import Statement
+from cluster_core.cypher.runtime import calls, expand, merge, rows, scans, updates
+from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
+
+__all__ = ["prefetch_plan"]
+
+_LOOKUPS: Final = (scans.Seek, expand.Connect)
+_ROW_OPERATORS: Final = (rows.Filter, rows.PatternFilter, rows.Project, rows.Unwind)
+_WRITES: Final = (updates.Write, updates.Delete)
+_NESTING: Final = (merge.Merge, merge.KeyedMerge, calls.Apply, calls.ApplyWrites, calls.Union)
+
+
+def prefetch_plan(pipeline: Pipeline, statement: Statement) -> Pipeline:
+    plan, needed, _ = _reads_of(pipeline, statement)
+    return plan[:needed]
+
+
+def _reads_of(pipeline: Pipeline, statement: Statement) -> tuple[list[Operator], int, bool]:
+    """Return the reads, their number up to the last lookup, and True if none is left out."""
+    plan: list[Operator] = []
+    needed = 0
+    for operator in pipeline:
+        if operator.stage in _LOOKUPS:
+            plan.append(operator)
+            needed = len(plan)
+        elif operator.stage in _ROW_OPERATORS or _is_constant_scan(operator):
+            plan.append(operator)
+        elif operator.stage in _NESTING:
+            for branch in operator.inner if operator.stage is calls.Union else operator.inner[:1]:
+                inner, lookups, is_whole = _reads_of(branch, statement)
+                binds = is_whole and operator.stage not in (calls.Union, calls.ApplyWrites)
+                subplan = Subplan(inner if binds else inner[:lookups], statement.slot(), True)
+                stage = partial(calls.Apply, calls.Application(subplan, binds, binds), False)
+                plan.append(replace(operator, stage=calls.Apply, open=stage))
+                needed = len(plan) if lookups else needed
+        elif operator.stage not in _WRITES:
+            return plan, needed, False
+    return plan, needed, True
+
+
+def _is_constant_scan(operator: Operator) -> bool:
+    if operator.stage is not scans.Scan:
+        return False
+    spec: scans.ScanSpec = cast("partial[Any]", operator.open).args[1]
+    return not any(it.per_row for it in spec.conditions)

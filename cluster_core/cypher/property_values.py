@@ -1,0 +1,51 @@
+"""Property values in writes and lookups: hash keys, and a quick test for the common kinds."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from math import isfinite
+from typing import Final
+
+from cluster_core.cypher.values import Datum
+from cluster_core.graph.ordering import order_key
+from cluster_core.graph.values import INT_MAX, INT_MIN, Value
+
+__all__ = ["are_short", "key_bytes", "lookup_key", "values_key"]
+
+_SHORT_CHARACTERS: Final = 200
+_NUMBER_BYTES: Final = 8
+
+
+def are_short(values: Iterable[Datum]) -> bool:
+    """Return True if all are nulls, booleans, storable numbers or short storable strings.
+
+    Such values need no further validation, and their number bounds their size.
+    """
+    for value in values:
+        kind = type(value)
+        if kind is int:
+            if not INT_MIN <= value <= INT_MAX:
+                return False
+        elif kind is str:
+            if len(value) > _SHORT_CHARACTERS or not (value.isascii() or value.isprintable()):
+                return False
+        elif not (value is None or kind is bool or (kind is float and isfinite(value))):
+            return False
+    return True
+
+
+def lookup_key(values: Sequence[Value]) -> Hashable:
+    """Return a key that is equal for equal storable values: 1 equals 1.0, but not true."""
+    if len(values) == 1 and type(values[0]) in (int, str, float):
+        return values[0]  # type: ignore[return-value]
+    return b"".join(map(order_key, values))
+
+
+def values_key(properties: Mapping[str, Value], names: Sequence[str]) -> Hashable:
+    """Return the :func:`lookup_key` of these properties."""
+    return lookup_key([*map(properties.get, names)])
+
+
+def key_bytes(key: Hashable) -> int:
+    """Return the approximate size of a :func:`lookup_key`."""
+    return len(key) if type(key) is str or type(key) is bytes else _NUMBER_BYTES

@@ -1,0 +1,110 @@
+"""``SHOW TRANSACTIONS`` and ``TERMINATE TRANSACTIONS``, with Neo4j's columns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from operator import attrgetter
+from typing import Final
+
+from cluster_core.common.activity import DATABASE, RunningTransaction
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.procedures import Procedure, Records
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum, Kind
+from cluster_core.graph.temporal.types import Duration
+
+__all__ = ["DEFAULT_COLUMNS", "TRANSACTION_COMMANDS"]
+
+IDS_MAX: Final = 10_000
+
+_Columns = dict[str, Callable[[RunningTransaction], Datum]]
+_STATUS: Final = {"committing": "Closing", "terminated": "Terminated"}
+
+
+def _duration(milliseconds: int | None) -> Duration | None:
+    return None if milliseconds is None else Duration(nanos=milliseconds * 1_000_000)
+
+
+def _constant(value: Datum, *names: str) -> _Columns:
+    return dict.fromkeys(names, lambda _: value)
+
+
+DEFAULT_COLUMNS: Final[_Columns] = {
+    **_constant(DATABASE, "database"),
+    "transactionId": attrgetter("id"),
+    "currentQueryId": lambda it: it.statement_id or "",
+    "connectionId": attrgetter("connection_id"),
+    "clientAddress": attrgetter("client_address"),
+    "username": attrgetter("username"),
+    "currentQuery": lambda it: it.statement or "",
+    "startTime": attrgetter("started_at"),
+    "status": lambda it: _STATUS.get(it.state, "Running"),
+    "elapsedTime": lambda it: _duration(it.elapsed_ms),
+}
+"""The columns of ``SHOW TRANSACTIONS`` without ``YIELD``."""
+
+_COLUMNS: Final[_Columns] = {
+    **DEFAULT_COLUMNS,
+    "outerTransactionId": lambda it: it.outer_id or "",
+    "metaData": attrgetter("metadata"),
+    "parameters": attrgetter("parameters"),
+    "protocol": attrgetter("protocol"),
+    "currentQueryStartTime": lambda it: it.statement_started_at or "",
+    "currentQueryElapsedTime": lambda it: _duration(it.statement_elapsed_ms),
+    "currentQueryStatus": lambda it: "running" if it.statement else "",
+    "statusDetails": attrgetter("details"),
+    # Not in Neo4j.
+    "server": attrgetter("server"),
+    "progress": lambda it: {
+        "scanned": it.scanned,
+        "rows": it.rows,
+        "changes": it.changes,
+        "committedBatches": it.committed_batches,
+    },
+    # Statements take no locks, and there is no page cache.
+    **_constant({}, "resourceInformation"),
+    **_constant(Duration(), "waitTime"),
+    "currentQueryWaitTime": lambda it: Duration() if it.statement else None,
+    **_constant(0, "activeLockCount", "currentQueryActiveLockCount"),
+    **_constant(0, "pageHits", "pageFaults", "currentQueryPageHits", "currentQueryPageFaults"),
+    # Not recorded.
+    **_constant([], "indexes"),
+    **_constant("", "planner", "runtime", "initializationStackTrace"),
+    **_constant(None, "cpuTime", "idleTime", "currentQueryCpuTime", "currentQueryIdleTime"),
+    **_constant(None, "currentQueryAllocatedBytes", "allocatedDirectBytes"),
+    **_constant(None, "estimatedUsedHeapMemory", "requestUri"),
+}
+
+
+def _ids(given: Datum) -> list[str]:
+    ids = given if type(given) is list else [given]
+    if len(ids) > IDS_MAX:
+        raise argument_error(f"a command takes at most {IDS_MAX:,} transaction ids")
+    if not all(type(one) is str for one in ids):
+        raise type_error("transaction ids must be a string or a list of strings")
+    return ids
+
+
+async def _show(store: Store, *given: Datum) -> Records:
+    found = await store.running_transactions(_ids(given[0]) if given else None)
+    return [[column(one) for column in _COLUMNS.values()] for one in found]
+
+
+async def _terminate(store: Store, given: Datum) -> Records:
+    results = await store.terminate_transactions(_ids(given))
+    return [[one.id, one.username, one.message] for one in results]
+
+
+_TAKES: Final = {"ids": Kind.STRING | Kind.LIST}
+
+TRANSACTION_COMMANDS: Final = {
+    "transactions": Procedure(
+        "SHOW TRANSACTIONS", _TAKES, dict.fromkeys(_COLUMNS, Kind.ANY), _show, optional=1
+    ),
+    "terminate": Procedure(
+        "TERMINATE TRANSACTIONS",
+        _TAKES,
+        dict.fromkeys(("transactionId", "username", "message"), Kind.STRING),
+        _terminate,
+    ),
+}

@@ -1,0 +1,48 @@
+"""Packed lists of floats, such as embeddings.
+
+PackStream encodes a float as a marker byte and eight big-endian bytes. These functions recognize
+and convert a whole list with a few calls into C.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from operator import countOf
+from typing import Any, Final
+
+__all__ = ["FLOAT_BYTES", "PACKED_ITEMS_MIN", "is_float_list", "pack_floats", "unpack_floats"]
+
+FLOAT_BYTES: Final = 9
+PACKED_ITEMS_MIN: Final = 8
+"""A shorter list is faster item by item."""
+
+
+def is_float_list(items: Sequence[Any]) -> bool:
+    """Return True if ``items`` are only floats, and enough to be worth packing."""
+    return (
+        len(items) >= PACKED_ITEMS_MIN
+        and type(items[0]) is float
+        and countOf(map(type, items), float) == len(items)
+    )
+
+
+def pack_floats(floats: Sequence[float], marker: int) -> bytearray:
+    """Encode ``floats``, each after ``marker``."""
+    plain = struct.pack(f">{len(floats)}d", *floats)
+    marked = bytearray((marker,)) * (FLOAT_BYTES * len(floats))
+    for byte in range(8):
+        marked[byte + 1 :: FLOAT_BYTES] = plain[byte::8]
+    return marked
+
+
+def unpack_floats(data: bytes, at: int, count_max: int) -> tuple[float, ...]:
+    """Decode the float whose marker is at ``at`` and those that directly follow it.
+
+    Raises ``struct.error`` if ``data`` ends inside one.
+    """
+    markers = data[at : at + FLOAT_BYTES * count_max : FLOAT_BYTES]
+    count = len(markers) - len(markers.lstrip(markers[:1]))
+    plain = bytearray(data[at : at + FLOAT_BYTES * count])
+    del plain[::FLOAT_BYTES]
+    return struct.unpack(f">{count}d", plain)

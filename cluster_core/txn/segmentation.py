@@ -1,0 +1,88 @@
+"""Segmentation: decides if a statement's transaction is large, and cuts it into segments."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Partition
+from cluster_core.graph.parts import Part, WriteSet
+from cluster_core.graph.read_set import ReadSet
+from cluster_core.graph.values import encode_message
+from cluster_core.txn.items import TransactionItem
+
+__all__ = ["needs_segments", "segmented", "segments_of"]
+
+READS_PER_PART: Final = 4
+"""Validating this many reads takes about as long as evaluating one change."""
+
+# A transaction commits in one round of consensus up to these sizes, in segments.
+PARTITION_SEGMENTS_MAX: Final = 3
+TOTAL_SEGMENTS_MAX: Final = 32
+TOTAL_BYTE_SEGMENTS_MAX: Final = 8
+
+
+def needs_segments(item: TransactionItem, limits: LimitConfig) -> bool:
+    """Return True if the write sets of ``item`` and its read set are too much for one request to
+    each server and one log entry in each partition.
+    """
+    work: Counter[Partition] = Counter()
+    for partition, write_set in item.write_sets:
+        work[partition] += write_set.weight
+    for partition, read_set in item.read_set:
+        work[partition] += (len(read_set.entries) + len(read_set.lists)) // READS_PER_PART
+    bytes_max = min(
+        TOTAL_BYTE_SEGMENTS_MAX * limits.segment_bytes_max, limits.transaction_bytes_max
+    )
+    sizes = accumulate(len(encode_message(one)) for _, one in item.write_sets)
+    return (
+        bool(item.hubs)
+        or work.total() > TOTAL_SEGMENTS_MAX * limits.segment_parts_max
+        or max(work.values()) > PARTITION_SEGMENTS_MAX * limits.segment_parts_max
+        or any(size > bytes_max for size in sizes)
+    )
+
+
+def segmented(item: TransactionItem, limits: LimitConfig) -> TransactionItem:
+    """Return ``item`` marked for a segmented prepare, with one read set for each segment.
+
+    The degrees of deleted vertices are not checked, which could take seconds. The read set covers
+    their adjacency lists, and is locked in all partitions before the first write is prepared.
+    """
+    size = READS_PER_PART * limits.segment_parts_max
+    read_set = [(home, one) for home, whole in item.read_set for one in _cut(whole, size)]
+    write_sets = [(home, replace(one, degrees=[])) for home, one in item.write_sets]
+    return replace(item, read_set=read_set, write_sets=write_sets, segmented=True)
+
+
+def _cut(read_set: ReadSet, size: int) -> Iterator[ReadSet]:
+    entries, lists = read_set.entries, read_set.lists
+    for at in range(0, max(len(entries), len(lists), 1), size):
+        piece = ReadSet(read_set.since, [], [], [] if at else read_set.sieves)
+        piece.entries.extend(entries[at : at + size])  # the constructor would validate each key
+        piece.lists.extend(lists[at : at + size])
+        yield piece
+
+
+def segments_of(parts: Iterable[Part], limits: LimitConfig) -> Iterator[list[Part]]:
+    """Group write sets into segments. Any other part is a segment of its own."""
+    bytes_max = min(limits.segment_bytes_max, limits.transaction_bytes_max)
+    segment: list[Part] = []
+    weight = size = 0
+    for part in parts:
+        if not isinstance(part, WriteSet):
+            yield [part]
+            continue
+        part_size = len(encode_message(part))
+        weight, size = weight + part.weight, size + part_size
+        if segment and (weight > limits.segment_parts_max or size > bytes_max):
+            yield segment
+            segment, weight, size = [], part.weight, part_size
+        segment.append(part)
+    if segment:
+        yield segment

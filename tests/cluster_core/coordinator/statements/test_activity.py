@@ -1,0 +1,140 @@
+"""Tests of listing and terminating transactions on one server, and of the slow statement log."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from pathlib import Path
+
+import pytest
+
+from cluster_core.common.activity import ClientInfo
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.cypher.errors import CypherError
+from cluster_core.errors import OutcomeUnknown, Terminated
+from tests.cluster_core.single_node import count, single_node
+
+ENDLESS = "UNWIND range(1, 4000000000) AS j WITH count(j % 7) AS n"
+END_ANN = """SHOW TRANSACTIONS YIELD transactionId, username AS user WHERE user = 'ann'
+    TERMINATE TRANSACTIONS transactionId YIELD username, message RETURN username, message"""
+ENDED = [["ann", "Transaction terminated."]]
+
+
+@pytest.fixture
+async def cluster():
+    async with single_node(ClusterConfig(partition_count=2)) as node:
+        yield node
+        assert not (await node.running_transactions()).transactions
+
+
+def user(name):
+    return ClientInfo(name, f"key of {name}", is_admin=False)
+
+
+async def rows(cluster, statement, parameters=None, **how):
+    return (await cluster.execute_cypher(statement, parameters, **how)).rows
+
+
+async def test_a_listing_shows_itself(cluster):
+    brief = await cluster.execute_cypher("SHOW TRANSACTIONS WHERE protocol = 'embedded'")
+    shown = dict(zip(brief.columns, *brief.rows, strict=True))
+    assert (len(shown), brief.columns[0], shown["status"]) == (10, "database", "Running")
+    assert re.fullmatch(r"neo4j-transaction-\d+", shown["transactionId"])
+    full = await cluster.execute_cypher("SHOW TRANSACTION YIELD *", {"a": 1, "b": [1] * 999})
+    shown = dict(zip(full.columns, *full.rows, strict=True))
+    assert (len(shown), shown["parameters"]) == (41, {"a": 1, "b": "…"})
+
+
+async def test_the_example_of_the_manual_runs(cluster):
+    page = (Path(__file__).parents[4] / "docs/operate/monitoring.md").read_text()
+    result = await cluster.execute_cypher(page.split("```cypher")[1].split("```")[0])
+    assert (result.columns, result.rows) == (["id", "message"], [])
+
+
+@pytest.mark.parametrize(
+    "statement", [f"{ENDLESS} RETURN n", f"CREATE () WITH 1 AS a {ENDLESS} FINISH"]
+)
+async def test_a_running_statement_is_rolled_back(cluster, statement):
+    running = asyncio.create_task(rows(cluster, statement, client=user("ann")))
+    while not (ended := await rows(cluster, END_ANN, principal="root")):
+        assert not running.done()
+    assert ended == ENDED
+    with pytest.raises(Terminated, match="by root"):
+        await running
+    assert await count(cluster, "nodes") == 0
+
+
+async def test_only_its_owner_or_an_admin_reaches_a_transaction(cluster):
+    transaction = cluster.begin_cypher(client=user("ann"))
+    await transaction.run("CREATE (), ()")
+    (shown,) = (await cluster.running_transactions()).transactions
+    assert (shown.state, shown.changes, shown.statement) == ("idle", 2, None)
+    given = {"id": shown.id}
+    assert await rows(cluster, "SHOW TRANSACTIONS $id", given, client=user("bob")) == []
+    assert await rows(cluster, "TERMINATE TRANSACTIONS $id, 'x'", given, client=user("bob")) == [
+        [one, None, "Transaction not found."] for one in (shown.id, "x")
+    ]
+    own = await rows(cluster, "TERMINATE TRANSACTION [$id]", given, client=user("ann"))
+    assert own == [[shown.id, *ENDED[0]]]
+    with pytest.raises(Terminated):
+        await transaction.commit()
+    assert await count(cluster, "nodes") == 0
+
+
+async def test_a_streamed_result_is_listed_until_it_ends(cluster):
+    statement = "UNWIND range(1, 100000000) AS i RETURN i"
+    first = await cluster.execute_cypher(statement, stream=True, client=user("ann"))
+    assert (await cluster.running_transactions()).transactions[0].rows == len(first.rows)
+    assert await rows(cluster, END_ANN) == ENDED
+    with pytest.raises(Terminated):
+        await first.rest.next()
+
+
+async def test_a_client_that_lost_its_connection_can_retry_under_its_key(cluster):
+    with pytest.raises(OutcomeUnknown):
+        await rows(cluster, "CREATE ()", idempotency_key="k", client=ClientInfo(is_gone=True))
+    assert await count(cluster, "nodes") == 0
+    await rows(cluster, "CREATE ()", idempotency_key="k")
+    assert await count(cluster, "nodes") == 1
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "TERMINATE TRANSACTIONS",
+        "TERMINATE TRANSACTIONS null",
+        "TERMINATE TRANSACTIONS 'a' WHERE message = ''",
+        "TERMINATE TRANSACTIONS 'a' YIELD message CREATE ()",
+        "SHOW TRANSACTIONS [1]",
+        "SHOW TRANSACTIONS YIELD nothing",
+        "SHOW TRANSACTIONS YIELD status SHOW TRANSACTIONS YIELD status RETURN status",
+    ],
+)
+async def test_invalid_commands_are_refused(cluster, statement):
+    with pytest.raises(CypherError):
+        await rows(cluster, statement)
+
+
+@pytest.mark.parametrize(("threshold_ms", "lines"), [(1, 2), (0, 0), (3_600_000, 0)])
+async def test_slow_statements_are_logged_without_values(caplog, threshold_ms, lines):
+    statement = "UNWIND range(1, 30000) AS i WITH count(i) AS n\nRETURN date($day)"
+    limits = LimitConfig(slow_statement_ms=threshold_ms)
+    async with single_node(ClusterConfig(partition_count=1, limits=limits)) as node:
+        await rows(node, statement, {"day": "1999-01-01"})
+        with pytest.raises(CypherError):
+            await node.begin_cypher().run(statement, {"day": "secret"})
+    assert caplog.text.count(repr(statement)) == lines
+    assert not re.search("secret|1999-01", caplog.text)
+
+
+async def test_a_constraint_reports_its_build_and_is_not_terminated(cluster):
+    creating = asyncio.create_task(
+        rows(cluster, "CREATE CONSTRAINT FOR (n:A) REQUIRE n.k IS UNIQUE")
+    )
+    ending = """SHOW TRANSACTIONS YIELD transactionId AS id, statusDetails
+        WHERE statusDetails <> ''
+        TERMINATE TRANSACTION id YIELD message RETURN message"""
+    while not (found := await rows(cluster, ending)):
+        assert not creating.done()
+    assert "cannot be terminated" in found[0][0]
+    await creating

@@ -1,0 +1,143 @@
+"""Differential tests of write sets: they must write and lock what the operations would."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from random import Random
+
+import pytest
+
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.types import group_of
+from cluster_core.coordinator.statements import retry, write_sets
+from cluster_core.cypher.store import Search
+from cluster_core.errors import AlreadyExists, TooLarge
+from cluster_core.graph import write_set_builder
+from cluster_core.graph.decompose_transaction import decompose_transaction, show, wanted
+from cluster_core.graph.evaluate_transaction import evaluate_transaction, locks_of_parts
+from cluster_core.graph.parts import guards_of
+from tests.cluster_core.coordinator.statements.programs import found, perform
+from tests.cluster_core.single_node import single_node
+
+CONFIG = ClusterConfig(partition_count=3, limits=LimitConfig(entity_bytes_max=2_000))
+UNIQUE = "CREATE CONSTRAINT FOR (a:A) REQUIRE a.n IS UNIQUE"
+BATCH = "UNWIND range(1, 20) AS n CREATE (:A {n: n})"
+VALUES = [0, 1, 1.0, True, None, "é", b"\0", [1.5, -0.0], ["a"]]
+
+
+def effects_of(context, parts):
+    """The writes, pointers, changes and strongest locks of ``parts`` in each partition."""
+    shares = defaultdict(list)
+    for *_, partition, part in parts:
+        shares[partition].append(part)
+    effects = {}
+    for partition, share in shares.items():
+        view = context.router.leading(group_of(partition))[1]
+        done = evaluate_transaction(share, view, context.limits)
+        locks = dict(sorted(locks_of_parts(share) + guards_of(share, view)))
+        changes = sorted(done.changes, key=lambda one: one.entity)
+        effects[partition] = (sorted(done.writes), sorted(done.pointers), changes, locks)
+    return effects
+
+
+def decomposed(context, operations):
+    shown = {
+        want.group: show(want, context.router.leading(want.group)[1], context.limits)
+        for want in wanted(operations, CONFIG.partition_count, again=True)
+    }
+    return decompose_transaction(operations, shown, CONFIG.partition_count, context.limits)
+
+
+async def change(store, random, number):
+    nodes, edges = [
+        sorted(await found(store, Search(of)), key=lambda one: one.properties["born"])
+        for of in ("nodes", "edges")
+    ]
+    properties = {"born": number, "n": number, "v": random.choice(VALUES)}
+    step = random.randrange(12) if len(nodes) > 3 else 0
+    if step < 2:
+        store.create_node(random.sample("AB", random.randrange(3)), properties)
+    elif step < 5:
+        store.create_relationship(random.choice("ST"), *random.choices(nodes, k=2), properties)
+    elif step < 7:
+        name = random.choice("nv")
+        store.set_properties(random.choice(nodes + edges), {name: properties[name]})
+    elif step == 7:
+        store.set_labels(random.choice(nodes), add=random.choice("AB"), remove=random.choice("AB"))
+    elif step == 8:
+        pair = random.sample(nodes, 2)
+        for node, n in zip(pair, [one.properties["n"] for one in reversed(pair)], strict=True):
+            store.set_properties(node, {"n": n})
+    elif step == 9:
+        store.digest_of(newest := random.choice(nodes[-1:] + edges[-1:]))
+        store.set_properties(newest, {"v": number})
+    else:
+        await store.delete([random.choice(edges if step == 10 and edges else nodes)], detach=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+async def test_write_sets_equal_the_evaluated_operations(seed, monkeypatch):
+    compared = []
+
+    async def comparing(context, store, item):
+        packed = await write_sets.with_write_sets(context, store, item)
+        expected = effects_of(context, decomposed(context, item.operations))
+        compared.append((effects_of(context, packed.write_sets), expected))
+        return packed
+
+    monkeypatch.setattr(write_sets, "CHANGES_MIN", 1)
+    monkeypatch.setattr(write_set_builder, "ENTITIES_MAX", 3)
+    monkeypatch.setattr(retry, "with_write_sets", comparing)
+    async with single_node(CONFIG) as cluster:
+        if seed:
+            await cluster.execute_cypher(UNIQUE)
+            await cluster.execute_cypher("CREATE INDEX FOR (b:B) ON (b.v)")
+            await cluster.execute_cypher("CREATE INDEX FOR ()-[t:T]-() ON (t.v)")
+            await cluster.execute_cypher("CALL db.awaitIndexes()")
+        for turn in range(20):
+
+            async def write(store, turn=turn):
+                random = Random(100 * seed + turn)
+                for step in range(10):
+                    await change(store, random, 10 * turn + step)
+
+            await perform(cluster, write)
+    assert len(compared) >= 20
+    for actual, expected in compared:
+        assert actual == expected
+
+
+@pytest.mark.parametrize(
+    ("statement", "error"),
+    [
+        ("UNWIND range(20, 40) AS n CREATE (:A {n: n})", AlreadyExists),
+        ("UNWIND range(1, 20) AS n CREATE (:A {n: 100 + n % 19})", AlreadyExists),
+        ("MATCH (a:A) WHERE a.n < 20 SET a.n = a.n + 1", AlreadyExists),
+        ("MATCH (a:A) SET a.n = -a.n, a.long = range(1000, 1700)", TooLarge),
+    ],
+)
+async def test_a_refused_batch_writes_nothing(statement, error):
+    async with single_node(CONFIG) as cluster:
+        await cluster.execute_cypher(UNIQUE)
+        await cluster.execute_cypher(BATCH)
+        with pytest.raises(error):
+            await cluster.execute_cypher(statement)
+        assert (await cluster.execute_cypher("MATCH (a) RETURN sum(a.n)")).rows == [[210]]
+
+
+@pytest.mark.parametrize(("version", "is_packed"), [(7, False), (8, True)])
+async def test_write_sets_wait_for_the_cluster_version(version, is_packed, monkeypatch):
+    sent = []
+
+    async def recording(context, store, item):
+        monkeypatch.setattr(context.router, "cluster_version", lambda: version)
+        sent.append(await write_sets.with_write_sets(context, store, item))
+        return sent[-1]
+
+    monkeypatch.setattr(retry, "with_write_sets", recording)
+    async with single_node(CONFIG) as cluster:
+        for _ in range(2):
+            await cluster.execute_cypher(BATCH, idempotency_key="once")
+        assert (await cluster.execute_cypher("MATCH (a) RETURN count(a)")).rows == [[20]]
+    assert {bool(item.write_sets) for item in sent} == {is_packed}

@@ -1,0 +1,93 @@
+"""Mutants of bulk key claims, and of indexes that are ready without a backfill."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.catalog import key_claims
+from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
+from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.graph import key_ownership
+from cluster_core.graph.parts import ChangeKey, Outcome, View
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.runs import FORGETFUL
+from tests.simulation.schedules import index_builds
+
+__all__ = ["MUTANTS"]
+
+
+def releases_unowned_keys_silently(patch: pytest.MonkeyPatch) -> None:
+    """Giving up a key that is not backfilled yet writes nothing."""
+    change = key_ownership._change_key
+
+    def silent(part: ChangeKey, view: View) -> Outcome:
+        is_unowned = not part.taker and not key_ownership.owner_of(view, part.key)
+        return Outcome() if is_unowned else change(part, view)
+
+    patch.setattr(key_ownership, "_change_key", silent)
+
+
+def claims_locked_keys(patch: pytest.MonkeyPatch) -> None:
+    """A bulk claim ignores the lock of its key."""
+    patch.setattr(key_claims, "_is_locked", lambda *_: False)
+
+
+def claims_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
+    """A bulk claim trusts the absence of a tombstone that may have been collected."""
+    patch.setattr(key_claims, "_may_have_collected", lambda *_: False)
+
+
+def claims_keys_of_dropped_indexes(patch: pytest.MonkeyPatch) -> None:
+    """A bulk claim writes into an index that the partition has cleared."""
+    patch.setattr(key_claims, "_is_dropped", lambda *_: False)
+
+
+def forgets_contested_claims(patch: pytest.MonkeyPatch) -> None:
+    """A contested claim counts as assigned."""
+    send = KeyClaims.send
+
+    async def careless(self: KeyClaims, batch: ClaimBatch) -> list[bytes]:
+        await send(self, batch)
+        return []
+
+    patch.setattr(KeyClaims, "send", careless)
+
+
+def overlooks_intents_on_unused_labels(patch: pytest.MonkeyPatch) -> None:
+    """An index is ready at once if no applied entity has its label."""
+    patch.setattr(PartitionIndexes, "_may_hide_entities", lambda _: False)
+
+
+_COLLECTED = Everywhere(index_builds.claim_after_garbage_collection, config=FORGETFUL)
+
+MUTANTS = [
+    Mutant(broken=broken, area="Indexes", rule=rule, scenario=scenario, within=3)
+    for broken, rule, scenario in (
+        (
+            releases_unowned_keys_silently,
+            "giving up an unowned key leaves a tombstone",
+            Everywhere(index_builds.claim_released_keys),
+        ),
+        (
+            claims_locked_keys,
+            "a locked key is contested",
+            Everywhere(index_builds.claim_locked_keys),
+        ),
+        (
+            claims_below_the_gc_threshold,
+            "a claim older than the GC threshold is contested",
+            _COLLECTED,
+        ),
+        (forgets_contested_claims, "a transaction decides each contested claim", _COLLECTED),
+        (
+            claims_keys_of_dropped_indexes,
+            "a dropped index takes no claims",
+            Everywhere(index_builds.claim_after_a_drop),
+        ),
+        (
+            overlooks_intents_on_unused_labels,
+            "a label is unused only if no write is in progress",
+            Everywhere(index_builds.declare_over_an_intent),
+        ),
+    )
+]

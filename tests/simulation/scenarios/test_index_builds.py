@@ -1,0 +1,98 @@
+"""Tests of index builds under targeted schedules, and of clusters with many indexes."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.graph.operations import CreateNode
+from cluster_core.jobs.standby import partitions
+from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.workload import History
+from tests.simulation.harness.pair import Pair
+from tests.simulation.harness.world import World, play
+from tests.simulation.runs import FORGETFUL
+from tests.simulation.schedules import index_builds, restoring
+from tests.simulation.schedules.standby import Run, caught_up
+from tests.simulation.schedules.steps import at_rest, execute, leading, settle
+
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
+
+MANY = 150
+"""More indexes than any request or command handles at once."""
+
+
+@pytest.mark.parametrize("name", index_builds.__all__)
+def test_a_built_index_matches_the_graph(name: str) -> None:
+    play(1, getattr(index_builds, name), config=FORGETFUL)
+
+
+async def declare_many(world: World) -> None:
+    """Declare indexes and constraints on 50 labels, of which 10 are in use."""
+    for at in range(30):
+        await execute(world.nodes[0], CreateNode((f"L{at % 10}",), {"p0": at, "p1": at % 2}))
+
+    async def declare(cluster: KotobaCluster) -> None:
+        for at in range(MANY):
+            await cluster.declare_index(f"L{at // 3}", f"p{at % 3}", unique=at % 9 == 0)
+        await cluster.execute_cypher("CALL db.awaitIndexes()")
+
+    await world.nodes[0].ask(declare)
+
+
+async def ready_indexes(world: World) -> list[tuple[str, str, bool]]:
+    found = await world.nodes[0].ask(KotobaCluster.indexes)
+    return [(one.label, one.property, one.unique) for one in found if one.state == "ready"]
+
+
+def test_a_standby_builds_many_indexes(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(world: World) -> None:
+        pair = Pair(world)
+        run = await Run.following(pair)
+        pair.cut()
+        await declare_many(world)
+        pair.cut(is_cut=False)
+        await run.require_alike(await caught_up(world, pair.second))
+        assert await ready_indexes(pair.second) == await ready_indexes(world)
+        assert len(await ready_indexes(world)) == MANY + 1
+
+    monkeypatch.setattr(partitions, "BUILD_ENTITIES", 2)
+    play(1, scenario, nodes=1)
+
+
+def test_many_indexes_are_backed_up_and_restored() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        await declare_many(world)
+        await asyncio.sleep(1)
+        await world.nodes[0].ask(lambda cluster: cluster.back_up(world.target.url))
+        await asyncio.sleep(5)
+        other = Pair(world).second
+        other.target, watch = world.target, Watch(other, beside=True)
+        await settle(other)
+        await restoring.begin(other.nodes[0])
+        await restoring.come_to(other, "done")
+        assert await ready_indexes(other) == await ready_indexes(world)
+        assert len(await ready_indexes(other)) == MANY
+        await at_rest(other, watch, History())
+
+    play(1, scenario, nodes=1)
+
+
+def test_a_burst_of_declarations_shares_one_command_in_a_partition() -> None:
+    async def declare(cluster: KotobaCluster) -> None:
+        for at in range(30):
+            await cluster.declare_index(f"L{at}", "p")
+            await asyncio.sleep(0.02)
+        await cluster.execute_cypher("CALL db.awaitIndexes()")
+
+    async def scenario(world: World) -> None:
+        await settle(world, 1)
+        node, replica = leading(world, 1)
+        before = replica.commands_applied
+        await node.ask(declare)
+        assert replica.commands_applied == before + 1
+
+    play(1, scenario, nodes=1)

@@ -1,0 +1,23 @@
+"""Tests of write sets under targeted schedules and random faults."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.coordinator.statements import write_sets
+from tests.simulation.harness.world import play
+from tests.simulation.runs import run
+from tests.simulation.schedules import write_sets as schedules
+
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
+
+
+@pytest.mark.parametrize("name", schedules.__all__)
+def test_a_write_set_commits_only_while_its_assumptions_hold(name: str) -> None:
+    play(1, getattr(schedules, name))
+
+
+def test_write_sets_are_strictly_serializable_under_faults(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(write_sets, "CHANGES_MIN", 1)
+    cypher_history = run(0, seconds=3, clients=0, bank_clients=0, cypher_clients=4).cypher_history
+    assert len(cypher_history.happened) > 20

@@ -1,0 +1,178 @@
+"""Schedules for bulk key claims, and for indexes that are ready without a backfill.
+
+Each schedule runs one seed and raises AssertionError if a guarantee is violated. The invariants
+compare every index with a full scan in the end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+import pytest
+
+from cluster_core.catalog import unique_backfill
+from cluster_core.catalog.key_claims import KeyClaims
+from cluster_core.common.types import Digest
+from cluster_core.coordinator.statements.write_sets import CHANGES_MIN
+from cluster_core.errors import KotobaError
+from cluster_core.graph.operations import DeleteNode, UpdateNode
+from cluster_core.txn.resolution import IntentResolver
+from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.workload import History
+from tests.simulation.harness.loop import ProcessDied
+from tests.simulation.harness.world import SimNode, World
+from tests.simulation.schedules.steps import at_home, at_rest, execute, leading, transact
+from tests.simulation.schedules.unique_keys import READY_S, declare, person, until_index_is
+
+__all__ = [
+    "claim_after_a_drop",
+    "claim_after_garbage_collection",
+    "claim_locked_keys",
+    "claim_released_keys",
+    "crash_between_claims",
+    "declare_over_an_intent",
+]
+
+PEOPLE = 12
+
+
+async def claim_released_keys(world: World) -> None:
+    """Vertices give up their keys in every way between the read and the claim."""
+    watch, node = Watch(world), world.nodes[0]
+    made = await _populate(world, PEOPLE + CHANGES_MIN)
+    with _held(KeyClaims, "send") as senders:
+        await _declare_and_read(world, senders)
+        await execute(node, DeleteNode(made[0]))
+        await execute(node, UpdateNode(made[1], {"email": "new"}))
+        await transact(
+            node, UpdateNode(made[2], {"email": "3"}), UpdateNode(made[3], {"email": "2"})
+        )
+        await execute(node, UpdateNode(made[4], {"email": "away"}))
+        await execute(node, UpdateNode(made[4], {"email": "4"}))
+        await _cypher(node, "MATCH (p:Person {email: '5'}) DETACH DELETE p")
+        await _cypher(node, "MATCH (p:Person {email: '6'}) REMOVE p:Person")
+        await _cypher(node, "MATCH (p:Person {email: '7'}) REMOVE p.email")
+        await _cypher(node, f"MATCH (p:Person) WHERE toInteger(p.email) >= {PEOPLE} DELETE p")
+        await asyncio.sleep(0.5)
+    await until_index_is(node, "ready")
+    await at_rest(world, watch, History())
+
+
+async def claim_locked_keys(world: World) -> None:
+    """Claims arrive when the deletion of their vertices is committed but not resolved."""
+    watch, node = Watch(world), world.nodes[0]
+    made = await _populate(world)
+    with _held(IntentResolver, "finish"):
+        with _held(KeyClaims, "send") as senders:
+            await _declare_and_read(world, senders)
+            await transact(node, *map(DeleteNode, made))
+        await asyncio.sleep(0.2)
+    await until_index_is(node, "ready")
+    await at_rest(world, watch, History())
+
+
+async def claim_after_garbage_collection(world: World) -> None:
+    """Claims arrive after the tombstones of their keys have expired. Needs a short retention."""
+    watch, node = Watch(world), world.nodes[0]
+    made = await _populate(world)
+    with _held(KeyClaims, "send") as senders:
+        await _declare_and_read(world, senders)
+        deleted = (await transact(node, *map(DeleteNode, made[::2]))).timestamp
+        await world.until(
+            lambda: all(leading(world, it)[1].horizon > deleted for it in world.groups if it),
+            READY_S,
+            "the GC threshold has passed the deletions",
+        )
+    await until_index_is(node, "ready")
+    await at_rest(world, watch, History())
+
+
+async def claim_after_a_drop(world: World) -> None:
+    """One server's claims arrive after the other servers have cleared the dropped index."""
+    watch, node = Watch(world), world.nodes[0]
+    await _populate(world)
+    with _held(KeyClaims, "send") as senders:
+        await _declare_and_read(world, senders)
+        await node.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
+        for sender in senders[1:]:
+            sender.set()
+        await asyncio.sleep(1.0)
+    await world.until(lambda: not node.cluster.node.indexes.known(), READY_S, "the index is gone")
+    await at_rest(world, watch, History())
+
+
+async def declare_over_an_intent(world: World) -> None:
+    """An index is declared while the only vertices with its label are in unresolved intents."""
+    watch, node = Watch(world), world.nodes[0]
+    vertices = await at_home(world)
+    with _held(IntentResolver, "finish"):
+        await transact(node, *(UpdateNode(it, {"n": 1}) for it in vertices.values()), person())
+        await declare(node)
+        await asyncio.sleep(0.3)
+    await until_index_is(node, "ready")
+    await at_rest(world, watch, History())
+
+
+async def crash_between_claims(world: World) -> None:
+    """Servers crash at random moments of a build in small batches, while keys change."""
+    watch, random = Watch(world), world.random
+    made = await _populate(world, 5 * PEOPLE)
+
+    async def change() -> None:
+        for vertex in made[::2]:
+            write = random.choice([DeleteNode(vertex), UpdateNode(vertex, {"email": vertex.hex()})])
+            with suppress(KotobaError, ProcessDied):
+                await execute(random.choice(world.nodes), write)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(unique_backfill, "BATCH_MAX", 3)
+        with _held(KeyClaims, "send") as senders:
+            await _declare_and_read(world, senders)
+        changing = asyncio.ensure_future(change())
+        for pause_s in (0.05, 1.0, 1.0):
+            await asyncio.sleep(random.random() * pause_s)
+            victims = random.sample(world.nodes, random.choice([1, 1, len(world.nodes)]))
+            for victim in victims:
+                await victim.crash()
+            for victim in victims:
+                victim.start()
+        await changing
+        await world.until_ready()
+        await until_index_is(world.nodes[0], "ready")
+    await at_rest(world, watch, History())
+
+
+async def _populate(world: World, count: int = PEOPLE) -> list[Digest]:
+    """Create people at all servers. Their emails are their positions in the result."""
+    await at_home(world)
+    nodes = world.nodes
+    return [(await execute(nodes[it % len(nodes)], person(str(it)))).digest for it in range(count)]
+
+
+async def _declare_and_read(world: World, senders: list[asyncio.Event]) -> None:
+    await declare(world.nodes[0])
+    await world.until(lambda: len(senders) == len(world.nodes), READY_S, "all servers have read")
+
+
+async def _cypher(node: SimNode, statement: str) -> None:
+    await node.ask(lambda cluster: cluster.execute_cypher(statement))
+
+
+@contextmanager
+def _held(owner: type, method: str) -> Iterator[list[asyncio.Event]]:
+    """Block all calls of a method until the block ends. Yields an event that releases each."""
+    called, calls = getattr(owner, method), []
+
+    async def late(*arguments: Any) -> Any:
+        calls.append(asyncio.Event())
+        await calls[-1].wait()
+        return await called(*arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(owner, method, late)
+        yield calls
+    for call in calls:
+        call.set()
