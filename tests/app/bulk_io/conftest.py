@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,3 +14,15 @@ from tests.app.bulk_io.fake_node import FakeNode
 def node() -> Iterator[FakeNode]:
     with FakeNode() as one:
         yield one
+
+
+@pytest.fixture
+def request_clock(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each request takes a second and nothing else takes time, whatever the machine's speed."""
+
+    def now() -> float:
+        return float(node.requests)
+
+    monkeypatch.setattr("kotoba_client._async.connection.monotonic", now)
+    for module in ("connection.api", "bulk_io.unique_keys"):
+        monkeypatch.setattr(f"kotoba_server.cli.{module}.time", SimpleNamespace(monotonic=now))

@@ -42,6 +42,7 @@ class FakeNode:
 
     def __init__(self) -> None:
         self.cluster_id = "c1"
+        self.requests = 0
         self.trouble: list[Problem | None] = []
         self.executed_before_trouble = False
         """Whether what ends in trouble was done all the same."""
@@ -88,6 +89,7 @@ class FakeNode:
 
     def answer(self, method: str, path: str, headers: dict[str, str], body: bytes) -> Reply:
         with self._lock:
+            self.requests += 1
             if path == "/v1/status":
                 return 200, json.dumps(self._status()).encode(), {}
             if self.body_bytes_max is not None and len(body) > self.body_bytes_max:

@@ -349,6 +349,7 @@ async def test_the_same_command_resumes_after_too_many_bad_rows(
     assert (report.written, report.failed) == (6, 6)
 
 
+@pytest.mark.usefixtures("request_clock")
 async def test_a_full_disk_is_waited_for_and_fails_no_row(
     node: FakeNode, ledger: Ledger, people: Source
 ) -> None:
@@ -359,7 +360,7 @@ async def test_a_full_disk_is_waited_for_and_fails_no_row(
 
     node.failing = failing
     with pytest.raises(GaveUp, match="storage_full: it is storage_full"):
-        await load(node, ledger, people, patience_s=0.05)
+        await load(node, ledger, people, patience_s=10)
     assert ledger.error_count() == 0
     full.clear()
     (report,) = await load(node, ledger, people)
@@ -440,12 +441,13 @@ async def test_json_that_is_too_deep_fails_alone(
     assert [(error.line, error.code) for _, error in ledger.errors()] == [(1, "unreadable")]
 
 
+@pytest.mark.usefixtures("request_clock")
 async def test_retries_stop_at_the_time_limit(
     node: FakeNode, ledger: Ledger, people: Source
 ) -> None:
     node.trouble = [(503, "no_leader")] * 10_000
     with pytest.raises(GaveUp, match="no_leader: it is no_leader"):
-        await load(node, ledger, people, patience_s=0.05)
+        await load(node, ledger, people, patience_s=10)
 
 
 async def test_an_import_state_belongs_to_one_cluster(

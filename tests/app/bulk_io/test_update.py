@@ -149,6 +149,7 @@ def test_a_batch_is_resent_when_its_response_is_lost(
     assert counts_in(capsys.readouterr().out, "people.csv") == [10, 0, 1, 9, 0]
 
 
+@pytest.mark.usefixtures("request_clock")
 def test_an_update_waits_for_an_index_build(
     node: FakeNode,
     folder: Folder,
@@ -158,7 +159,7 @@ def test_an_update_waits_for_an_index_build(
     monkeypatch.setattr("kotoba_server.cli.bulk_io.unique_keys._TOLD_AFTER_S", 0.0)
     node.indexes = [{**unique("Person", "id", state="building"), "partitions_done": 1}]
     with pytest.raises(CommandFailed, match=r"Person.id is building, 1 of 4 partitions"):
-        update(node, folder, patience_s=0.3)
+        update(node, folder, patience_s=3)
     assert "waiting for the cluster: the unique index on Person.id" in capsys.readouterr().err
     assert not node.merged
 
