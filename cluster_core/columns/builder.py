@@ -178,7 +178,7 @@ class Builder:
         order = order.take(_stable_order(kinds.take(order)))
 
         generation = Generation(self._timestamp, vertices, self._edges.table(order, tail_rows))
-        generation.directory = directory
+        generation.directory, generation.omits_edges = directory, len(order) < len(kinds)
         base = slice(1, generation.edges.base_end)
         generation.source[base], generation.target[base] = sources.take(order), targets.take(order)
         generation.looped = set(np.unique(kinds[sources == targets]).tolist())

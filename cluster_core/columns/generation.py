@@ -78,6 +78,8 @@ class Generation:
         self.ends: EdgeEnds | None = None
         self.looped: set[int] = set()
         """The edge kinds that have a self-loop."""
+        self.omits_edges = False
+        """True if an edge was left out because one of its ends is missing."""
         self.has_new_edges: Final[Array] = np.zeros(vertices.capacity, np.bool_)
         """By vertex number: True if an edge in the tail starts or ends there."""
         self.batch_rows = 0
@@ -233,3 +235,5 @@ class Generation:
             self.has_new_edges[source] = self.has_new_edges[target] = True
             if source == target:
                 self.looped.add(kind)
+        else:
+            self.omits_edges = True

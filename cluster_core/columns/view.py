@@ -24,9 +24,9 @@ from cluster_core.columns.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import IndexPart, ValueIndex
 from cluster_core.common.types import Timestamp
-from cluster_core.graph.blocks import decode_properties
+from cluster_core.graph.blocks import decode_all_properties
 from cluster_core.graph.entities import Vertex
-from cluster_core.graph.records import decode_record, record_properties
+from cluster_core.graph.records import all_properties, decode_record
 from cluster_core.graph.values import Value
 
 __all__ = ["Gathered", "GraphView"]
@@ -187,14 +187,18 @@ class GraphView:
         self, table: Table, rows: Array
     ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
         """Yield ``rows`` in short runs, with all their properties."""
-        decode = record_properties if table is self.vertices else decode_properties
+        decode = all_properties if table is self.vertices else decode_all_properties
+        for some, payloads in self.payloads(table, rows):
+            yield some, list(decode(payloads))
+            size = sum(map(len, payloads))
+            await self.spend(_DECODING_WORK * len(some) + size // _BYTES_PER_WORK)
+
+    def payloads(self, table: Table, rows: Array) -> Iterator[tuple[Array, list[bytes]]]:
+        """Yield ``rows`` in short runs, with their payloads."""
         least = _DECODED_BYTES_AT_A_TIME // _DECODED_AT_A_TIME
         weights = np.maximum(table.length.take(rows), least)
         for cut in cuts(weights, iter(lambda: _DECODED_BYTES_AT_A_TIME, 0)):
-            payloads = table.payloads(some := rows[cut])
-            yield some, list(map(decode, payloads))
-            size = sum(map(len, payloads))
-            await self.spend(_DECODING_WORK * len(some) + size // _BYTES_PER_WORK)
+            yield rows[cut], table.payloads(rows[cut])
 
     def records(self, numbers: Array) -> list[Vertex]:
         """Decode existing vertices."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import zip_longest
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -46,7 +46,9 @@ from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import ExpandResult, HistoryResult, HistoryTask, Stored
 from cluster_core.storage import keys
 
-__all__ = ["NO_KEY_LOOKUPS", "execute"]
+__all__ = ["NO_KEY_LOOKUPS", "GatherFactory", "execute"]
+
+GatherFactory = Callable[[QueryHost, ReadPoint, LimitConfig, float], ScatterGather]
 
 NO_KEY_LOOKUPS: Final[Mapping[Digest, KeyLookup]] = MappingProxyType({})
 
@@ -58,6 +60,7 @@ async def execute(
     limits: LimitConfig,
     deadline: float,
     sought: Mapping[Digest, KeyLookup] = NO_KEY_LOOKUPS,
+    gather_of: GatherFactory = ScatterGather,
 ) -> QueryResult:
     """Execute ``query`` on the snapshot ``point``, until ``deadline`` in event-loop time.
 
@@ -70,7 +73,7 @@ async def execute(
     """
     check_query(query, limits)
     begin_s = host.steady_s()
-    gather = ScatterGather(host, point, limits, deadline)
+    gather = gather_of(host, point, limits, deadline)
     try:
         async with asyncio.timeout_at(deadline):
             if sought:

@@ -15,7 +15,7 @@ from cluster_core.graph.values import Link, Value, encode_message, message_decod
 from cluster_core.scan.ordering import order_key
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 
-__all__ = ["Predicate", "compile_where", "encode_where", "predicate"]
+__all__ = ["Predicate", "compile_where", "decode_where", "encode_where", "predicate"]
 
 Predicate = Callable[[Mapping[str, Value]], bool]
 
@@ -164,7 +164,7 @@ def _contains(name: str, value: Value) -> Predicate:
     return contains
 
 
-_decode_where = message_decoder(Where)
+decode_where: Final = message_decoder(Where)
 
 
 def encode_where(where: Where | None) -> bytes:
@@ -180,7 +180,7 @@ def predicate(encoded: bytes) -> Predicate | None:
 
 
 def _compile(encoded: bytes) -> Predicate:
-    return compile_where(_decode_where(encoded))
+    return compile_where(decode_where(encoded))
 
 
 _small: Final = lru_cache(maxsize=256)(_compile)

@@ -19,7 +19,7 @@ from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
 from cluster_core.catalog.unique_backfill import UniqueBackfill
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.ports import Engine, OtherCluster, Peer, Protocols, Random, Transport
@@ -63,6 +63,8 @@ from cluster_core.replication.mvcc_gc import MvccGarbageCollector
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
+from cluster_core.scan.host import QueryHost, ReadPoint
+from cluster_core.scan.scatter_gather import ScatterGather
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.events import EventReporter
 from cluster_core.server.housekeeping import Housekeeping
@@ -373,6 +375,7 @@ class Server:
         self.replacements = Replacements(
             meta, self.members, self.placements, self.reads, clock, self.initial_cluster.cluster_id
         )
+        has_cache = config.storage.column_cache_bytes_max > 0
         self.queries = Queries(
             self.reads,
             self.follower_reads,
@@ -384,7 +387,13 @@ class Server:
             has_peers=lambda: len(self.member_directory.members.present) > 1,
             require_kept=self._require_kept,
             mode=meta.mode,
+            gather_of=self._cached_gather if has_cache else ScatterGather,
         )
+
+    def _cached_gather(
+        self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
+    ) -> ScatterGather:
+        return self.statements.columns.gather(host, point, limits, deadline)
 
     def _wire_writes(self, delivery: Delivery, owners: KeyOwners) -> None:
         """Create the write path and bulk deletion."""

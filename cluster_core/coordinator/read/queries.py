@@ -31,7 +31,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.entities import Edge
 from cluster_core.query.by_key import KeyedQuery, KeyLookup
-from cluster_core.query.execute import NO_KEY_LOOKUPS, execute
+from cluster_core.query.execute import NO_KEY_LOOKUPS, GatherFactory, execute
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.scan.access_path import Explanation, explain, labels_of
@@ -59,6 +59,7 @@ class Queries:
         has_peers: Callable[[], bool],
         require_kept: Callable[[Timestamp, str], None],
         mode: Callable[[], Mode],
+        gather_of: GatherFactory,
     ) -> None:
         self._reads = reads
         self._follower_reads = follower_reads
@@ -70,6 +71,7 @@ class Queries:
         self._has_peers = has_peers
         self._require_kept = require_kept
         self._mode = mode
+        self._gather_of = gather_of
         self._inflight = 0
 
     async def run(
@@ -139,7 +141,9 @@ class Queries:
             point = snapshot.point
             complete = self._complete(point)
             try:
-                result = await execute(query, self._reads, point, self._limits, deadline, sought)
+                result = await execute(
+                    query, self._reads, point, self._limits, deadline, sought, self._gather_of
+                )
             except ReadAgain as again:
                 # A transaction committed above this snapshot, and its client may have been
                 # acknowledged before this read began.

@@ -31,6 +31,7 @@ from cluster_core.columns.builder import Builder
 from cluster_core.columns.generation import Generation, Version
 from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.columns.view import GraphView
+from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
@@ -40,9 +41,10 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
 from cluster_core.errors import HistoryCollected, KotobaError
 from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.query.cached_scans import CachedGather
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
-from cluster_core.scan.host import ReadPoint
+from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import in_chunks, together
 from cluster_core.storage import keys
 
@@ -154,6 +156,12 @@ class ColumnCache:
         if generation is not None and generation.wanted_indexes and is_idle:
             self._indexing = spawn(self._build_indexes(generation), name="column cache index")
         return generation
+
+    def gather(
+        self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
+    ) -> CachedGather:
+        """Return the scatter-gather of a JSON query, whose long scans read this cache."""
+        return CachedGather(host, point, limits, deadline, self)
 
     def trim(self) -> None:
         """Evict what statements have derived beyond the budget, from old generations first."""

@@ -21,6 +21,8 @@ from cluster_core.coordinator.read.version_source import VersionSource
 from cluster_core.coordinator.statements import column_cache
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
 from cluster_core.graph.operations import CreateNode
+from cluster_core.query import cached_scans
+from cluster_core.scan.plan import FindNodes, OrderBy
 from cluster_core.storage import keys, mvcc
 from tests.held import hold_back
 from tests.simulation.harness.pair import Pair
@@ -78,6 +80,21 @@ def test_peers_of_an_older_release_leave_the_reads_to_the_store(monkeypatch):
         assert (metrics_of(node).hits, metrics_of(node).misses) == (0, 1)
         await asyncio.sleep(1.5)
         assert await cached(node) == [0] * 4
+
+    play_cached(scenario, 0, nodes=5)
+
+
+def test_a_json_find_on_the_cache_loads_its_rows_from_other_servers(monkeypatch):
+    async def scenario(world):
+        await populated(world)
+        node = next(it for it in world.nodes if len(it.cluster.node.host.replicas) in (2, 3, 4))
+        query = FindNodes(order_by=(OrderBy("n"),), limit=3)
+        await cached(node)
+        stored = await node.ask(lambda cluster: cluster.execute_query(query))
+        monkeypatch.setattr(cached_scans, "TRIAL_PAIRS", 1)
+        found = await node.ask(lambda cluster: cluster.execute_query(query, as_of=stored.timestamp))
+        assert metrics_of(node).hits == 2
+        assert (found.rows, found.cursor) == (stored.rows, stored.cursor)
 
     play_cached(scenario, 0, nodes=5)
 
