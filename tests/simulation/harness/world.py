@@ -103,6 +103,13 @@ class SimNode:
         return None if self._cluster is None else self._cluster.founded
 
     @property
+    def store_id(self) -> str | None:
+        """The id of the store on its disk, once a process has opened it."""
+        if self._cluster is not None and (identity := self._cluster.lifecycle._identity):
+            self._store_id = identity.store_id
+        return self._store_id
+
+    @property
     def engine(self) -> MemoryEngine:
         assert self.volume.engine is not None, f"{self.name} does not run"
         return self.volume.engine
@@ -212,6 +219,7 @@ class SimNode:
 
     def _new_disk(self) -> MemoryDisk:
         self.folder_version = FIRST_CLUSTER_VERSION
+        self._store_id: str | None = None
         return MemoryDisk(sync_delay=self.normal_sync_delay, reserve_bytes=RESERVE_BYTES)
 
     async def _end(self, process: Process) -> None:

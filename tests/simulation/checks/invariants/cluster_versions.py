@@ -30,10 +30,13 @@ class ClusterVersions:
             self._newest = members
 
     def _check_folders(self, members: MemberList) -> None:
-        """Check members' folder versions. A joiner raises its own only on the join response."""
-        names = {member.name for member in members if member.is_present}
+        """Check members' folder versions. A joiner raises its own only on the join response.
+
+        A member is a store, not a machine: one with a new disk has to join again.
+        """
+        stores = {member.store_id for member in members if member.is_present}
         for node in self._world.nodes:
-            assert node.name not in names or node.folder_version >= members.cluster_version, (
+            assert node.store_id not in stores or node.folder_version >= members.cluster_version, (
                 f"the cluster has version {members.cluster_version}, but {node.name} can still "
                 f"run a release of version {node.folder_version}"
             )
