@@ -132,12 +132,10 @@ class Evaluation:
     def is_written_after(self, timestamp: Timestamp) -> bool:
         """False only if no version, applied or in flight, is above ``timestamp``.
 
-        A restore and a standby bypass the overlay, but write nothing after the gap that they leave.
+        An open group gets versions only through the overlay. A restore and a standby bypass it, so
+        a change of mode counts as a write: the group opens above all versions that they loaded.
         """
-        mode = self.mode
-        if mode.name != "open" or (mode.gaps and timestamp < mode.gaps[-1][1]):
-            return True
-        return timestamp < self._last_written
+        return self.mode.name != "open" or timestamp < self._last_written
 
     def _note_written(self, timestamp: Timestamp) -> None:
         self._last_written = max(self._last_written, timestamp)
@@ -299,6 +297,8 @@ class Evaluation:
 
     def _add_versions(self, writes: Writes, timestamp: Timestamp, at: int) -> None:
         versions, self._last_writer = self._versions, at
+        if timestamp > self._last_written:
+            self._note_written(timestamp)
         for user_key, value in writes:
             if not value and user_key in versions and keys.is_entity(user_key):
                 self._owners[user_key] = self.owner(user_key)
@@ -412,8 +412,6 @@ class Draft:
     def write(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
         """Write a version of ``user_key``. An empty value is a tombstone."""
         self._add_to_overlay(((user_key, value),), timestamp)
-        if timestamp > self._evaluation._last_written:
-            self._evaluation._note_written(timestamp)
         self._puts += (keys.versioned(user_key, timestamp), value)
 
     def _add_to_overlay(self, writes: Writes, timestamp: Timestamp) -> None:
@@ -484,6 +482,7 @@ class Draft:
         assert mode.turn > self._evaluation.mode.turn
         self.put(mode_key(self._evaluation.group), encode_mode(mode))
         self._evaluation.mode = mode
+        self._evaluation._note_written(self.timestamp)
 
     def load(self, puts: list[bytes]) -> None:
         """Write alternating keys and values, bypassing the overlay.
@@ -536,7 +535,6 @@ class Draft:
         assert intent.transaction not in self._prepared, "it is not applied yet"
         self._carried_out.append((intent.transaction, commit))
         if intent.writes:
-            self._evaluation._note_written(commit)
             self._add_to_overlay(intent.writes, commit)
 
     def move_horizon(self, horizon: Timestamp) -> None:

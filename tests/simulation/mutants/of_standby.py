@@ -15,6 +15,7 @@ from cluster_core.jobs.standby.protocol import StandbyRequest
 from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.jobs.standby.state import StandbyState
 from cluster_core.jobs.standby.windows import Loads
+from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.mode import Mode
 from cluster_core.storage import keys
 from tests.simulation.harness.pair import in_pair
@@ -72,6 +73,18 @@ def switches_over_before_catch_up(patch: pytest.MonkeyPatch) -> None:
     """The standby takes over as soon as the primary is fenced."""
     entered = driver._entered
     patch.setattr(driver, "_entered", lambda *seen: replace(entered(*seen), fenced_at=1))
+
+
+def skips_validation_of_replicated_writes(patch: pytest.MonkeyPatch) -> None:
+    """A partition that opens knows of no write since it became a standby."""
+    enter = Draft.enter
+
+    def unnoticed(self: Draft, mode: Mode) -> None:
+        last_written = self._evaluation._last_written
+        enter(self, mode)
+        self._evaluation._last_written = last_written
+
+    patch.setattr(Draft, "enter", unnoticed)
 
 
 def writes_below_the_old_primarys_clock(patch: pytest.MonkeyPatch) -> None:
@@ -189,6 +202,11 @@ MUTANTS = [
             switches_over_before_catch_up,
             "a switchover waits until the standby has reached the fence",
             standby.switch_while_behind,
+        ),
+        (
+            skips_validation_of_replicated_writes,
+            "a read set is validated against what a former standby has replicated",
+            standby.commit_across_a_switch,
         ),
         (
             writes_below_the_old_primarys_clock,

@@ -41,6 +41,7 @@ def test_a_promotion_leaves_no_partially_applied_window() -> None:
         standby.follow_and_promote,
         standby.switch_there_and_back,
         standby.switch_while_behind,
+        standby.commit_across_a_switch,
         standby.build_indexes_behind,
         standby.take_a_switch_back,
         standby.promote_during_a_switch,

@@ -19,7 +19,14 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import META_GROUP, Digest, Timestamp
-from cluster_core.errors import HistoryLost, InvalidRequest, KotobaError, ReadOnly, Unreachable
+from cluster_core.errors import (
+    Conflict,
+    HistoryLost,
+    InvalidRequest,
+    KotobaError,
+    ReadOnly,
+    Unreachable,
+)
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.operations import (
     BatchOperation,
@@ -58,6 +65,9 @@ _SWITCH: Final = ("fencing", "fenced", "handing_over", "following")
 """The states of the primary during a switchover."""
 
 _LOST: Final = (ProcessDied, KotobaError)
+
+_READ_COUNTER: Final = "MATCH (c:Counter) RETURN c.n"
+_INCREMENT_COUNTER: Final = "MATCH (c:Counter) SET c.n = c.n + 1"
 
 
 # Shared steps.
@@ -446,6 +456,31 @@ async def switch_while_behind(pair: Pair) -> None:
     at = await caught_up(second, first)
     await run.require_alike(at)
     await run.clients.require_remembered(second, at)
+
+
+async def commit_across_a_switch(pair: Pair) -> None:
+    """A transaction reads on the standby, misses a replicated write, and commits once it opens."""
+    run, first, second = await Run.following(pair), pair.first, pair.second
+    await insist(first, lambda cluster: cluster.execute_cypher("CREATE (:Counter {n: 0})"))
+    await caught_up(first, second)
+    node = second.nodes[0]
+
+    async def begin(cluster: KotobaCluster) -> Any:
+        transaction = cluster.begin_cypher()
+        assert (await transaction.run(_READ_COUNTER)).rows == [[0]]
+        return transaction
+
+    async def increment(_: KotobaCluster) -> None:
+        await transaction.run(_INCREMENT_COUNTER)
+        await transaction.commit()
+
+    transaction = await node.ask(begin)
+    await insist(first, lambda cluster: cluster.execute_cypher(_INCREMENT_COUNTER))
+    await _begin_switch(pair)
+    await come_to(second, "open")
+    with pytest.raises(Conflict):
+        await node.ask(increment)
+    await run.require_alike(await caught_up(second, first))
 
 
 async def take_a_switch_back(pair: Pair) -> None:
