@@ -23,7 +23,7 @@ from unittest.mock import patch
 import msgspec
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.types import partition_of
@@ -44,6 +44,7 @@ from cluster_core.graph.values import Link, Value
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.plan import Blocks, FindEdges, FindNodes, Get, History, Neighbours, OrderBy
 from cluster_core.txn.resolution import IntentResolver
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["KEPT", "as_text", "opened", "read_all", "unpack"]
 
@@ -51,7 +52,10 @@ KEPT: Final = Path(__file__).parent
 BEGAN_MS: Final = 1_800_000_000_000
 """The clock at creation. Much state expires, so every reader continues from this time."""
 
-CONFIG: Final = ClusterConfig(partition_count=2)
+CONFIG: Final = ClusterConfig(
+    partition_count=2, limits=LimitConfig(segment_parts_max=4, transaction_detach_edges_max=2)
+)
+"""With these limits, a statement that deletes a node with three edges commits in segments."""
 ADMIN_KEY: Final = sha256(b"an API key").digest()
 SEAT: Final = NodeKey("Seat", {"row": "B", "number": 7})
 TIMES: Final = {
@@ -128,11 +132,30 @@ async def write_all(node: KotobaCluster) -> None:
         await asyncio.sleep(0.01)
     seat = MergeNode(label=SEAT.label, key=SEAT.key, properties={"free": True})
     await node.execute_operation(seat)
+    await _write_in_segments(node)
     with patch.object(IntentResolver, "finish_later"):  # its intents stay
         await node.execute_transaction(
             [BatchOperation(UpdateNode(one, {"met": True})) for one in (ada, far)]
             + [BatchOperation(CreateEdge("met", far, ada))]
             + [BatchOperation(CreateNode(("Person",), {"name": "Ida"}))]
+        )
+
+
+async def _write_in_segments(node: KotobaCluster) -> None:
+    """Commit a batch as write sets, then a deletion of two hubs whose segments stay unresolved."""
+    await node.execute_cypher(
+        "CREATE (a:Hub), (b:Hub) WITH a, b UNWIND range(1, 4) AS number "
+        "CREATE (a)-[:to]->(:Stop {number: number})-[:to]->(b)"
+    )
+    await node.declare_index("Stop", "number", unique=True)
+    await node.execute_cypher("CALL db.awaitIndexes()")
+    with (
+        patch.object(IntentResolver, "finish_alone", return_value=None),
+        patch.object(TwoPhaseCommit, "_until_finished"),
+    ):
+        await node.execute_cypher(
+            "MATCH (h:Hub) DETACH DELETE h WITH count(*) AS hubs "
+            "MATCH (s:Stop) SET s.number = s.number + 1"
         )
 
 

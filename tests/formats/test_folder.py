@@ -8,6 +8,8 @@ import pytest
 
 from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.ports import DATA
+from cluster_core.replication.intents import decode_intent
+from cluster_core.replication.segments import is_segment
 from cluster_core.storage import RocksEngine, keys
 from tests.formats.folder import KEPT, as_text, opened, read_all, unpack
 
@@ -35,3 +37,14 @@ def test_a_fixture_of_the_current_format_has_data_in_each_table(tmp_path: Path) 
     tables = {key[2:3] for key, _ in engine.scan(DATA, b"", b"\xff" * 9)}
     engine.close()
     assert tables >= {bytes((letter,)) for letter in TABLES}
+
+
+def test_a_fixture_of_the_current_format_has_each_kind_of_segment(tmp_path: Path) -> None:
+    engine = RocksEngine(unpack(f"format-{FORMAT_VERSION}", tmp_path))
+    pairs = list(engine.scan(DATA, b"", b"\xff" * 9))
+    engine.close()
+    intents = [decode_intent(value) for key, value in pairs if key[2:3] == keys.INTENT]
+    segments = [one for one in intents if is_segment(one.transaction)]
+    assert any(one.read_set for one in segments)
+    assert any(one.writes for one in segments)
+    assert len({one.detach for one in segments if one.detach}) == 2
