@@ -7,6 +7,7 @@ import os
 import httpx
 import pytest
 
+from cluster_core.common.data_format import FORMAT_VERSION, declared_format
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, typed_in
 from tests.waiting import eventually
@@ -92,6 +93,7 @@ def test_the_scrub_finds_a_damaged_sst_file_and_every_read_is_answered(tmp_path)
         eventually(is_repaired, WAIT_S)
         assert name in issues(node)["store_repaired"]
         eventually(lambda: not (tmp_path / "node1" / "quarantine").exists(), WAIT_S)
+        assert declared_format(tmp_path / "node1") == FORMAT_VERSION
         eventually(lambda: get(node, "/v1/health").json()["is_healthy"], WAIT_S)
 
 

@@ -13,6 +13,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, RaftConfig, StorageConfig
+from cluster_core.common.data_format import FORMAT_VERSION, declared_format
 from cluster_core.errors import StorageDamaged
 from cluster_core.storage.rocks_open import mark_damaged
 from cluster_core.storage.sidecar import DAMAGE
@@ -74,6 +75,7 @@ async def recovered_items(folder, file):
     assert file.name in refusal.value.detail
     assert refusal.value.detail.endswith(f"kotoba-cluster recover --data-dir={folder}")
     await asyncio.to_thread(recover, folder, yes=True, as_json=False)
+    assert declared_format(folder) == FORMAT_VERSION, "an older release could open the folder"
     async with running(folder) as server:
         edge_repair, replicas = server.node.edge_repair, server.node.host.replicas
         async with asyncio.timeout(60):
