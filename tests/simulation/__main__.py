@@ -76,6 +76,7 @@ def parser() -> argparse.ArgumentParser:
     add("--impatient", action="store_true", help="decide at once for silent coordinators")
     add("--turnover", action="store_true", help="members come and go")
     add("--backups", action="store_true", help="backups are made all the while")
+    add("--large-statements", action="store_true", help="statements use write sets and segments")
     add("--ids", type=int, default=usual.ids, help="so few, that CIDs meet which begin alike")
     add("--only", default="", help="the kinds of faults wanted, with commas: crash,pause")
     return made
@@ -97,6 +98,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         ids=options.ids,
         turnover=options.turnover,
         backups=options.backups,
+        large_statements=options.large_statements,
         only=tuple(kind for kind in options.only.split(",") if kind),
     )
 

@@ -27,6 +27,7 @@ from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.id_collisions import few_ids
+from tests.simulation.harness.large_statements import low_thresholds, with_small_segments
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
 
 __all__ = ["FORGETFUL", "Plan", "Run", "run"]
@@ -63,6 +64,7 @@ class Plan:
     ids: int = 0
     turnover: bool = False
     backups: bool = False
+    large_statements: bool = False
     only: tuple[str, ...] = ()
 
     def command(self, seed: int) -> str:
@@ -86,6 +88,7 @@ class Plan:
         words += [" --impatient"] if self.impatient else []
         words += [" --turnover"] if self.turnover else []
         words += [" --backups"] if self.backups else []
+        words += [" --large-statements"] if self.large_statements else []
         only = f" --only {','.join(self.only)}" if self.only else ""
         return f"python -m tests.simulation --first {seed}{''.join(words)}{only}"
 
@@ -103,6 +106,8 @@ class Run:
     edge_history: EdgeBatchHistory
     cypher_history: CypherHistory
     columns: ColumnCoherence
+    segmented: int
+    """The number of transactions that committed in segments."""
 
     @property
     def summary(self) -> str:
@@ -114,6 +119,7 @@ class Run:
             f"{len(self.history.acknowledged)} writes acknowledged, "
             f"{len(self.bank.transactions)} transactions, "
             f"{len(self.cypher_history.happened)} of scribes, "
+            f"{self.segmented} in segments, "
             f"{self.configurations} changes of configurations"
         )
 
@@ -136,6 +142,7 @@ def run(
     ids: int = 0,
     turnover: bool = False,
     backups: bool = False,
+    large_statements: bool = False,
     only: Collection[str] = (),
 ) -> Run:
     """Run ``seed``. Any failure raises an AssertionError whose message starts with the seed.
@@ -148,6 +155,8 @@ def run(
     - ``ids``: the number of distinct entity ids, to force collisions (``id_collisions.py``).
     - ``turnover``: servers join and leave (``turnover.py``).
     - ``backups``: take backups throughout the run (``backups.py``).
+    - ``large_statements``: statements commit as write sets and in segments, and delete hubs
+      (``large_statements.py``).
     - ``detach_clients`` delete vertices with three or more edges in chunks (``detach.py``).
     - ``unique_key_clients`` address vertices by unique key (``unique_keys.py``).
     - ``edge_batch_clients`` send batches of edges (``edge_batches.py``).
@@ -171,16 +180,23 @@ def run(
         ids=ids,
         turnover=turnover,
         backups=backups,
+        large_statements=large_statements,
         only=tuple(only),
     )
     config = _config(seed, impatient=impatient)
     if detach_clients:
         config = replace(config, limits=HUB_LIMITS)
+    if large_statements:
+        config = replace(config, limits=with_small_segments(config.limits))
     banks: list[Bank] = []
     worlds: list[World] = []
     watches: list[Watch] = []
     history, registry = History(), History()
-    hubs, edge_history, cypher_history = Hubs(), EdgeBatchHistory(), CypherHistory()
+    hubs, edge_history, cypher_history = (
+        Hubs(with_cypher=large_statements),
+        EdgeBatchHistory(),
+        CypherHistory(),
+    )
 
     async def scenario(world: World) -> None:
         worlds.append(world)
@@ -233,7 +249,11 @@ def run(
             await BackupClient(world, history, "examiner").audit(watches[0].closed.versions)
 
     try:
-        with few_ids(ids), eager_cache() if cached_readers else nullcontext():
+        with (
+            few_ids(ids),
+            eager_cache() if cached_readers else nullcontext(),
+            low_thresholds() if large_statements else nullcontext(),
+        ):
             world = simulate(seed, scenario, nodes=nodes, config=config)
         assert not world.failures, "\n".join(world.failures)
         result = check(history.with_cascades(), EntityModel())
@@ -250,7 +270,18 @@ def run(
             f"the end of its trace:\n{tail}"
         ) from error
     chain, columns = watches[0].chain, watches[0].columns
-    return Run(world, history, banks[0], chain.changes, hubs, edge_history, cypher_history, columns)
+    segmented = sum(map(bool, watches[0].segments.outcomes.values()))
+    return Run(
+        world,
+        history,
+        banks[0],
+        chain.changes,
+        hubs,
+        edge_history,
+        cypher_history,
+        columns,
+        segmented,
+    )
 
 
 def _config(seed: int, *, impatient: bool) -> ClusterConfig:

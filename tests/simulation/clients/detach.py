@@ -55,7 +55,9 @@ class Hub:
 class Hubs:
     """The hubs, leaves and counters that all detach clients share."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, with_cypher: bool = False) -> None:
+        self.with_cypher = with_cypher
+        """True if half of the hubs are deleted by a Cypher statement."""
         self.leaves: list[Digest] = []
         self.hubs: list[Hub] = []
         self.seen_whole = 0
@@ -138,7 +140,7 @@ class DetachClient(Client):
     async def tear_down(self, hub: Hub) -> None:
         hub.tried = True
         try:
-            result, note = await self._write(DeleteNode(digest=hub.digest, detach=True))
+            gone, note = await self._delete(hub)
         except NotFound:
             self._complain(hub, "is not there to be deleted")
         except Unsure:
@@ -147,8 +149,24 @@ class DetachClient(Client):
             hub.tried = False
             raise
         else:
-            hub.gone = result.timestamp
+            hub.gone = gone
             self.world.note(f"{self.name} tears {hub.label} down at {hub.gone} [{note}]")
+
+    async def _delete(self, hub: Hub) -> tuple[Timestamp, str]:
+        if not (self.hubs.with_cypher and self.random.random() < 0.5):
+            done, note = await self._write(DeleteNode(digest=hub.digest, detach=True))
+            return done.timestamp, note
+        self._requests += 1
+        key, statement = f"{self.name}-{self._requests}", f"MATCH (h:{hub.label}) DETACH DELETE h"
+        result, note = await self._attempt(
+            lambda cluster, timeout_ms: cluster.execute_cypher(
+                statement, idempotency_key=key, timeout_ms=timeout_ms
+            )
+        )
+        effects = result.effects
+        if effects.nodes_deleted != 1 or effects.relationships_deleted < len(hub.edges):
+            self._complain(hub, f"is deleted with {effects}")
+        return result.timestamp, note
 
     async def paint(self, hub: Hub) -> None:
         """Update one or two spokes, racing with the deletion of their hub."""

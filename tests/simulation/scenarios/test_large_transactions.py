@@ -47,7 +47,15 @@ def test_segments_validate_and_lock_every_kind_of_read(name):
     play(1, getattr(statements, name))
 
 
-@pytest.mark.usefixtures("all_segmented")
 def test_segmented_statements_are_strictly_serializable_under_faults():
-    history = run(0, seconds=4, clients=0, bank_clients=0, cypher_clients=4).cypher_history
-    assert len(history.happened) > 20
+    done = run(
+        0,
+        seconds=4,
+        clients=0,
+        bank_clients=0,
+        detach_clients=1,
+        cypher_clients=3,
+        large_statements=True,
+    )
+    assert len(done.cypher_history.happened) > 20
+    assert done.segmented > 5

@@ -1,0 +1,48 @@
+"""Scales down the sizes at which statements commit as write sets and in segments.
+
+The simulator's statements change one to three entities, so they would all be sent as operations.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.hlc import wall_of
+from cluster_core.coordinator.statements import retry, write_sets
+from cluster_core.coordinator.write import paged_items
+from cluster_core.replication import host
+from cluster_core.txn import read_validation
+from cluster_core.txn.items import TransactionItem
+from cluster_core.txn.segmentation import needs_segments
+
+__all__ = ["low_thresholds", "with_small_segments"]
+
+
+def with_small_segments(limits: LimitConfig) -> LimitConfig:
+    """Return limits with two entities in a segment, and hubs from five relationships."""
+    return replace(limits, segment_parts_max=2, transaction_detach_edges_max=4)
+
+
+@contextmanager
+def low_thresholds() -> Iterator[None]:
+    """Send two or more changes as write sets, and segment half of those commits.
+
+    Pages and validation steps are short, and most flushes postpone some partitions.
+    """
+
+    def every_other(item: TransactionItem, limits: LimitConfig) -> bool:
+        _, first = item.write_sets[0]
+        return needs_segments(item, limits) or wall_of(first.since) % 2 == 0
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(write_sets, "CHANGES_MIN", 2)
+        patch.setattr(retry, "needs_segments", every_other)
+        patch.setattr(paged_items, "PAGE_BYTES", 300)
+        patch.setattr(read_validation, "WALKED_PER_TURN", 2)
+        patch.setattr(host, "APPLY_BYTES_PER_FLUSH", 300)
+        yield
