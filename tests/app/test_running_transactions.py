@@ -6,7 +6,6 @@ import asyncio
 
 import httpx
 import pytest
-import respx
 from neo4j import AsyncGraphDatabase, Query
 from neo4j.exceptions import ClientError
 
@@ -96,13 +95,3 @@ async def test_only_an_admin_reaches_the_transactions_of_other_keys():
             with pytest.raises(kotoba_client.Terminated) as raised:
                 await task
             assert raised.value.problem.committed == await count(cluster, "nodes")
-
-
-@pytest.mark.parametrize(("statement", "waits"), [(ENDLESS, True), ("SHOW TRANSACTIONS", False)])
-async def test_the_client_waits_for_all_batches(statement, waits):
-    with respx.mock(assert_all_called=False) as mock:
-        route = mock.route().mock(side_effect=httpx.ReadTimeout)
-        async with kotoba_client.AsyncClient("http://127.0.0.1:1", timeout_s=0) as client:
-            with pytest.raises(kotoba_client.KotobaError):
-                await client.cypher(statement)
-        assert (route.calls.last.request.extensions["timeout"]["read"] > 3_600) == waits

@@ -207,9 +207,8 @@ class Request:
     statement_timeout: Literal["client", "server"] | None = None
     """For a Cypher statement, whose timeout applies. An attempt gets all of it, because a retry
     would start from the beginning."""
-
-    batched: bool = False
-    """True if the server's timeout starts anew for each batch, so the response has no bound."""
+    open_ended: bool = False
+    """True to wait for the response as long as the server answers liveness probes."""
 
     def parameters_at(self, place: Place) -> dict[str, str]:
         found = dict(self.parameters)

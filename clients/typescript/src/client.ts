@@ -194,7 +194,7 @@ export class Client {
       ...writing("/v1/cypher", body, options),
       timeoutIn: "body",
       statementTimeout: this.#options.timeoutMs === undefined ? "server" : "client",
-      isBatched: /\b(IN|CONCURRENT)\s+TRANSACTIONS\b/i.test(statement),
+      isOpenEnded: true,
     };
     return tableOf((await this.#ask(request)) as CypherAnswer);
   }

@@ -10,8 +10,10 @@ import type { ClusterStatus, Problem } from "./schema.js";
 const ON_THE_WAY_MS = 1_000;
 /** A busy server parses a body at this rate, before the server-side timeout starts. */
 const PARSED_BYTES_PER_MS = 2_000;
-/** The wait for `IN TRANSACTIONS`, which a disconnect would stop halfway. */
-const BATCHED_MS = 86_400_000;
+/** The interval between liveness probes while an open-ended request waits. */
+const PROBE_MS = 1_000;
+/** Intervals without a sign of life after which a server counts as frozen. */
+const FROZEN_INTERVALS = 6;
 /** Timeout for probing an advertised address, which may be unreachable. */
 const CONNECT_MS = 2_000;
 const SESSION = "Kotoba-Session";
@@ -36,8 +38,11 @@ export interface Request extends Routed {
   readonly timeoutIn?: "body" | "parameters";
   /** True if the request targets one leader and accepts the `forward` parameter. */
   readonly isForwarded?: boolean;
-  /** True if the server's timeout starts anew for each batch, so the response has no bound. */
-  readonly isBatched?: boolean;
+  /**
+   * True to wait for the response as long as the server answers liveness probes. Only the server
+   * knows how long a Cypher statement may take, and a disconnect would stop it halfway.
+   */
+  readonly isOpenEnded?: boolean;
 }
 
 /** The timeout and abort signal of a call. */
@@ -112,7 +117,7 @@ export class Connection {
 
   async #recognise(url: string, signal?: AbortSignal): Promise<void> {
     const { headers } = this.#init(STATUS);
-    const status = await within(CONNECT_MS, signal, async (signal) => {
+    const status = await watched(after(CONNECT_MS), signal, async (signal) => {
       const response = await this.#fetch(url + STATUS.path, { headers, signal });
       return (await response.json()) as Partial<ClusterStatus>;
     });
@@ -135,9 +140,11 @@ export class Connection {
   ): Promise<Failure | { readonly document: unknown }> {
     const init = { ...this.#init(request, place), redirect: "manual" } as const;
     const parsingMs = Math.floor((init.body?.length ?? 0) / PARSED_BYTES_PER_MS);
-    const answerMs = request.isBatched ? BATCHED_MS : place.answerMs;
+    const watchdog = request.isOpenEnded
+      ? whileAlive((signal) => this.#isAlive(place.url, signal))
+      : after(place.answerMs + ON_THE_WAY_MS + parsingMs);
     try {
-      return await within(answerMs + ON_THE_WAY_MS + parsingMs, signal, async (signal) =>
+      return await watched(watchdog, signal, async (signal) =>
         this.#read(await this.#fetch(urlAt(request, place), { ...init, signal })),
       );
     } catch (cause) {
@@ -146,6 +153,18 @@ export class Connection {
       const code = codeOf(cause);
       if (/CERT|SIGNATURE/.test(code)) throw error; // a retry would not be trusted either
       return { error, wasSent: !NEVER_SENT.includes(code) };
+    }
+  }
+
+  async #isAlive(url: string, signal: AbortSignal): Promise<boolean> {
+    try {
+      return await watched(after(FROZEN_INTERVALS * PROBE_MS), signal, async (signal) => {
+        const response = await this.#fetch(`${url}/livez`, { signal });
+        await response.text();
+        return response.status < 500; // a higher one is from a proxy
+      });
+    } catch {
+      return false;
     }
   }
 
@@ -213,21 +232,48 @@ function codeOf(error: unknown): string {
   return cause instanceof Error && "code" in cause ? String(cause.code) : "";
 }
 
-/** Runs `work` with a signal that aborts after `ms` or when `signal` aborts. */
-async function within<T>(
-  ms: number,
+/** Starts to watch a request, which it may `abort`. Returns a function that stops it. */
+type Watchdog = (abort: (reason: Error) => void) => () => void;
+
+function after(ms: number): Watchdog {
+  return (abort) => {
+    const timer = setTimeout(() => abort(new Error(`no response within ${ms} ms`)), ms);
+    return () => clearTimeout(timer);
+  };
+}
+
+/** Counts intervals instead of time, since this program may itself be paused. */
+function whileAlive(isAlive: (signal: AbortSignal) => Promise<boolean>): Watchdog {
+  return (abort) => {
+    const stopped = new AbortController();
+    let silent = 0;
+    const timer = setInterval(async () => {
+      if (++silent >= FROZEN_INTERVALS)
+        abort(new Error(`no sign of life for ${FROZEN_INTERVALS * PROBE_MS} ms`));
+      else if (await isAlive(stopped.signal)) silent = 0;
+    }, PROBE_MS);
+    return () => {
+      clearInterval(timer);
+      stopped.abort();
+    };
+  };
+}
+
+/** Runs `work` with a signal that is aborted by `watchdog` or by `signal`. */
+async function watched<T>(
+  watchdog: Watchdog,
   signal: AbortSignal | undefined,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   signal?.throwIfAborted();
   const own = new AbortController();
-  const timer = setTimeout(() => own.abort(new Error(`no response within ${ms} ms`)), ms);
+  const stopWatchdog = watchdog((reason) => own.abort(reason));
   const stop = (): void => own.abort(signal?.reason);
   signal?.addEventListener("abort", stop);
   try {
     return await work(own.signal);
   } finally {
-    clearTimeout(timer);
+    stopWatchdog();
     signal?.removeEventListener("abort", stop);
   }
 }

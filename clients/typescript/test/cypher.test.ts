@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { Client, isEdge, isNode, isPath, type Path } from "kotoba-client";
 import { cluster, lost, ok } from "./cluster.js";
 
@@ -44,4 +45,33 @@ test("the first attempt of a statement gets the whole timeout", async () => {
   await client.using({ timeoutMs: 49_999 }).cypher("RETURN");
   assert.match(asked[0].body, /"timeout_ms":60000}/);
   assert.match(asked[1].body, /"timeout_ms":4\d{4}}/);
+});
+
+test("a statement is awaited until its server stops answering probes", async (context) => {
+  context.mock.timers.enable({ apis: ["setInterval"] });
+  const others = cluster(ok({ columns: ["a"], rows: [[1]] }));
+  let isFrozen = false;
+  let waiting: AbortSignal | undefined;
+  const fetch = async (url: string, init: RequestInit): Promise<Response> => {
+    if (url.endsWith("/livez")) return new Response("", { status: isFrozen ? 502 : 200 });
+    if (waiting || !url.endsWith("/v1/cypher")) return others.fetch(url, init);
+    const signal = (waiting = init.signal as AbortSignal);
+    return new Promise((_, reject) => (signal.onabort = () => reject(signal.reason)));
+  };
+  const pass = async (seconds: number): Promise<void> => {
+    for (let second = 0; second < seconds; second++) {
+      context.mock.timers.tick(1_000);
+      await setImmediate();
+    }
+  };
+  const client = new Client(["a:1", "b:1"], { fetch: fetch as typeof globalThis.fetch });
+  const table = client.cypher("RETURN");
+  while (!waiting) await setImmediate();
+  await pass(100);
+  isFrozen = true;
+  await pass(5);
+  assert.equal(waiting.aborted, false);
+  await pass(1);
+  assert.equal(waiting.aborted, true);
+  assert.deepEqual(await table, [{ a: 1 }]);
 });

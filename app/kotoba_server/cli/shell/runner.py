@@ -28,8 +28,6 @@ from kotoba_server.command_errors import Misused
 
 __all__ = ["Runner"]
 
-_WAIT_S: Final = 86_400.0
-"""The server enforces the timeout, which starts anew for each batch of ``IN TRANSACTIONS``."""
 _NOT_KNOWN: Final = (
     "; if the statement writes, check whether it took effect before you run it again"
 )
@@ -81,7 +79,7 @@ class Runner:
             method="POST",
             path="/v1/cypher",
             body=content,
-            once_s=_WAIT_S,
+            open_ended=True,
             timed=False,
             streamed=True,
         )

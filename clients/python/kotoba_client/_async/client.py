@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
@@ -198,7 +197,7 @@ class AsyncClient:
             idempotency_key=idempotency_key or new_key(),
             repeatable=True,
             statement_timeout="client" if self._has_timeout else "server",
-            batched=bool(re.search(r"(?i)\b(IN|CONCURRENT)\s+TRANSACTIONS\b", statement)),
+            open_ended=True,
         )
 
     # Writes

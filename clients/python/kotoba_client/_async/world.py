@@ -7,14 +7,16 @@ from collections import deque
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
 from typing import TypeAlias, TypeVar
 
+import httpcore
 import httpx
 
-__all__ = ["Http", "Source", "each", "in_order", "sleep"]
+__all__ = ["Http", "Network", "Source", "each", "in_order", "sleep"]
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 Http: TypeAlias = httpx.AsyncClient
+Network: TypeAlias = httpcore.AnyIOBackend
 Source: TypeAlias = Iterable[T] | AsyncIterable[T]
 
 sleep = asyncio.sleep

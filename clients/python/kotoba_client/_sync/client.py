@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
@@ -200,7 +199,7 @@ class Client:
             idempotency_key=idempotency_key or new_key(),
             repeatable=True,
             statement_timeout="client" if self._has_timeout else "server",
-            batched=bool(re.search(r"(?i)\b(IN|CONCURRENT)\s+TRANSACTIONS\b", statement)),
+            open_ended=True,
         )
 
     # Writes

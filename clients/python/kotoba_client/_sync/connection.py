@@ -14,6 +14,7 @@ from typing import Final, TypeAlias
 import httpx
 import msgspec
 
+from kotoba_client._sync.liveness import FROZEN_S, ProbingTransport
 from kotoba_client._sync.world import Http, sleep
 from kotoba_client.errors import (
     HistoryLost,
@@ -33,8 +34,6 @@ ON_THE_WAY_S: Final = 1.0
 """Added to the server-side timeout so that the server's own timeout response can arrive."""
 PARSED_BYTES_PER_S: Final = 2 << 20
 """A busy server parses a body at this rate, before the server-side timeout starts."""
-BATCHED_S: Final = 86_400.0
-"""The wait for ``IN TRANSACTIONS``, which a disconnect would stop halfway."""
 IDLE_S: Final = 60.0
 """Keep-alive expiry. Servers close idle connections after 75 s."""
 NOT_SENT: Final = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -65,11 +64,7 @@ class Connection:
         self._seeing = Lock()
         """Keeps the session monotonic when threads share a client."""
         self._on_retry = on_retry
-        self._http = Http(
-            verify=self.tls or False,
-            trust_env=False,
-            limits=httpx.Limits(keepalive_expiry=IDLE_S),
-        )
+        self._http = Http(transport=ProbingTransport(self.tls, IDLE_S), trust_env=False)
 
     def close(self) -> None:
         self._http.close()
@@ -143,7 +138,8 @@ class Connection:
         if request.streamed:
             headers["Accept"] = "application/x-ndjson"
         content = request.content_at(place)
-        wait_s = place.answer_s + ON_THE_WAY_S + len(content or b"") // PARSED_BYTES_PER_S
+        wait_s = FROZEN_S if request.open_ended else place.answer_s + ON_THE_WAY_S
+        wait_s += len(content or b"") // PARSED_BYTES_PER_S
         built = self._http.build_request(
             request.method,
             place.url + request.path,
@@ -151,7 +147,7 @@ class Connection:
             content=content,
             headers=headers,
             timeout=httpx.Timeout(
-                wait_s, read=BATCHED_S if request.batched else wait_s, connect=CONNECT_S
+                wait_s, read=None if request.open_ended else wait_s, connect=CONNECT_S
             ),
         )
         response = self._http.send(built, stream=request.streamed)

@@ -8,14 +8,16 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import TypeAlias, TypeVar
 
+import httpcore
 import httpx
 
-__all__ = ["Http", "Source", "each", "in_order", "sleep"]
+__all__ = ["Http", "Network", "Source", "each", "in_order", "sleep"]
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 Http: TypeAlias = httpx.Client
+Network: TypeAlias = httpcore.SyncBackend
 Source: TypeAlias = Iterable[T]
 
 sleep = time.sleep
