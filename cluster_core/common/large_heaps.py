@@ -15,8 +15,10 @@ from typing import ClassVar, Final
 __all__ = ["PostponedCollection", "free_gradually"]
 
 TURNS: Final = 64
-POSTPONEMENT: Final = 100
-"""Full collections become this much rarer, so cyclic garbage stays bounded under constant load."""
+POSTPONED_OBJECTS: Final = 20_000_000
+"""A full collection is put off by at most this many net allocations, however transactions overlap.
+That is more than the write transactions of a server can hold, and it bounds the cyclic garbage.
+"""
 
 
 def free_gradually(collections: Iterable[Iterable[object]], last: object = None) -> None:
@@ -48,7 +50,8 @@ class PostponedCollection:
         cls._count += 1
         if cls._count == 1:
             young, middle, old = cls._usual = gc.get_threshold()
-            gc.set_threshold(young, middle, POSTPONEMENT * old)
+            per_middle_collection = max(1, young) * (middle + 1)
+            gc.set_threshold(young, middle, old + POSTPONED_OBJECTS // per_middle_collection)
 
     @classmethod
     def _end(cls) -> None:
