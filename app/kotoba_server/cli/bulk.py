@@ -88,7 +88,8 @@ def import_(
         typer.Option(
             min=1,
             max=10_000,
-            help="Maximum rows per request.  [2000, for new edges or with --bulk 5000]",
+            help="Maximum rows per request.  [2000; 5000 with --bulk, and for new edges if the "
+            "server's limits allow]",
             metavar="N",
         ),
     ] = None,

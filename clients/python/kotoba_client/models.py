@@ -281,6 +281,10 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """This server's default timeout of a Cypher statement."""
     cypher_timeout_ms_max: int | None = None
     """The longest timeout that a Cypher statement may ask for."""
+    batch_operations_max: int | None = None
+    """The most operations that this server takes in one batch."""
+    body_bytes_max: int | None = None
+    """The largest request body, other than Cypher."""
     cautions: list[str]
     """Warnings for this server's operator, such as an insecure setup, an expiring certificate or an
     unusable new one."""

@@ -1677,6 +1677,16 @@ export interface components {
              */
             cypher_timeout_ms_max?: number | null;
             /**
+             * Batch Operations Max
+             * @description The most operations that this server takes in one batch.
+             */
+            batch_operations_max?: number | null;
+            /**
+             * Body Bytes Max
+             * @description The largest request body, other than Cypher.
+             */
+            body_bytes_max?: number | null;
+            /**
              * Cautions
              * @description Warnings for this server's operator, such as an insecure setup, an expiring certificate or an unusable new one.
              */

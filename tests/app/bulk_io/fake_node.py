@@ -48,6 +48,8 @@ class FakeNode:
         """Whether what ends in trouble was done all the same."""
         self.failing: Callable[[dict[str, Any]], str | None] = lambda operation: None
         self.body_bytes_max: int | None = None
+        self.limits: dict[str, int] = {}
+        """Reported in the status."""
         self.entities: dict[str, dict[str, Any]] = {}
         self.keys: list[str] = []
         self.merged: dict[str, Merged] = {}
@@ -91,7 +93,7 @@ class FakeNode:
         with self._lock:
             self.requests += 1
             if path == "/v1/status":
-                return 200, json.dumps(self._status()).encode(), {}
+                return 200, json.dumps(self._status() | self.limits).encode(), {}
             if self.body_bytes_max is not None and len(body) > self.body_bytes_max:
                 return _problem(413, "too_large")
             trouble = self.trouble.pop(0) if self.trouble else None

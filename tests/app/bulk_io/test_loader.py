@@ -493,3 +493,34 @@ async def test_retry_after_is_honored(node: FakeNode, monkeypatch: pytest.Monkey
         began = time.monotonic()
         await api.request("POST", "/v1/query", body={"query": {"kind": "get"}})
         assert time.monotonic() - began > 0.2 / 2, "half of it at least"
+
+
+ROOMY = {"batch_operations_max": 5, "body_bytes_max": 16 << 20}
+
+
+@pytest.mark.parametrize(
+    ("first", "later", "lines"),
+    [
+        (ROOMY, {}, [2, 7]),
+        ({**ROOMY, "batch_operations_max": 4}, ROOMY, [2, 6, 10]),
+        ({**ROOMY, "body_bytes_max": 1 << 19}, ROOMY, [2, 6, 10]),
+        ({}, ROOMY, [2, 6, 10]),
+    ],
+)
+async def test_chunks_of_edges_fit_the_limits_at_the_first_attempt(
+    node, ledger, people, knows, monkeypatch, first, later, lines
+):
+    async def load_edges(limits):
+        node.limits = limits
+        async with Api(node.url, patience_s=5.0) as api:
+            await Loader(api, ledger, Meter(None), connections=1).load([knows])
+
+    monkeypatch.setattr(loader_module, "CHUNK_ROWS", 4)
+    monkeypatch.setattr(loader_module, "NEW_EDGES_CHUNK_ROWS", 5)
+    await load(node, ledger, people)
+    node.keys.clear()
+    node.trouble = [None, (500, "internal")]
+    with pytest.raises(CommandFailed, match="internal"):
+        await load_edges(first)
+    await load_edges(later)
+    assert sorted({int(key.rpartition(":")[2]) for key in node.keys}) == lines

@@ -1,7 +1,7 @@
 """Import loader: sends files to a cluster in concurrent, idempotent chunks.
 
-A *chunk* is a run of consecutive rows of one file. Its bounds depend only on the file, so every
-attempt cuts the same chunks. It is sent as one batch, or as several if its JSON is large. Each
+A *chunk* is a run of consecutive rows of one file. Its bounds depend only on the file and the
+ledger, so every attempt cuts the same chunks. It is sent as one batch, or several if large. Each
 batch has an Idempotency-Key derived from the import, the file and its first line, and entities get
 their nonces from that key. A chunk therefore creates its entities once, however often it is sent,
 even after the idempotency record has expired.
@@ -234,8 +234,7 @@ class Loader:
         self, source: Source, identity: bytes, stamp: tuple[int, int, int]
     ) -> FileReport:
         _require_unchanged(source, stamp)
-        creates_edges = source.kind == "edges" and self._update is None
-        chunk_rows = self._chunk_rows or (NEW_EDGES_CHUNK_ROWS if creates_edges else CHUNK_ROWS)
+        chunk_rows = self._chunk_rows or self._default_chunk_rows(source)
         progress = self._ledger.open_file(identity, str(source.path), chunk_rows)
         self._watcher.began(source, source.size)
         if not progress.done:
@@ -246,6 +245,18 @@ class Loader:
         if progress.done:
             self._watcher.advanced(source, position=source.size, rows=counts.rows, skipped=True)
         return FileReport(source, counts, again=progress.done)
+
+    def _default_chunk_rows(self, source: Source) -> int:
+        """Choose long chunks only if the server reports limits that admit them. The ledger keeps
+        the choice, so a later attempt cuts the same chunks whatever its server reports.
+        """
+        status = self._api.status
+        has_room = (
+            status.get("batch_operations_max", 0) >= NEW_EDGES_CHUNK_ROWS
+            and status.get("body_bytes_max", 0) >= 2 * _BATCH_BYTES
+        )
+        creates_edges = source.kind == "edges" and self._update is None
+        return NEW_EDGES_CHUNK_ROWS if creates_edges and has_room else CHUNK_ROWS
 
     async def _load_chunks(
         self, source: Source, identity: bytes, file: int, chunk_rows: int

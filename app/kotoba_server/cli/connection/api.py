@@ -70,6 +70,8 @@ class Api:
         self, url: str, *, patience_s: float, waiting: Callable[[str], None] = _ignore
     ) -> None:
         self.cluster_id = ""
+        self.status: Mapping[str, Any] = {}
+        """The response of ``GET /v1/status`` at the start."""
         self.retried = 0
         self._patience_s = patience_s
         self._waiting = waiting
@@ -84,7 +86,8 @@ class Api:
 
     async def __aenter__(self) -> Api:
         try:
-            self.cluster_id = (await self.request("GET", "/v1/status")).json()["cluster_id"] or ""
+            self.status = (await self.request("GET", "/v1/status")).json()
+            self.cluster_id = self.status["cluster_id"] or ""
         except BaseException:
             await self._cluster.aclose()
             raise

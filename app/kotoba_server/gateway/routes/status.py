@@ -22,6 +22,12 @@ __all__ = ["router"]
 T = TypeVar("T")
 
 RETRY_AFTER: Final = (b"retry-after", b"1")
+_REPORTED_LIMITS: Final = (
+    "cypher_timeout_ms",
+    "cypher_timeout_ms_max",
+    "batch_operations_max",
+    "body_bytes_max",
+)
 
 router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)])
 
@@ -34,8 +40,7 @@ router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)
 )
 async def get_status(database: ServedDatabase, request: Request) -> Response:
     status = msgspec.to_builtins(await database.get_status())
-    status["cypher_timeout_ms"] = database.config.limits.cypher_timeout_ms
-    status["cypher_timeout_ms_max"] = database.config.limits.cypher_timeout_ms_max
+    status |= {name: getattr(database.config.limits, name) for name in _REPORTED_LIMITS}
     return to_fastapi(json_response({**status, "cautions": list(request.app.state.cautions())}))
 
 

@@ -152,6 +152,12 @@ class ClusterStatus(ResponseModel):
     cypher_timeout_ms_max: Annotated[
         int | None, Field(description="The longest timeout that a Cypher statement may ask for.")
     ] = None
+    batch_operations_max: Annotated[
+        int | None, Field(description="The most operations that this server takes in one batch.")
+    ] = None
+    body_bytes_max: Annotated[
+        int | None, Field(description="The largest request body, other than Cypher.")
+    ] = None
     cautions: Annotated[
         list[str],
         Field(
