@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -66,6 +67,8 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     unique: tuple[str, ...] = ()
     name: str = ""
     for_relationships: bool = False
+    building: int | None = None
+    """Restricts a drop to the index with this id, and to the time of its build."""
 
 
 class _Changed(msgspec.Struct, array_like=True, frozen=True):
@@ -178,6 +181,12 @@ class IndexTable:
         changed = await self._change(change, deadline)
         return self.progress.status(changed.definition)
 
+    async def cancel_build(self, index: IndexDefinition, deadline: float) -> None:
+        """Drop ``index`` if it is still being built."""
+        change = _Change(index.label, index.property, True, index.unique, building=index.id)
+        with suppress(NotFound):
+            await self._change(change, deadline)
+
     async def status(self, definition: IndexDefinition) -> IndexStatus:
         (status,) = await self.progress.statuses([definition])
         return status
@@ -223,6 +232,9 @@ class IndexTable:
         if evaluation.mode.name != "open":
             raise evaluation.mode.refusal()
         before = _declared(evaluation, change)
+        if before is not None and change.building is not None:
+            is_meant = before.id == change.building and before.state is IndexState.BUILDING
+            before = before if is_meant else None
         if change.drop and before is None:
             await confirm(replica)
             kind = "unique index" if change.unique else "index"

@@ -84,7 +84,7 @@ TerminationOutcome = Literal["terminated", "committing", "schema_command", "not_
 _MESSAGES: Final[dict[TerminationOutcome, str]] = {
     "terminated": "Transaction terminated.",
     "committing": "Transaction is committing; it is terminated only if that commit fails.",
-    "schema_command": "A schema command cannot be terminated; drop its index or constraint.",
+    "schema_command": "The schema change is committing, and cannot be terminated.",
     "not_found": "Transaction not found.",
     "unknown": "Transaction not found, but not all servers responded.",
 }

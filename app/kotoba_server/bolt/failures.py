@@ -143,7 +143,7 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
     message = problem["detail"]
     if isinstance(error, AlreadyExists) and "existing" in error.extra:
         message = _unique_violation(error.extra)
-    if code is _MAYBE_COMMITTED:
+    if code is _MAYBE_COMMITTED and "committed" not in error.extra:  # else it has the count
         message = f"It is not known whether this was committed: {message}"
     if "line" in (place := problem.get("cypher", {})):
         message += f" (line {place['line']}, column {place['column']})"

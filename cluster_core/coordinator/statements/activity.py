@@ -4,7 +4,8 @@ Registration stores references only. Identifiers, texts and progress are compute
 
 Termination is cooperative. It cancels the code inside :meth:`Activity.in_time`, which only reads
 and buffers changes, and makes :meth:`Activity.begin_commit` fail. A commit runs outside such a
-block, so it is never interrupted and its client learns the true outcome.
+block, so it is never interrupted and its client learns the true outcome. Schema commands are
+never cancelled either: ``CREATE CONSTRAINT`` polls for its termination, and undoes its work.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from cluster_core.coordinator.statements.retry import Statement
     from cluster_core.coordinator.statements.store import SnapshotStore
 
-__all__ = ["Activity", "ActivityRegistry"]
+__all__ = ["Activity", "ActivityRegistry", "timed_out"]
 
 log = logging.getLogger("kotoba.slow_statements")
 
@@ -41,6 +42,14 @@ STATEMENT_CHARACTERS_MAX: Final = 4_000
 VALUE_CHARACTERS_MAX: Final = 100
 VALUES_MAX: Final = 20
 """Reported entries of the parameters, and of the metadata."""
+
+
+def timed_out(kind: type[OutcomeUnknown] = OutcomeUnknown) -> OutcomeUnknown:
+    detail = (
+        "the statement did not finish within its timeout_ms; ask for a longer timeout, or raise "
+        "the server's cypher_timeout_ms"
+    )
+    return kind(detail, bound="timeout_ms")
 
 
 class ActivityRegistry:
@@ -72,6 +81,8 @@ class Activity:
     """The progress of a wait, such as that for an index build."""
     is_committing = False
     """True if a commit has been sent and has not certainly failed."""
+    builds_constraint = False
+    """True while ``CREATE CONSTRAINT`` runs and will still check :attr:`reason`."""
     on_terminate: Callable[[], None] | None = None
     reason: str | None = None
     """Why the transaction was terminated."""
@@ -128,10 +139,12 @@ class Activity:
     # Termination.
 
     def terminate(self, reason: str) -> TerminationOutcome:
-        if self._statement is not None and self._statement.program.access == "schema":
-            return "schema_command"  # it takes effect as it runs
+        is_schema = self._statement is not None and self._statement.program.access == "schema"
+        if is_schema and not self.builds_constraint:
+            return "schema_command"  # a single change of the catalog, like a commit
         if self.reason is None:
-            self.reschedule(0)
+            if not is_schema:
+                self.reschedule(0)
             self.reason = reason
             if self.on_terminate is not None:
                 self.on_terminate()
@@ -158,11 +171,7 @@ class Activity:
                 yield
         except TimeoutError:
             self.require_alive()
-            detail = (
-                "the statement did not finish within its timeout_ms; ask for a longer timeout, or "
-                "raise the server's cypher_timeout_ms"
-            )
-            raise OutcomeUnknown(detail, bound="timeout_ms") from None
+            raise timed_out() from None
         finally:
             self._scope = None
 

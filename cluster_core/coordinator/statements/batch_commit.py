@@ -14,10 +14,11 @@ from msgspec.structs import replace
 
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import Timestamp
-from cluster_core.coordinator.statements.activity import Activity
+from cluster_core.coordinator.statements.activity import Activity, timed_out
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.retry import RetryLoop, conflict
 from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.cypher.errors import StatementTimedOut
 from cluster_core.errors import KotobaError, OutcomeUnknown, Outdated, Overloaded, RefusedBefore
 from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.fingerprints import request_name
@@ -51,7 +52,7 @@ async def commit_batch(
             raise before.refusal from None
         except KotobaError as error:
             if batch.is_committing and keyed is not None:
-                return await _resolve(context, batch, keyed)
+                return await _resolve(context, batch, keyed, deadline)
             if not (isinstance(error, Overloaded) and context.router.may_try_again(deadline)):
                 raise
             if "dedupe_entries_max" in error.detail:
@@ -59,8 +60,12 @@ async def commit_batch(
         await asyncio.sleep(RETRY_DELAY_S)
 
 
-async def _resolve(context: StatementContext, batch: Activity, keyed: TransactionItem) -> Timestamp:
-    """Return the timestamp of a commit in doubt, or rule it out and raise Outdated."""
+async def _resolve(
+    context: StatementContext, batch: Activity, keyed: TransactionItem, deadline: float
+) -> Timestamp:
+    """Return the timestamp of a commit in doubt, or rule it out. Then raise Outdated, or
+    StatementTimedOut if there is no time to run the batch again.
+    """
     refusal = replace(keyed, answer=None, refusal=conflict().fields())
     try:
         stored = await context.writes.statement(refusal, in_ms(context.limits.timeout_ms))
@@ -71,4 +76,6 @@ async def _resolve(context: StatementContext, batch: Activity, keyed: Transactio
     if isinstance(stored, StoredResponse):
         return stored.timestamp
     batch.is_committing = False
+    if not context.router.may_try_again(deadline):
+        raise timed_out(StatementTimedOut)
     raise Outdated("the batch did not commit, and runs again")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -11,10 +11,11 @@ from cluster_core.catalog.duplicates import Duplicate
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.time_slice import TimeSlice
+from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.store import Index
-from cluster_core.errors import NotFound, OutcomeUnknown
+from cluster_core.errors import NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.values import invalid
@@ -47,45 +48,73 @@ class Schema:
             await time_slice.spend(1)
         return indexes
 
-    async def create(
-        self, index: Index, deadline: float, report: Callable[[str], None]
-    ) -> Index | None:
-        """Implements ``Store.create_index``. ``report`` gets the progress of a wait."""
+    async def create(self, index: Index, deadline: float, activity: Activity) -> Index | None:
+        """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
         if len(index.name) > NAME_MAX:
             raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
-        declared, is_new = await self._table.declare(
-            index.label,
-            index.properties,
-            deadline,
-            unique=index.unique,
-            name=index.name,
-            for_relationships=index.for_relationships,
-        )
-        if declared.unique and (duplicate := await self._await_build(declared, deadline, report)):
+        activity.builds_constraint = index.unique
+        try:
+            declared, is_new = await self._table.declare(
+                index.label,
+                index.properties,
+                deadline,
+                unique=index.unique,
+                name=index.name,
+                for_relationships=index.for_relationships,
+            )
+            duplicate = None
+            if declared.unique:
+                duplicate = await self._await_build(declared, deadline, activity)
+        finally:
+            activity.builds_constraint = False
+        if activity.reason is not None:
+            error = activity.error()
+            # A client that lost its connection may be waiting for the same build elsewhere.
+            if is_new and not activity.client.is_gone and not await self._undo(declared, deadline):
+                error = Terminated(f"{error.detail}, but its constraint was built and stays")
+            raise error
+        if duplicate:
             if is_new:
                 await self.drop(index, deadline)
             first, second = map(cid_text, duplicate)
-            cause = f"nodes {first} and {second} have the same {' and '.join(declared.unique)}"
-            raise SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
+            names = " and ".join(declared.unique)
+            raise _creation_failed(f"nodes {first} and {second} have the same {names}")
         return None if is_new else _as_index(declared)
 
     async def _await_build(
-        self, declared: IndexDefinition, deadline: float, report: Callable[[str], None]
+        self, declared: IndexDefinition, deadline: float, activity: Activity
     ) -> Duplicate | None:
-        """Wait until a unique index is ready or dropped, or return a duplicate that blocks it."""
+        """Wait until a unique index is ready or ``activity`` is terminated, or return a duplicate
+        that blocks the index. Raises SchemaError if it is dropped.
+        """
         current: IndexDefinition | None = declared
-        while current is not None and current.state is IndexState.BUILDING:
+        while activity.reason is None:
+            if current is None:
+                raise _creation_failed("it was dropped while it was being built")
+            if current.state is IndexState.READY:
+                break
             status = await self._table.status(current)
             if status.twins:
                 return status.twins[0]
-            report(build_progress([_as_index(current, status.state, status.population_percent)]))
+            building = _as_index(current, status.state, status.population_percent)
+            activity.details = build_progress([building])
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
             await asyncio.sleep(POLL_INTERVAL_S)
-            on_label = await self._table.newest(deadline, declared.label)
-            current = next((one for one in on_label if one.id == declared.id), None)
+            current = await self._current(declared, deadline)
         return None
+
+    async def _current(self, declared: IndexDefinition, deadline: float) -> IndexDefinition | None:
+        """Return the newest definition of an index, or None if it has been dropped."""
+        on_label = await self._table.newest(deadline, declared.label)
+        alive = (one for one in on_label if one.state < IndexState.DROPPING)
+        return next((one for one in alive if one.id == declared.id), None)
+
+    async def _undo(self, declared: IndexDefinition, deadline: float) -> bool:
+        """Drop an index unless it is ready, and so relied on. Return True if it is gone."""
+        await self._table.cancel_build(declared, deadline)
+        return await self._current(declared, deadline) is None
 
     async def drop(self, index: Index, deadline: float) -> bool:
         with suppress(NotFound):
@@ -102,6 +131,10 @@ def build_progress(indexes: Iterable[Index]) -> str:
     what = f"index {building[0].name}" if len(building) == 1 else f"{len(building):,} indexes"
     percent = sum(one.population_percent for one in building) / len(building)
     return f"Building {what}: {percent:.1f}%"
+
+
+def _creation_failed(cause: str) -> SchemaError:
+    return SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
 
 
 def _as_index(definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:

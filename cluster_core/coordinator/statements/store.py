@@ -308,7 +308,8 @@ class SnapshotStore:
             self.activity.details = details
 
     async def create_index(self, index: Index) -> Index | None:
-        existing = await self._schema.create(index, self.snapshot_reader.deadline, self._report)
+        assert self.activity is not None
+        existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
         is_new = existing is None
         self._effects.constraints_added += is_new and index.unique
         self._effects.indexes_added += is_new and not index.unique

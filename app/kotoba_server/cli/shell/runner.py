@@ -91,7 +91,8 @@ def _complaint(error: KotobaError, statement: Statement) -> str:
     problem = error.problem if isinstance(error, ProblemError) else None
     if problem is None or problem.cypher is None:
         is_lost = isinstance(error, Unreachable) and not isinstance(error.why, httpx.ConnectError)
-        is_unknown = is_lost or isinstance(error, Timeout)
+        is_counted = problem is not None and problem.committed is not None
+        is_unknown = is_lost or (isinstance(error, Timeout) and not is_counted)
         return _printable(f"kotoba: {failure_line(error)}{_NOT_KNOWN * is_unknown}")
     fault = problem.cypher
     told = _printable(f"kotoba: {fault.type}: {problem.detail}")

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster_core.catalog.index_progress import IndexProgress
+from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import CypherError
@@ -127,14 +129,69 @@ async def test_slow_statements_are_logged_without_values(caplog, threshold_ms, l
     assert not re.search("secret|1999-01", caplog.text)
 
 
-async def test_a_constraint_reports_its_build_and_is_not_terminated(cluster):
-    creating = asyncio.create_task(
-        rows(cluster, "CREATE CONSTRAINT FOR (n:A) REQUIRE n.k IS UNIQUE")
-    )
-    ending = """SHOW TRANSACTIONS YIELD transactionId AS id, statusDetails
-        WHERE statusDetails <> ''
-        TERMINATE TRANSACTION id YIELD message RETURN message"""
-    while not (found := await rows(cluster, ending)):
-        assert not creating.done()
-    assert "cannot be terminated" in found[0][0]
-    await creating
+CONSTRAINT = "CREATE CONSTRAINT IF NOT EXISTS FOR (n:A) REQUIRE n.k IS UNIQUE"
+
+
+@pytest.fixture
+def may_finish(cluster, monkeypatch):
+    """No index becomes ready until this event is set."""
+    event, finished = asyncio.Event(), IndexProgress.finished
+
+    async def held(self, definitions):
+        return await finished(self, definitions) if event.is_set() else {}
+
+    monkeypatch.setattr(IndexProgress, "finished", held)
+    return event
+
+
+async def building(cluster, creation, name):
+    """Start ``creation``, and return its task once the user ``name`` waits for a build."""
+    task = asyncio.create_task(creation)
+    waiting = "SHOW TRANSACTIONS YIELD username, statusDetails WHERE statusDetails <> ''"
+    while name not in [row[0] for row in await rows(cluster, waiting)]:
+        assert not task.done()
+    return task
+
+
+@pytest.mark.parametrize("is_explicit", [False, True])
+async def test_a_terminated_constraint_is_dropped(cluster, may_finish, is_explicit):
+    if is_explicit:
+        creation = cluster.begin_cypher(client=user("ann")).run(CONSTRAINT)
+    else:
+        creation = rows(cluster, CONSTRAINT, client=user("ann"))
+    first = await building(cluster, creation, "ann")
+    second = await building(cluster, rows(cluster, CONSTRAINT, client=user("bob")), "bob")
+    assert await rows(cluster, END_ANN) == ENDED
+    with pytest.raises(Terminated):
+        await first
+    with pytest.raises(CypherError, match="dropped while it was being built"):
+        await second
+    assert await rows(cluster, "SHOW CONSTRAINTS") == []
+
+
+async def test_a_build_outlives_a_lost_client_and_other_waiters(cluster, may_finish):
+    owner = user("bob")
+    first = await building(cluster, rows(cluster, CONSTRAINT, client=owner), "bob")
+    second = await building(cluster, rows(cluster, CONSTRAINT, client=user("ann")), "ann")
+    owner.leave()
+    assert await rows(cluster, END_ANN) == ENDED
+    for task in (first, second):
+        with pytest.raises(Terminated):
+            await task
+    assert len(await rows(cluster, "SHOW CONSTRAINTS")) == 1
+
+
+async def test_a_late_termination_keeps_a_constraint_that_holds(cluster, may_finish, monkeypatch):
+    cancel_build = IndexTable.cancel_build
+
+    async def too_late(*arguments):
+        may_finish.set()
+        await rows(cluster, CONSTRAINT)
+        await cancel_build(*arguments)
+
+    monkeypatch.setattr(IndexTable, "cancel_build", too_late)
+    creating = await building(cluster, rows(cluster, CONSTRAINT, client=user("ann")), "ann")
+    assert await rows(cluster, END_ANN) == ENDED
+    with pytest.raises(Terminated, match="was built and stays"):
+        await creating
+    assert await rows(cluster, "SHOW INDEXES YIELD state") == [["ONLINE"]]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
@@ -118,6 +120,63 @@ async def test_an_overload_is_waited_out_but_a_lost_commit_is_never_skipped(clus
     with pytest.raises(OutcomeUnknown) as raised:
         await rows(cluster, f"{DIVIDE} TRANSACTIONS OF 1 ROW ON ERROR CONTINUE RETURN i")
     assert raised.value.extra == {"committed": 1, "in_doubt": 1}
+
+
+@pytest.fixture
+def pass_a_minute(monkeypatch):
+    """Moves the event loop's clock beyond the default timeout."""
+
+    def advance():
+        loop = asyncio.get_running_loop()
+        now = loop.time
+        monkeypatch.setattr(loop, "time", lambda: now() + 61)
+
+    return advance
+
+
+@pytest.mark.parametrize("concurrency", ["", "2 CONCURRENT"])
+@pytest.mark.parametrize(("commit_is", "committed"), [("slow", 2), ("unanswered", 2), ("lost", 1)])
+async def test_a_timeout_during_a_commit_counts_the_committed_batches(
+    cluster, monkeypatch, caplog, pass_a_minute, concurrency, commit_is, committed
+):
+    """The time runs out while the second batch commits, and again in the endless third one."""
+    commit, calls = cluster.node.writes.statement, []
+    first_has_committed = asyncio.Event()
+
+    async def delayed(item, deadline):
+        calls.append(item)
+        if len(calls) != 2:
+            return await commit(item, deadline)
+        result = None if commit_is == "lost" else await commit(item, deadline)
+        await first_has_committed.wait()
+        pass_a_minute()
+        await asyncio.sleep(0.01)
+        if commit_is == "slow":
+            return result
+        raise OutcomeUnknown("no response in time")
+
+    monkeypatch.setattr(cluster.node.writes, "statement", delayed)
+    running = asyncio.create_task(
+        rows(
+            cluster,
+            f"""UNWIND [1, 1, 4000000000] AS n
+            CALL (n) {{ UNWIND range(1, n) AS i WITH sum(i % 7) AS s CREATE () }}
+            IN {concurrency} TRANSACTIONS OF 1 ROW""",
+        )
+    )
+    while not running.done():
+        listed = (await cluster.running_transactions()).transactions
+        done = sum(one.committed_batches for one in listed)
+        if done:
+            first_has_committed.set()
+        if done == 2:
+            pass_a_minute()
+        await asyncio.sleep(0)
+    with pytest.raises(OutcomeUnknown, match="did not finish within its timeout_ms") as raised:
+        await running
+    assert raised.value.extra == {"bound": "timeout_ms", "committed": committed}
+    assert await count(cluster, "nodes") == committed
+    assert "never retrieved" not in caplog.text
 
 
 @pytest.mark.parametrize(
