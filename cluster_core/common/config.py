@@ -189,6 +189,10 @@ class LimitConfig:
     """Bytes that it writes. 0 stands for the default in :data:`CYPHER_LIMITS`."""
     statement_detach_edges_max: int = 300_000
     """Further relationships that it deletes by detaching nodes, unless in chunks."""
+    validated_changes_max: int = 10_000
+    """Changes of one partition since a snapshot that are checked against a transaction's searches.
+    It takes one turn of the event loop, at 1 to 10 us each.
+    """
     transaction_memory_bytes_max: int = 2 << 30
     """Estimated memory of all Cypher write transactions that this server runs."""
     segment_parts_max: int = 1_000
@@ -226,6 +230,10 @@ class LimitConfig:
     """Memory of one statement for sorting, grouping, searching and writing: about a million
     rows.
     """
+    cypher_value_bytes_max: int = 32 << 20
+    """The weight of one value (``cypher/sizes.py``): a list of just over a million numbers."""
+    cypher_response_bytes_max: int = 128 << 20
+    """Bounds the response separately from the result: one node can appear in a million rows."""
     cypher_characters_max: int = 1 << 20
     cypher_tokens_max: int = 50_000
     """Enough to create about 4,000 entities from literals. More data belongs in parameters."""

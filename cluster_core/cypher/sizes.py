@@ -7,11 +7,14 @@ to compare or send. The *weight* of a value is therefore its size as if nothing 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from itertools import chain, filterfalse, repeat
 from operator import add
 from typing import Final, TypeVar
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
 from cluster_core.graph.float_lists import is_float_list
@@ -19,9 +22,9 @@ from cluster_core.graph.float_lists import is_float_list
 __all__ = [
     "DEPTH_MAX",
     "ITEM_BYTES",
-    "VALUE_BYTES_MAX",
     "bounded",
     "character_bytes",
+    "limiting_values",
     "property_text_bytes",
     "require_room",
     "text_bytes",
@@ -32,8 +35,8 @@ ITEM_BYTES: Final = 32
 """The weight of each item of a list or map. A string also counts its bytes in memory."""
 _INNER_BYTES: Final = 96
 """The extra weight of a nested list or map, which takes as long to process as three items."""
-VALUE_BYTES_MAX: Final = 32 << 20
-"""The same as the limit of a response: a list of just over a million numbers."""
+_bytes_max: Final = ContextVar("value_bytes_max", default=LimitConfig().cypher_value_bytes_max)
+"""The limit of the running statement. Functions and operators receive only their operands."""
 DEPTH_MAX: Final = 64
 """Maximum nesting depth of lists and maps, which are traversed recursively."""
 
@@ -46,14 +49,24 @@ _WIDE_HEADER_BYTES: Final = "\xe9".center(2).__sizeof__() - 3
 T = TypeVar("T")
 
 
+@contextmanager
+def limiting_values(limits: LimitConfig) -> Iterator[None]:
+    """Apply ``cypher_value_bytes_max`` to the block, and to the tasks that it starts."""
+    token = _bytes_max.set(limits.cypher_value_bytes_max)
+    try:
+        yield
+    finally:
+        _bytes_max.reset(token)
+
+
 def require_room(size_bytes: int) -> None:
     """Raise TooLarge if a value of this weight is not allowed. Call it before building one."""
-    if size_bytes > VALUE_BYTES_MAX:
-        raise TooLarge(
-            f"a value may have at most {VALUE_BYTES_MAX // ITEM_BYTES} items or {VALUE_BYTES_MAX} "
-            "bytes: work on rows, not on one list or string",
-            limit=VALUE_BYTES_MAX,
+    if size_bytes > (most := _bytes_max.get()):
+        detail = (
+            f"a value may have at most {most // ITEM_BYTES} items or {most} bytes: work on rows "
+            "with UNWIND, not on one list or string"
         )
+        raise TooLarge.beyond("cypher_value_bytes_max", most, detail)
 
 
 def character_bytes(text: str) -> int:
@@ -129,7 +142,8 @@ def weight(value: Datum) -> int:
             return total
         level = [each for each in items if type(each) in _NESTING]
         total += _INNER_BYTES * len(level)
-    raise TooLarge(f"lists and maps may be nested at most {DEPTH_MAX} deep", limit=DEPTH_MAX)
+    detail = f"lists and maps may be nested at most {DEPTH_MAX} deep: flatten the value"
+    raise TooLarge(detail, limit=DEPTH_MAX)
 
 
 def _flat_weight(entries: dict[str, Datum]) -> int:

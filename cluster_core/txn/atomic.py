@@ -260,7 +260,7 @@ class AtomicExecutor:
         """Commit a single-partition transaction as one log entry."""
         own = [part for _, _, part in parts]
         if (read_set := read_set_among(own)) is not None:
-            validate_read_set(evaluation, read_set)
+            validate_read_set(evaluation, read_set, self._limits)
             wait_or_die_for(conflicting_writer(evaluation, read_set))
         if evaluation.locks:
             locks = locks_of_parts(own) + guards_of(own, evaluation)

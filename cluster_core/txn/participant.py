@@ -156,7 +156,7 @@ def make_intent(
     detach = b"" if bundle else _detached(parts)
     owner, in_segments = transaction_of(transaction), is_segment(transaction)
     if read_set is not None:
-        (validate_except_lists if in_segments else validate_read_set)(evaluation, read_set)
+        (validate_except_lists if in_segments else validate_read_set)(evaluation, read_set, limits)
         wait_or_die_for(conflicting_writer(evaluation, read_set), priority)
     locks = (
         locks_of_bundle(parts, evaluation)

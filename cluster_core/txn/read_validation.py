@@ -26,6 +26,7 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, NoLeader, Outdated
 from cluster_core.graph.indexes import IndexState
@@ -49,7 +50,7 @@ __all__ = [
 ]
 
 WALKED_MAX: Final = 10_000
-"""Maximum adjacency entries, and maximum changes, examined in a validation, at 1 to 10 µs each."""
+"""Maximum adjacency entries examined in a validation, at 1 to 10 µs each."""
 
 WALKED_PER_TURN: Final = 2_000
 """Adjacency entries of locked lists that are examined between yields."""
@@ -67,14 +68,14 @@ def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
 # 1. Past writes.
 
 
-def validate_read_set(evaluation: Evaluation, read_set: ReadSet) -> None:
+def validate_read_set(evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig) -> None:
     """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
-    validate_except_lists(evaluation, read_set)
+    validate_except_lists(evaluation, read_set, limits)
     if evaluation.is_written_after(read_set.since) and _has_newer_list(evaluation, read_set):
         raise _changed()
 
 
-def validate_except_lists(evaluation: Evaluation, read_set: ReadSet) -> None:
+def validate_except_lists(evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig) -> None:
     """Like :func:`validate_read_set`, but leave out the applied entries of adjacency lists."""
     _require_history(evaluation, read_set)
     if _has_dropped_index(evaluation, read_set):
@@ -84,7 +85,7 @@ def validate_except_lists(evaluation: Evaluation, read_set: ReadSet) -> None:
     footprint = ReadSetMatcher(read_set)
     if (
         _has_newer_entry(evaluation, read_set)
-        or _has_newer_change(evaluation, footprint)
+        or _has_newer_change(evaluation, footprint, limits.validated_changes_max)
         or _has_newer_in_flight(evaluation, footprint)
     ):
         raise _changed()
@@ -147,7 +148,7 @@ def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
     return False
 
 
-def _has_newer_change(evaluation: Evaluation, footprint: ReadSetMatcher) -> bool:
+def _has_newer_change(evaluation: Evaluation, footprint: ReadSetMatcher, most: int) -> bool:
     """Check the predicate reads against the snapshot and newest versions, ignoring those
     between.
     """
@@ -157,14 +158,19 @@ def _has_newer_change(evaluation: Evaluation, footprint: ReadSetMatcher) -> bool
     end = keys.after(keys.table_prefix(group, keys.CHANGE))
     changes = evaluation.stored(keys.change(group, read_set.since + 1, b""), end)
     suspects: dict[bytes, None] = {}
-    for key, value in islice(changes, WALKED_MAX):
+    for key, value in islice(changes, most):
         change = decode_change(key[-ID_BYTES:], value)
         kind = EDGE if change.op.endswith("edge") else VERTEX
         labels = change.labels + change.before
         if any(sieve.admits(kind, labels) for sieve in read_set.sieves):
             suspects[keys.entity(group, change.entity)] = None
     if next(changes, None) is not None:
-        raise Outdated("too many writes since the statement's snapshot to validate its reads")
+        detail = (
+            f"a partition had over {most} changes while this transaction searched the graph; look "
+            "nodes up by a unique constraint, or use CALL { … } IN TRANSACTIONS"
+        )
+        name = "validated_changes_max"
+        raise Outdated(f"{detail} ({name})", limit=most, name=name)
     newest = ((user_key, evaluation.record(user_key)) for user_key in suspects)
     return _differs(evaluation, footprint, newest)
 

@@ -11,8 +11,9 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.statements import transactions
 from cluster_core.coordinator.write.assembly import fingerprint_in_pauses
-from cluster_core.errors import InvalidRequest, KotobaError, Overloaded, TooLarge
+from cluster_core.errors import Conflict, InvalidRequest, KotobaError, Overloaded, TooLarge
 from cluster_core.graph.fingerprints import fingerprint_with_refs, transaction_fingerprint
 from cluster_core.graph.operations import (
     BatchOperation,
@@ -47,6 +48,7 @@ LIMITS = LimitConfig(
     inflight_reads_max=2,
     cypher_characters_max=200,
     cypher_tokens_max=40,
+    validated_changes_max=2,
 )
 
 
@@ -199,3 +201,43 @@ async def test_a_parameter_may_be_larger_than_a_value(cluster: KotobaCluster) ->
     parameters = {"data": {"rows": [[0.5] * 1_536] * 700}}
     statement = "WITH $data.rows AS rows CREATE () WITH rows UNWIND rows AS row RETURN count(*)"
     assert (await cluster.execute_cypher(statement, parameters)).rows == [[700]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "RETURN range(1, $n)",
+        "UNWIND [$n] AS n CALL (n) { RETURN range(1, n) AS r } IN TRANSACTIONS RETURN r",
+        "UNWIND range(1, 60000) AS i RETURN range(1, i / 60000 * $n)",
+    ],
+)
+async def test_the_size_of_a_value_is_a_setting(statement) -> None:
+    async def read_all(n):
+        part = await node.execute_cypher(statement, {"n": n}, stream=True)
+        while part.rest is not None:
+            part = await part.rest.next()
+        return part.rows[-1]
+
+    limits = LimitConfig(cypher_value_bytes_max=3_200)
+    async with single_node(ClusterConfig(partition_count=1, limits=limits)) as node:
+        assert await read_all(3) == [[1, 2, 3]]
+        with pytest.raises(TooLarge, match=r"3200 bytes.*\(cypher_value_bytes_max\)"):
+            await read_all(101)
+
+
+@pytest.mark.slow
+async def test_the_size_of_a_value_can_be_raised() -> None:
+    limits = LimitConfig(cypher_value_bytes_max=256 << 20)
+    async with single_node(ClusterConfig(partition_count=1, limits=limits)) as node:
+        statement = "UNWIND range(1, 5000) AS i WITH collect($vector) AS all RETURN size(all)"
+        assert (await node.execute_cypher(statement, {"vector": [0.5] * 1_536})).rows == [[5000]]
+
+
+async def test_a_conflict_names_the_limit_on_validated_changes(cluster, monkeypatch) -> None:
+    monkeypatch.setattr(transactions, "REPLAYED_BYTES_MAX", 0)
+    transaction = cluster.begin_cypher()
+    await transaction.run("MERGE (:Searched {n: 1})")
+    await cluster.execute_cypher("UNWIND range(1, 20) AS i CREATE (:Other)")
+    with pytest.raises(Conflict, match="unique constraint") as caught:
+        await transaction.commit()
+    check_bound(caught.value, "validated_changes_max")

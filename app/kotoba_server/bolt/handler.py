@@ -323,7 +323,7 @@ class BoltHandler:
 
     async def _stream_values(self, rows: Iterator[object]) -> None:
         while True:
-            for _ in write_nested(self._framed(self._records(rows)), self.out, _write):
+            for _ in self._encode(self._records(rows)):
                 await self._pace.yield_now()
             if len(self.out) < OUT_BYTES:
                 return
@@ -395,8 +395,12 @@ class BoltHandler:
         self.session.fail(fatal=is_final)
 
     def _respond(self, message: Structure) -> None:
-        for _ in write_nested(self._framed((message,)), self.out, _write):
+        for _ in self._encode((message,)):
             pass  # too short to need yielding
+
+    def _encode(self, said: Iterable[Structure]) -> Iterator[None]:
+        bytes_max = self._database.config.limits.cypher_response_bytes_max
+        return write_nested(self._framed(said), self.out, _write, bytes_max)
 
     def _framed(self, said: Iterable[Structure]) -> Iterator[Structure]:
         """Yield each message, then replace its encoding in ``out`` with the chunked form."""

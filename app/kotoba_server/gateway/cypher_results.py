@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
+from functools import partial
 from math import isfinite, isnan
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final
@@ -40,11 +41,12 @@ _INFINITIES: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float
 
 
 async def cypher_response(
-    result: CypherResult, time_slice: TimeSlice, *, as_lines: bool
+    result: CypherResult, time_slice: TimeSlice, bytes_max: int, *, as_lines: bool
 ) -> HttpResponse:
     """Render a result. With ``as_lines``, the columns, each row and the summary get a line each."""
     out = bytearray()
-    for _ in _lines(result, out, is_first=True) if as_lines else _document(result, out):
+    write = partial(_lines, is_first=True) if as_lines else _document
+    for _ in write(result, out, bytes_max):
         await time_slice.yield_now()
     headers = [
         (b"content-type", NDJSON if as_lines else JSON),
@@ -63,12 +65,17 @@ class StreamedResponse(Response):
     """
 
     def __init__(
-        self, first: CypherResult, time_slice: TimeSlice, authorize: Callable[[], None]
+        self,
+        first: CypherResult,
+        time_slice: TimeSlice,
+        bytes_max: int,
+        authorize: Callable[[], None],
     ) -> None:
         super().__init__()
         self.raw_headers = [(b"content-type", NDJSON), NO_STORE, session_header(first.session)]
         self._part = first
         self._time_slice = time_slice
+        self._bytes_max = bytes_max
         self._authorize = authorize
         self.held = ExitStack()
         """Resources of the request, which are released when the statement ends."""
@@ -93,7 +100,7 @@ class StreamedResponse(Response):
         is_first = True
         while True:
             out = bytearray()
-            for _ in _lines(self._part, out, is_first=is_first):
+            for _ in _lines(self._part, out, self._bytes_max, is_first=is_first):
                 await self._time_slice.yield_now()
             if self._part.rest is None:
                 return bytes(out)
@@ -103,38 +110,44 @@ class StreamedResponse(Response):
             self._part, is_first = await self._part.rest.next(), False
 
 
-def _document(result: CypherResult, out: bytearray) -> Iterator[None]:
+def _document(result: CypherResult, out: bytearray, bytes_max: int) -> Iterator[None]:
     out += b'{"columns":%b,"rows":[' % orjson.dumps(result.columns)
-    yield from _rows(result.rows, out, b",")
+    yield from _rows(result.rows, out, b",", bytes_max)
     out += b"]," + _rest(result).removeprefix(b"{")
 
 
-def _lines(result: CypherResult, out: bytearray, *, is_first: bool) -> Iterator[None]:
+def _lines(
+    result: CypherResult, out: bytearray, bytes_max: int, *, is_first: bool
+) -> Iterator[None]:
     if is_first:
         out += b'{"columns":%b}\n' % orjson.dumps(result.columns)
     if result.rows:
-        yield from _rows(result.rows, out, b"\n")
+        yield from _rows(result.rows, out, b"\n", bytes_max)
         out += b"\n"
     if result.rest is None:
         out += _rest(result) + b"\n"
 
 
-def _rows(rows: Sequence[Sequence[Datum]], out: bytearray, separator: bytes) -> Iterator[None]:
+def _rows(
+    rows: Sequence[Sequence[Datum]], out: bytearray, separator: bytes, bytes_max: int
+) -> Iterator[None]:
     """Append ``rows`` to ``out``, yielding after each time slice. Raises TooLarge."""
     if len(rows) < CHUNKED_ROWS_MIN:
-        return write_nested(_separated(rows, out, separator), out, _write)
-    return _chunks(rows, out, separator)
+        return write_nested(_separated(rows, out, separator), out, _write, bytes_max)
+    return _chunks(rows, out, separator, bytes_max)
 
 
-def _chunks(rows: Sequence[Sequence[Datum]], out: bytearray, separator: bytes) -> Iterator[None]:
+def _chunks(
+    rows: Sequence[Sequence[Datum]], out: bytearray, separator: bytes, bytes_max: int
+) -> Iterator[None]:
     for number, chunk in enumerate(row_chunks(rows)):
         if number:
-            check_size(len(out))
+            check_size(len(out), bytes_max)
             yield
             out += separator
         columns = scalar_columns(chunk)
         if columns is None or not all(map(_is_finite, columns)):
-            yield from write_nested(_separated(chunk, out, separator), out, _write)
+            yield from write_nested(_separated(chunk, out, separator), out, _write, bytes_max)
         else:
             out += _scalar_rows(chunk, separator)
 

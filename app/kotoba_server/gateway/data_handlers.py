@@ -264,9 +264,10 @@ class DataHandlers:
                 if result.rest is not None:
                     result.rest.close()
                 raise
+        most = self._limits.cypher_response_bytes_max
         if result.rest is not None:
-            return StreamedResponse(result, time_slice, partial(self._access.check, scope))
-        return await cypher_response(result, time_slice, as_lines=as_lines)
+            return StreamedResponse(result, time_slice, most, partial(self._access.check, scope))
+        return await cypher_response(result, time_slice, most, as_lines=as_lines)
 
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:
         query_string = scope["query_string"]

@@ -8,7 +8,6 @@ from typing import Any, Final
 from cluster_core.errors import TooLarge
 
 __all__ = [
-    "ANSWER_BYTES_MAX",
     "BYTES_PER_TURN",
     "VALUES_PER_TURN",
     "Write",
@@ -20,14 +19,14 @@ VALUES_PER_TURN: Final = 4_000
 """A value takes about 1 µs."""
 BYTES_PER_TURN: Final = 128 << 10
 """Bounds a time slice of graph nodes, which take ten times as long as plain values."""
-ANSWER_BYTES_MAX: Final = 128 << 20
-"""Bounds the response separately from the result: one node can appear in a million rows."""
 
 Write = Callable[[Any, bytearray], Iterator[Any] | None]
 """Writes a scalar, or starts a container and returns an iterator over its items."""
 
 
-def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterator[None]:
+def write_nested(
+    values: Iterator[Any], out: bytearray, write: Write, bytes_max: int
+) -> Iterator[None]:
     """Append ``values`` to ``out``, yielding after each time slice. Raises TooLarge."""
     stack = [values]
     left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
@@ -35,7 +34,7 @@ def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterato
         for value in stack[-1]:
             left -= 1
             if not left or len(out) > pause_at:
-                check_size(len(out))
+                check_size(len(out), bytes_max)
                 yield
                 left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
             inner = write(value, out)
@@ -46,11 +45,11 @@ def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterato
             stack.pop()
 
 
-def check_size(size: int) -> None:
+def check_size(size: int, bytes_max: int) -> None:
     """Raise TooLarge if a response of ``size`` bytes is not allowed."""
-    if size > ANSWER_BYTES_MAX:
-        raise TooLarge(
-            f"The statement was executed, but its response exceeds {ANSWER_BYTES_MAX} bytes. "
-            "Return less data, or stream the result of a read",
-            limit=ANSWER_BYTES_MAX,
+    if size > bytes_max:
+        detail = (
+            f"The statement was executed, but its response exceeds {bytes_max} bytes. "
+            "Return less data, or stream the result of a read"
         )
+        raise TooLarge.beyond("cypher_response_bytes_max", bytes_max, detail)

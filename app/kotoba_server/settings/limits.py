@@ -81,6 +81,11 @@ LIMIT_SETTINGS: Final = {
         "applies here too.",
         1_024,
     ),
+    "validated_changes_max": Limit(
+        "Maximum changes of one partition since the snapshot of a Cypher transaction that searches "
+        "the graph and writes. They are checked in one step, at up to 10 µs each.",
+        most=100_000,
+    ),
     "transaction_memory_bytes_max": Limit(
         "Memory of all Cypher write transactions at this server. The default is lowered to half "
         "of the usable memory.",
@@ -113,6 +118,15 @@ LIMIT_SETTINGS: Final = {
         "Memory of one Cypher statement for sorting, grouping, searching and writing. All "
         "statements of a server together may use four times as much.",
         1 << 20,
+    ),
+    "cypher_value_bytes_max": Limit(
+        "Maximum size of one list, map or string that a Cypher statement builds, compares or "
+        "returns. A value is processed in one step, so a much higher limit delays heartbeats.",
+        1 << 20,
+        256 << 20,
+    ),
+    "cypher_response_bytes_max": Limit(
+        "Maximum size as sent of a Cypher response, or of one part of a streamed one.", 8 << 20
     ),
     # Concurrency.
     "inflight_requests_max": Limit("Maximum writes in flight; more get 503 overloaded."),

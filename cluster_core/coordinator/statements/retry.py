@@ -25,6 +25,7 @@ from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
 from cluster_core.cypher.functions.signatures import FunctionContext
+from cluster_core.cypher.sizes import limiting_values
 from cluster_core.cypher.statements import CypherResult, Program, Table
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
@@ -78,7 +79,10 @@ class Statement(NamedTuple):
     integer_ids: bool = False
 
 
-def conflict() -> Conflict:
+def conflict(cause: KotobaError | None = None) -> Conflict:
+    """Return the client's error for a failed validation. It names a limit that was the cause."""
+    if isinstance(cause, Outdated) and "limit" in cause.extra:
+        return Conflict(cause.detail, **cause.extra)
     return Conflict("a concurrent transaction changed data that this one had read; try again")
 
 
@@ -114,9 +118,10 @@ async def execute(
         statement.now_ms, context.random, store.digest_of, statement.integer_ids
     )
     try:
-        return await statement.program.run(
-            store, statement.parameters, functions, context.governor, stream=stream
-        )
+        with limiting_values(context.limits):
+            return await statement.program.run(
+                store, statement.parameters, functions, context.governor, stream=stream
+            )
     except CypherError as error:
         raise error.locate(statement.text) from None
 
@@ -157,7 +162,7 @@ class RetryLoop:
         self.activity: Final = activity
         self.deadline = deadline
         self._pause_s = PAUSE_S
-        self._had_conflict = False
+        self._conflict: Conflict | None = None
         self._is_in_doubt = False
         """True if a commit under an Idempotency-Key got no response and may still take effect."""
 
@@ -184,8 +189,8 @@ class RetryLoop:
                         continue
                     try:
                         return await end(store, *done)
-                    except (Outdated, NameTaken):
-                        await self.pause()
+                    except (Outdated, NameTaken) as error:
+                        await self.pause(error)
         except RetryError as error:
             raise self.client_error(error) from None
 
@@ -216,8 +221,8 @@ class RetryLoop:
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:
-            if self._had_conflict:
-                raise conflict() from None
+            if self._conflict is not None:
+                raise self._conflict from None
             # A schema command takes effect as it runs. Its store has no read tracker.
             if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
@@ -232,13 +237,13 @@ class RetryLoop:
                 return outcome, operations
         return None
 
-    async def pause(self) -> None:
+    async def pause(self, cause: KotobaError) -> None:
         """Back off after a conflict. Raises Conflict if there is no time for another attempt."""
-        self._had_conflict = True
+        self._conflict = conflict(cause)
         await asyncio.sleep(self._context.random.uniform(0, self._pause_s))
         self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
         if not self._context.router.may_try_again(self.deadline):
-            raise conflict()
+            raise self._conflict
 
     async def commit(
         self,

@@ -24,6 +24,7 @@ from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.retry import Statement, execute, result_of
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.sizes import limiting_values
 from cluster_core.cypher.statements import CypherResult, Table
 from cluster_core.errors import InvalidRequest, KotobaError, TooLarge
 
@@ -140,7 +141,7 @@ class SuspendedStatement:
 
     async def _next_table(self) -> Table:
         try:
-            with self._store.without_keeping():
+            with self._store.without_keeping(), limiting_values(self._context.limits):
                 return await anext(self._tables)
         except CypherError as error:
             raise error.locate(self._statement.text) from None

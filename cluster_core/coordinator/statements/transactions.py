@@ -177,8 +177,8 @@ class OpenTransaction:
                     return await end(store, None, await store.cids.operations())
             except (Outdated, NameTaken) as error:
                 if history is None or isinstance(error, NameTaken):
-                    raise conflict() from None
-            await attempts.pause()
+                    raise conflict(error) from None
+                await attempts.pause(error)
             return await attempts.until_done(
                 self._replay_store, lambda new: self._replay(history, new), end
             )

@@ -37,7 +37,9 @@ PAUSE_AFTER: Final = 2_000
 READ_WORK: Final = 50
 """The fixed work of one request to the store."""
 UNPAUSED_MAX: Final = 400_000
-"""Work limit of one expression on one row, which cannot yield: six values of the largest size."""
+"""Work limit of one expression on one row, which cannot yield."""
+_UNPAUSED_VALUES: Final = 6
+"""The same limit in values of the largest size. The higher of the two applies."""
 BULKY: Final = frozenset((list, dict, str, bytes, Path))
 """The types whose values have no fixed size."""
 _BYTES_PER_WORK: Final = 512
@@ -160,8 +162,10 @@ class ExecutionContext:
         """Count work that is about to be done without yielding. Raises TooLarge."""
         self.work += work
         if self.work > UNPAUSED_MAX:
-            message = "one expression processes too much data: split it with WITH, or UNWIND"
-            raise TooLarge(message, limit=UNPAUSED_MAX)
+            most = self.limits.cypher_value_bytes_max
+            if self.work > _UNPAUSED_VALUES * most // _BYTES_PER_WORK:
+                detail = "one expression processes too much data: split it with WITH, or UNWIND"
+                raise TooLarge.beyond("cypher_value_bytes_max", most, detail)
         self.scheduler.count(work)
 
     def members_of(self, items: list[Datum], asker: object) -> frozenset[Hashable] | None:

@@ -27,7 +27,7 @@ ALL: Final = (PULL, {"n": -1})
 
 def packed(value: Any) -> bytes:
     out = bytearray()
-    list(write_nested(iter([value]), out, writer(repr)))
+    list(write_nested(iter([value]), out, writer(repr), 1 << 30))
     return bytes(out)
 
 

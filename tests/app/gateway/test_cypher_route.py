@@ -14,7 +14,6 @@ from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
 from kotoba_server.audit import AUDIT_LOG
-from kotoba_server.gateway import nested_json
 from kotoba_server.gateway.cypher_results import cypher_response
 from kotoba_server.gateway.main import Gateway, create_app
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
@@ -133,13 +132,12 @@ async def test_a_revoked_key_gets_no_further_part_of_a_stream(client, gateway, d
     rest.close.assert_called_once()
 
 
-async def test_encoding_a_response_yields_the_event_loop_and_is_bounded(
-    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_encoding_a_response_yields_the_event_loop_and_is_bounded(gateway: Gateway) -> None:
     doubled: list[Any] = ["a"]
     for _ in range(1_000):
         doubled = [doubled, doubled]
     result = CypherResult(columns=["a"], rows=[[doubled]], access="read", timestamp=1)
-    monkeypatch.setattr(nested_json, "ANSWER_BYTES_MAX", 200_000)
-    with pytest.raises(TooLarge, match="was executed"):
-        await while_others_run(cypher_response(result, gateway.time_slice(), as_lines=False))
+    with pytest.raises(TooLarge, match=r"was executed.*\(cypher_response_bytes_max\)"):
+        await while_others_run(
+            cypher_response(result, gateway.time_slice(), 200_000, as_lines=False)
+        )

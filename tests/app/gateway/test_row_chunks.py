@@ -45,7 +45,9 @@ def random_rows(seed, values):
 
 async def body_of(rows, *, as_lines):
     result = CypherResult(columns=["a"], rows=rows, access="read", timestamp=1)
-    return (await cypher_results.cypher_response(result, TimeSlice(1), as_lines=as_lines)).body
+    return (
+        await cypher_results.cypher_response(result, TimeSlice(1), 1 << 30, as_lines=as_lines)
+    ).body
 
 
 @pytest.mark.parametrize("as_lines", [False, True])

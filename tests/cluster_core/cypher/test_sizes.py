@@ -23,8 +23,7 @@ def test_a_string_is_accounted_by_its_memory_size_everywhere(last, width):
     assert 0 <= sizes.property_text_bytes({"a": text, "b": [1, text]}) - 20_000 * width < 10
 
 
-def test_no_function_builds_a_string_above_the_bound(monkeypatch):
-    monkeypatch.setattr(sizes, "VALUE_BYTES_MAX", 1_000)
+def test_no_function_builds_a_string_above_the_bound():
     text = "x" * 500
     for build in (
         lambda last: add(text, last),
@@ -32,9 +31,10 @@ def test_no_function_builds_a_string_above_the_bound(monkeypatch):
         lambda last: FUNCTIONS["toupper"].call("ß" * 200 + last),
         lambda last: FUNCTIONS["split"].call(text + last, ","),
     ):
-        assert build("y")
-        with pytest.raises(TooLarge):
-            build(EMOJI)
+        with sizes.limiting_values(LimitConfig(cypher_value_bytes_max=1_000)):
+            assert build("y")
+            with pytest.raises(TooLarge):
+                build(EMOJI)
 
 
 @pytest.mark.parametrize(

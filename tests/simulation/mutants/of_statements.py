@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import batch_commit, retry, statements, transactions
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.batches import Batches
@@ -97,8 +97,8 @@ def validates_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """Validation accepts a snapshot below the GC threshold."""
     require = read_validation.validate_read_set
 
-    def careless(view: Evaluation, given: ReadSet) -> None:
-        require(view, msgspec.structs.replace(given, since=max(given.since, view.horizon)))
+    def careless(view: Evaluation, given: ReadSet, limits: LimitConfig) -> None:
+        require(view, msgspec.structs.replace(given, since=max(given.since, view.horizon)), limits)
 
     for module in (participant, atomic):
         patch.setattr(module, "validate_read_set", careless)
