@@ -37,15 +37,20 @@ class Kotoba:
         self._has_cache = cache_bytes != 0
 
     def load(self, tables: Sequence[Table]) -> None:
+        options = []
+        for table in tables:
+            file = write_csv(self._cluster.folder / f"{table.name}.csv", _import_rows(table))
+            options += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
+        self.bulk_load(options)
+        self.constrain("Customer")
+
+    def bulk_load(self, options: Sequence[str]) -> None:
+        """Start the servers, and run ``kotoba import --bulk`` with ``options``."""
         self._cluster.start()
         self._cluster.wait_ready(_WAIT_S)
         command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
-        command += ["--url", self._cluster.urls[0], "import", "--initial"]
-        for table in tables:
-            file = write_csv(self._cluster.folder / f"{table.name}.csv", _import_rows(table))
-            command += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
+        command += ["--url", self._cluster.urls[0], "import", "--bulk", *options]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
-        self.constrain("Customer")
 
     def constrain(self, label: str) -> None:
         """Make ``id`` unique among the nodes with ``label``, and wait until that is enforced."""
