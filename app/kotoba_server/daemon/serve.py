@@ -86,11 +86,24 @@ def _run_node(settings: NodeSettings) -> None:
     _close_data_path(settings.data_path)
     _migrate(settings.data_path)
     send_last_traces = _start_traces(settings.node_id)
+    _import_server(settings)
     try:
         with asyncio.Runner(loop_factory=_loop_factory()) as runner:
             runner.run(_serve(settings, tls))
     finally:
         send_last_traces()
+
+
+def _import_server(settings: NodeSettings) -> None:
+    """Import the server's modules. They are never freed, so the garbage collector skips them."""
+    gc.disable()
+    import_module("cluster_core.cluster")
+    import_module("kotoba_server.gateway.main")
+    if settings.column_cache_bytes or settings.bolt_address is not None:
+        # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
+        import_module("cluster_core.coordinator.statements.statements")
+    gc.freeze()
+    gc.enable()
 
 
 def _start_traces(node_id: str) -> Callable[[], None]:
@@ -205,9 +218,6 @@ def _bolt_of(transport: HttpTransport) -> ProtocolFactory:
     can connect.
     """
     from kotoba_server.bolt.connection import BoltConnection
-
-    # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
-    import_module("cluster_core.coordinator.statements.statements")
 
     return lambda *server: BoltConnection(cast("Gateway", transport.app), *server)
 
