@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator
+from functools import reduce
 from itertools import accumulate
 from typing import Final
 
 import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import VECTOR_ROWS, Array, Postings, compute, spread
+from cluster_core.columns.arrays import (
+    VECTOR_ROWS,
+    Array,
+    Postings,
+    compute,
+    gather,
+    hashed,
+    spread,
+)
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.statistics import EdgeEnds
 from cluster_core.columns.table import Kinds, Table
@@ -41,8 +49,11 @@ _SOURCE, _TARGET, _EDGE_LABELS = list(accumulate(EDGE_RECORD_HEAD))[1:4]
 _VERTEX_LABELS: Final = sum(VERTEX_RECORD_HEAD[:-1])
 """Offsets in the record of a first version. The labels begin with their length."""
 _WORD: Final = ID_BYTES
-_KINDS_PER_PAGE: Final = 16
-"""The records of so many types or label sets of a page are read as arrays, any others singly."""
+_MASKS: Final = np.array([(1 << 8 * size) - 1 for size in range(_WORD + 1)], np.uint64)
+"""By size: the mask of that many leading bytes of a word."""
+_LABEL_WORDS_MAX: Final = 8
+"""Records with longer labels are decoded singly."""
+_SLOT_BITS: Final = 10
 
 
 class _Page:
@@ -50,27 +61,45 @@ class _Page:
 
     def __init__(self, records: list[bytes]) -> None:
         self.records = records
-        self.joined = np.frombuffer(b"".join([*records, bytes(_WORD)]), np.uint8)
+        self.joined = np.frombuffer(b"".join([*records, bytes(_WORD * _LABEL_WORDS_MAX)]), np.uint8)
         self.words: Array = np.ndarray(len(self.joined) - _WORD + 1, "<u8", self.joined, 0, (1,))
         """The eight bytes at each offset."""
         self.lengths = np.fromiter(map(len, records), np.int64, len(records))
         self.starts = self.lengths.cumsum() - self.lengths
 
-    def by_labels(self, left: Array, offset: int) -> Iterator[Array]:
-        """Yield groups of the first versions ``left`` that have the same labels at ``offset``."""
-        for _ in range(_KINDS_PER_PAGE):
-            if not len(left):
-                return
-            sample = self.records[left[0]]
-            end = offset + LABELS_LENGTH.size + LABELS_LENGTH.unpack_from(sample, offset)[0]
-            same, starts = np.arange(len(left)), self.starts.take(left)
-            # The first word has the length, so later words lie within the records that remain.
-            for begin in range(offset, end, _WORD):
-                part = sample[begin : min(begin + _WORD, end)]
-                found = self.words[starts.take(same) + begin] & np.uint64((1 << 8 * len(part)) - 1)
-                same = same[found == int.from_bytes(part, "little")]
-            yield left.take(same)
-            left = np.delete(left, same)
+    def label_sizes(self, places: Array) -> Array:
+        """Return the sizes of the labels at ``places``, including their length fields."""
+        high, low = gather(self.joined, places), self.joined.take(places + 1)
+        sizes: Array = (high << 8 | low) + LABELS_LENGTH.size
+        return sizes
+
+    def kinds(self, chosen: Array, offset: int, kinds: Kinds) -> Array:
+        """Return the kinds of first versions, whose labels are at ``offset``.
+
+        Labels are hashed to slots, and one record of each slot is decoded for all that equal it.
+        """
+        places = self.starts.take(chosen) + offset
+        sizes = self.label_sizes(places)
+        size_max = min(int(sizes.max(initial=1)), _WORD * _LABEL_WORDS_MAX)
+        words = [
+            self.words[places + at] & _MASKS.take(sizes - at, mode="clip")
+            for at in range(0, size_max, _WORD)
+        ]
+        slots = hashed(reduce(lambda key, word: key * np.uint64(31) + word, words), _SLOT_BITS)
+        samples = np.full(1 << _SLOT_BITS, -1)
+        samples[slots] = np.arange(len(chosen))
+        same_as = samples.take(slots)
+        is_odd = sizes > size_max
+        for word in words:
+            is_odd |= word != word.take(same_as)
+        same_as[is_odd] = odd = is_odd.nonzero()[0]
+        decoded = np.concatenate([samples[samples >= 0], odd])
+        codes = np.zeros(len(chosen), np.int32)
+        codes[decoded] = self.kinds_singly(chosen.take(decoded), kinds)
+        return codes.take(same_as)
+
+    def kinds_singly(self, chosen: Array, kinds: Kinds) -> list[int]:
+        return [kinds.code_of(record_labels(self.records[it])) for it in chosen.tolist()]
 
 
 class _Rows:
@@ -125,22 +154,12 @@ class Builder:
     def add(self, ids: Array, timestamps: Array, records: list[bytes]) -> None:
         page = _Page(records)
         forms = page.joined.take(page.starts)
-
         chosen = (forms & KIND_MASK == VERTEX).nonzero()[0]
-        kinds = np.zeros(len(records), np.int32)
-        for same in page.by_labels((forms == VERTEX).nonzero()[0], _VERTEX_LABELS):
-            kinds[same] = self._vertices.kinds.code_of(record_labels(records[same[0]]))
-        for index in chosen[kinds.take(chosen) == 0].tolist():
-            kinds[index] = self._vertices.kinds.code_of(record_labels(records[index]))
-        payloads = b"".join(map(records.__getitem__, chosen.tolist()))
-        self._vertices.add(ids[chosen], kinds[chosen], page.lengths[chosen], payloads)
-        self._written += timestamps[chosen].tobytes()
-
-        is_left = forms & KIND_MASK == EDGE
-        for same in page.by_labels((forms == EDGE).nonzero()[0], _EDGE_LABELS):
-            self._add_edges_of_one_type(page, ids.take(same), same)
-            is_left[same] = False
-        if len(chosen := is_left.nonzero()[0]):
+        self._add_vertices(page, ids.take(chosen), chosen, forms.take(chosen) == VERTEX)
+        self._written += timestamps.take(chosen).tobytes()
+        chosen = (forms == EDGE).nonzero()[0]
+        self._add_first_edges(page, ids.take(chosen), chosen)
+        if len(chosen := ((forms & KIND_MASK == EDGE) & (forms != EDGE)).nonzero()[0]):
             edges = map(split_edge, map(records.__getitem__, chosen.tolist()))
             labels, ends, properties = zip(*edges, strict=True)
             kinds = np.array([self._edges.kinds.code_of((label,)) for label in labels])
@@ -148,16 +167,22 @@ class Builder:
             self._edges.add(ids[chosen], kinds, sizes, b"".join(properties))
             self._ends += b"".join(ends)
 
-    def _add_edges_of_one_type(self, page: _Page, ids: Array, chosen: Array) -> None:
-        """This is :func:`split_edge` on arrays of first versions, and five times as fast."""
-        sample = page.records[chosen[0]]
-        label, _, properties = split_edge(sample)
-        head = len(sample) - len(properties)
-        starts, sizes = page.starts.take(chosen), page.lengths.take(chosen) - head
-        kinds = np.full(len(chosen), self._edges.kinds.code_of((label,)), np.int32)
-        payloads = page.joined.take(spread(starts + head, sizes)[1]).tobytes()
-        self._edges.add(ids, kinds, sizes, payloads)
-        self._ends += page.words[np.add.outer(starts, (_SOURCE, _TARGET))].tobytes()
+    def _add_vertices(self, page: _Page, ids: Array, chosen: Array, is_first: Array) -> None:
+        rows, kinds = self._vertices, np.zeros(len(chosen), np.int32)
+        kinds[is_first] = page.kinds(chosen[is_first], _VERTEX_LABELS, rows.kinds)
+        kinds[~is_first] = page.kinds_singly(chosen[~is_first], rows.kinds)
+        payloads = b"".join(map(page.records.__getitem__, chosen.tolist()))
+        rows.add(ids, kinds, page.lengths.take(chosen), payloads)
+
+    def _add_first_edges(self, page: _Page, ids: Array, chosen: Array) -> None:
+        """This is :func:`split_edge` on arrays of first versions."""
+        starts = page.starts.take(chosen)
+        heads = _EDGE_LABELS + page.label_sizes(starts + _EDGE_LABELS)
+        sizes = page.lengths.take(chosen) - heads
+        payloads = page.joined.take(spread(starts + heads, sizes)[1]).tobytes()
+        self._edges.add(ids, page.kinds(chosen, _EDGE_LABELS, self._edges.kinds), sizes, payloads)
+        ends = np.stack([page.words[starts + _SOURCE], page.words[starts + _TARGET]], axis=1)
+        self._ends += ends.tobytes()
 
     async def finish(self) -> Generation:
         return await compute(self.rows, self._generation)
@@ -170,7 +195,7 @@ class Builder:
         ids = vertices.id[1 : vertices.base_end]
         directory = Postings().extended(ids, np.arange(1, vertices.base_end, dtype=np.int32))
 
-        ends = _look_up(directory, np.frombuffer(self._ends, ">u8"))
+        ends = _look_up(vertices, directory, np.frombuffer(self._ends, ">u8"))
         sources, targets = ends[0::2], ends[1::2]
         order = ((sources != 0) & (targets != 0)).nonzero()[0]  # see Generation.change_edge
         order = order.take(pair_keys(sources, targets).take(order).argsort())
@@ -187,15 +212,17 @@ class Builder:
         return generation
 
 
-def _look_up(directory: Postings, ids: Array) -> Array:
-    """Return the numbers of vertices. Searches in nearly sorted order hit the CPU's cache."""
-    numbers = np.zeros(len(ids), np.int32)
-    low_bits = np.uint64((1 << len(ids).bit_length()) - 1)
-    places = ids.astype(np.uint64) & ~low_bits | np.arange(len(ids), dtype=np.uint64)
-    places.sort()  # five times as fast as argsort
+def _look_up(vertices: Table, directory: Postings, ids: Array) -> Array:
+    """Return the numbers of vertices. A hash table finds most, and a binary search the others."""
+    bits = len(directory.keys).bit_length() + 2
+    slots, numbers = np.zeros(1 << bits, np.int32), np.zeros(len(ids), np.int32)
+    slots[hashed(directory.keys, bits)] = directory.items
     for begin in range(0, len(ids), VECTOR_ROWS):
-        some = (places[begin : begin + VECTOR_ROWS] & low_bits).view(np.int64)
-        numbers[some] = directory.lookup(ids.take(some).astype(np.uint64))
+        some = ids[begin : begin + VECTOR_ROWS].astype(np.uint64)
+        found = slots.take(hashed(some, bits))
+        missed = (vertices.id.take(found) != some).nonzero()[0]
+        found[missed] = directory.lookup(some.take(missed))
+        numbers[begin : begin + VECTOR_ROWS] = found
     return numbers
 
 

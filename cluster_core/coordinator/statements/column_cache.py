@@ -64,9 +64,10 @@ SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
 REST_SHARE: Final = 0.5
 REST_S_MAX: Final = 0.005
-_KEY: Final = np.dtype([("table", f"V{keys.TABLE_PREFIX_BYTES}"), ("id", ">u8"), ("time", ">u8")])
-_ENTITY: Final = np.dtype([("entity", f"V{keys.ADJACENCY_PREFIX}"), ("time", ">u8")])
-"""Two views of a versioned ENTITY key. An id is unique only together with its partition."""
+_KEY: Final = np.dtype(
+    [("group", f">u{keys.GROUP_BYTES}"), ("table", "u1"), ("id", ">u8"), ("time", ">u8")]
+)
+"""A versioned ENTITY key. An id is unique only together with its group."""
 _CHANGES_PER_TURN: Final = 200
 
 
@@ -411,8 +412,9 @@ def _visible(page: VersionPage, timestamp: Timestamp) -> tuple[Array, Array, lis
     """Return the id, timestamp and record of each entity's version at ``timestamp``, if live."""
     ids, timestamps = _columns_of(joined := b"".join(page.keys))
     is_visible = timestamps <= timestamp
-    entities = np.frombuffer(joined, _ENTITY)["entity"]
-    is_visible[1:] &= ~(is_visible[:-1] & (entities[1:] == entities[:-1]))  # the newest is first
+    groups = np.frombuffer(joined, _KEY)["group"]
+    is_older = (ids[1:] == ids[:-1]) & (groups[1:] == groups[:-1])  # the newest is first
+    is_visible[1:] &= ~(is_visible[:-1] & is_older)
     if not all(page.records):
         is_visible &= np.frombuffer(bytes(map(bool, page.records)), np.bool_)
     if is_visible.all():

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from cluster_core.columns import builder
 from cluster_core.columns.generation import INDEX_MISSES
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements import store
@@ -27,8 +28,12 @@ def cache_of(node) -> ColumnCache:
     return node.node.statements._context.columns
 
 
-async def test_a_build_tells_apart_many_labels_and_types_with_common_prefixes(node) -> None:
-    names = ["L" * length + end for length in range(1, 20) for end in "ab"]
+@pytest.mark.parametrize("slot_bits", [1, builder._SLOT_BITS])
+async def test_a_build_tells_apart_many_labels_and_types_with_common_prefixes(
+    node, monkeypatch, slot_bits
+) -> None:
+    monkeypatch.setattr(builder, "_SLOT_BITS", slot_bits)
+    names = ["L" * length + end for length in [*range(1, 20), *range(57, 64)] for end in "ab"]
     for name in names:
         await node.execute_cypher(
             f"UNWIND range(1, 3) AS n CREATE (:{name} {{of: $of}})-[:{name} {{of: $of}}]->()",
