@@ -78,6 +78,7 @@ class IndexBackfill:
         self._timeout_s = config.limits.timeout_ms / 1000
         self._partitions: dict[GroupId, PartitionIndexes] = {}
         self._last_id = 0
+        self._started = asyncio.Event()
         table.progress.scanned_here = self._scanned
 
     async def run_starts(self) -> None:
@@ -95,6 +96,7 @@ class IndexBackfill:
             ]
             if behind:
                 await self._begin_all(behind)
+                self._started.set()
 
     async def _gather(self, looks: Ticker) -> None:
         """Wait out a burst of declarations, so that they share one command in each partition.
@@ -115,7 +117,7 @@ class IndexBackfill:
         """Backfill the started indexes and clear the dropped ones, until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
-            await looks.next()
+            await looks.next_or(self._started)
             await self._drop_all()
             started = {index for one in self._partitions.values() for index in one.cursors}
             for index in sorted(started):

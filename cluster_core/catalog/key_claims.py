@@ -144,13 +144,16 @@ class KeyClaims:
         draft = replica.draft()
         draft.advance(self._clock.now())
         prefix, has_locks = keys.unique(request.group, b""), bool(evaluation.locks)
+        used = evaluation.newest_each([prefix + key for key, _ in request.claims])
+        owners = {entry[len(prefix) :]: owner for entry, (_, owner) in used.items()}
         contested = []
         for key, vertex in request.claims:
             if has_locks and _is_locked(evaluation, key):
                 contested.append(vertex)
-            elif (found := evaluation.newest(prefix + key)) is None:
+            elif key not in owners:
+                owners[key] = vertex
                 draft.write(prefix + key, vertex, draft.timestamp)
-            elif found[1] != vertex:
+            elif owners[key] != vertex:
                 contested.append(vertex)
         if draft:
             await replica.propose(draft, within(self._timeout_s))

@@ -35,11 +35,23 @@ class Ticker:
         """Wait for the next tick, and return how many seconds late it is."""
         loop = asyncio.get_running_loop()
         now = loop.time()
+        await asyncio.sleep(wait_s := self._wait_s(now))
+        return max(0.0, loop.time() - now - wait_s)
+
+    async def next_or(self, event: asyncio.Event) -> None:
+        """Wait for the next tick or for ``event``, and clear it."""
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(self._wait_s(loop.time()), event.set)
+        try:
+            await event.wait()
+        finally:
+            timer.cancel()
+        event.clear()
+
+    def _wait_s(self, now: float) -> float:
         left = 1 - (now - self._began) / self._every_s % 1
         # A timer may fire slightly early. Do not count the same tick twice.
-        wait_s = (left if left > _EARLY else left + 1) * self._every_s
-        await asyncio.sleep(wait_s)
-        return max(0.0, loop.time() - now - wait_s)
+        return (left if left > _EARLY else left + 1) * self._every_s
 
 
 _EARLY: Final = 0.05
