@@ -40,6 +40,7 @@ __all__ = [
     "check_operation",
     "check_refs",
     "check_size",
+    "count_values",
     "values_in",
     "work_of",
 ]
@@ -163,8 +164,16 @@ def check_refs(operations: Sequence[Referring]) -> None:
 
 def values_in(operation: Operation) -> int:
     """Count the properties and list items of an operation."""
-    properties: dict[str, Value] = getattr(operation, "properties", {})
-    return len(properties) + _size_of(properties)[0]
+    return count_values(getattr(operation, "properties", {}))
+
+
+def count_values(properties: Mapping[str, Value]) -> int:
+    """Count properties and their list items."""
+    count = len(properties)
+    for value in properties.values():
+        if type(value) is list:
+            count += len(value)
+    return count
 
 
 def work_of(operation: object) -> int:

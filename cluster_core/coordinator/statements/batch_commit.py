@@ -20,7 +20,6 @@ from cluster_core.coordinator.statements.retry import RetryLoop, conflict
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.errors import StatementTimedOut
 from cluster_core.errors import KotobaError, OutcomeUnknown, Outdated, Overloaded, RefusedBefore
-from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.fingerprints import request_name
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.txn.items import StoredResponse, TransactionItem
@@ -35,18 +34,18 @@ async def commit_batch(
     context: StatementContext,
     batch: Activity,
     store: SnapshotStore,
-    operations: list[PlacedOperation],
+    item: TransactionItem,
     deadline: float,
 ) -> Timestamp:
     """Commit. After an error, ``batch.is_committing`` tells whether it may have committed."""
     key = context.random.randbytes(16)
     name = request_name(_PRINCIPAL, key.hex())
     keyed: TransactionItem | None
-    keyed = TransactionItem(operations[0].partition, [], name, key, answer=b"committed")
+    keyed = TransactionItem(item.partition, [], name, key, answer=b"committed")
     attempts = RetryLoop(context, deadline, batch)
     while True:
         try:
-            return (await attempts.commit(store, operations, keyed)).timestamp
+            return (await attempts.commit(store, item, keyed)).timestamp
         except RefusedBefore as before:
             batch.is_committing = False
             raise before.refusal from None

@@ -43,8 +43,8 @@ from cluster_core.errors import (
     RetryError,
     Terminated,
 )
-from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+from cluster_core.txn.items import TransactionItem
 
 __all__ = ["Batches"]
 
@@ -137,13 +137,13 @@ class Batches:
             self._restart_timeout()
 
     async def _end_batch(
-        self, batch: Activity, store: SnapshotStore, done: Any, operations: list[PlacedOperation]
+        self, batch: Activity, store: SnapshotStore, done: Any, item: TransactionItem | None
     ) -> Any:
         output, effects = done
         timestamp = store.snapshot_reader.timestamp
-        if operations:
+        if item is not None:
             deadline = in_ms(max(self._timeout_ms, self._context.limits.timeout_ms))
-            timestamp = await commit_batch(self._context, batch, store, operations, deadline)
+            timestamp = await commit_batch(self._context, batch, store, item, deadline)
             self._has_written = True
         self._activity.committed_batches += 1
         self._activity.committed_changes += len(store.changes.touched)

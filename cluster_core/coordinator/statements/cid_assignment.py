@@ -44,10 +44,10 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.parts import NOT_YET
 from cluster_core.graph.unique import UniqueIndexes, partition_of_key, unique_keys
-from cluster_core.graph.validation import check_size, values_in, work_of
-from cluster_core.graph.values import encode_message
+from cluster_core.graph.validation import check_size, count_values, values_in, work_of
+from cluster_core.graph.values import Value, encode_message
 
-__all__ = ["CidAssigner", "Origin"]
+__all__ = ["CidAssigner", "Origin", "require_small"]
 
 COLOCATED_MAX: Final = 256
 """New vertices co-located in one partition, at about 64 hashes each. Further ones are spread."""
@@ -98,8 +98,8 @@ class CidAssigner:
         self._origin = origin
         self._limits = limits
         self._partition_count = partition_count
-        self._first: dict[bytes, tuple[Entity, PlacedOperation, bytes]] = {}
-        """The first version, the create operation and the block of each, by element id."""
+        self._first: dict[bytes, tuple[Entity, bytes, bytes]] = {}
+        """The first version, the nonce and the block of each, by element id."""
         changes.account.owns(self._first.values())
 
     @property
@@ -128,39 +128,44 @@ class CidAssigner:
 
     def _name(self, element: Element) -> Entity:
         """Build and keep the first version of a new element."""
-        origin, properties, count = self._origin(), element.properties or {}, self._partition_count
+        origin, properties = self._origin(), element.properties or {}
         nonce = (element.id + origin.seed)[:NONCE_BYTES]  # a nonce search varies only the end
-        operation: CreateNode | CreateEdge
         first: Entity
         if isinstance(element, Relationship):
-            home, target = self.digest_of(element.source), self.digest_of(element.target)
-            operation = CreateEdge(element.type, home, target, properties)
-            block = first_edge_block(element.type, home, target, properties, nonce)
+            source, target = self.digest_of(element.source), self.digest_of(element.target)
+            block = first_edge_block(element.type, source, target, properties, nonce)
             digest = digest_of(block)
-            first = Edge(digest, digest, element.type, home, target, properties, 0, 0)
+            first = Edge(digest, digest, element.type, source, target, properties, 0, 0)
         else:
             assert isinstance(element, Node)
-            operation = CreateNode(element.labels or (), properties)
-            if places := self._places(operation, origin):
-                made = place_first(operation, places, nonce, count)
+            labels = element.labels or ()
+            if self.may_search and (places := self._places(labels, properties, origin)):
+                operation = CreateNode(labels, properties)
+                made = place_first(operation, places, nonce, self._partition_count)
                 nonce, block = made.nonce, made.block
             else:
-                block = first_node_block(operation.labels, properties, nonce)
-            home = digest = digest_of(block)
-            first = Vertex(digest, digest, operation.labels, properties, 0, 0)
+                block = first_node_block(labels, properties, nonce)
+            digest = digest_of(block)
+            first = Vertex(digest, digest, labels, properties, 0, 0)
         check_size(block, self._limits)
-        placed = PlacedOperation(0, partition_of(home, count), operation, nonce)
-        self._first[element.id] = (first, placed, block)
+        self._first[element.id] = (first, nonce, block)
         self.named[digest] = element
         self._unnumbered.append(element)
         return first
 
-    def _places(self, operation: CreateNode, origin: Origin) -> list[int]:
+    @property
+    def may_search(self) -> bool:
+        """True if naming a new vertex may take a nonce search."""
+        return len(self._changes.touched) <= COLOCATING_CHANGES_MAX
+
+    def _places(
+        self, labels: tuple[str, ...], properties: dict[str, Value], origin: Origin
+    ) -> list[int]:
         """Return all partitions in order of preference, or none if a nonce search would not pay."""
         count, changes = self._partition_count, len(self._changes.touched)
-        if changes > COLOCATING_CHANGES_MAX or len(self._first) >= COLOCATED_MAX:
+        if len(self._first) >= COLOCATED_MAX:
             return []
-        wanted = unique_keys(origin.unique_indexes, operation.labels, operation.properties)
+        wanted = unique_keys(origin.unique_indexes, labels, properties)
         if wanted and changes > KEYED_CHANGES_MAX:
             return []
         best = partition_of_key(min(wanted), count) if wanted else origin.partition
@@ -172,11 +177,17 @@ class CidAssigner:
             return self._basis(element)
         return self.final_version(element)[0]
 
-    def final_version(self, element: Element) -> tuple[Entity, bytes]:
-        """Return a live element's final version, and its block unless it is stored already."""
+    def final_version(self, element: Element) -> tuple[Entity, bytes, int]:
+        """Return a live element's final version, its block unless it is stored already, and the
+        number of values that the transaction writes to it.
+        """
+        if element.record is None and element.id not in self._first and is_new(element):
+            first = self._name(element)
+            return first, self._first[element.id][2], count_values(first.properties)
         basis = self._basis(element)
-        if _update(element, basis) is None:
-            return basis, self._first[element.id][2] if element.record is None else b""
+        values = count_values(basis.properties) if element.record is None else 0
+        if (update := _update(element, basis)) is None:
+            return basis, self._first[element.id][2] if element.record is None else b"", values
         properties, links = element.properties or {}, (basis.digest, basis.version)
         if isinstance(basis, Vertex):
             assert isinstance(element, Node)
@@ -185,14 +196,16 @@ class CidAssigner:
         else:
             block = next_edge_block(basis.label, basis.source, basis.target, properties, *links)
         final = replace(basis, version=digest_of(block), properties=properties, updated_at=NOT_YET)
-        return final, block
+        return final, block, values + count_values(update.properties)
 
     def unread_ends(self) -> list[Node]:
         """Return the unloaded endpoints of new relationships, whose CIDs are needed."""
-        new = (one for one in self._changes.touched.values() if is_new(one))
-        linking = (one for one in new if isinstance(one, Relationship))
         return [
-            end for one in linking for end in (one.source, one.target) if end.properties is None
+            end
+            for one in self._changes.touched.values()
+            if type(one) is Relationship
+            for end in (one.source, one.target)
+            if end.properties is None and is_new(one)
         ]
 
     async def operations(self) -> list[PlacedOperation]:
@@ -207,7 +220,7 @@ class CidAssigner:
                 [values_in(one) for one in operations if getattr(one, "properties", None)]
             )
             size += len(encode_message(operations))
-            self._require_small(values, size)
+            require_small(values, size, self._limits)
             placed += [replace(one, index=index) for index, one in enumerate(some, len(placed))]
         detached = len(self._changes.detached)
         self.is_large = bool(placed) and (
@@ -221,8 +234,7 @@ class CidAssigner:
 
     def _in_turns(self) -> Iterator[list[PlacedOperation]]:
         """Yield the operations in lists that each take one turn of the event loop to build."""
-        may_search = len(self._changes.touched) <= COLOCATING_CHANGES_MAX
-        work, work_max = 0, CREATIONS_PER_TURN if may_search else OPERATIONS_PER_TURN
+        work, work_max = 0, CREATIONS_PER_TURN if self.may_search else OPERATIONS_PER_TURN
         some: list[PlacedOperation] = []
         for one in self._operations():
             if one is None:
@@ -234,13 +246,6 @@ class CidAssigner:
                 yield some
                 work, some = 0, []
         yield some
-
-    def _require_small(self, values: int, size: int) -> None:
-        for name in ("transaction_values_max", "statement_values_max"):
-            if values > (most := getattr(self._limits, name)):
-                raise too_large(name, most, "writes more than {:,} properties and items of lists")
-        if size > (most := self._limits.statement_bytes_max):
-            raise too_large("statement_bytes_max", most, "writes more than {:,} bytes")
 
     def _operations(self) -> Iterator[PlacedOperation | None]:
         """Yield operations in order: edges are deleted before their endpoints, and created after.
@@ -267,19 +272,36 @@ class CidAssigner:
             if not is_new(one):
                 update = _update(one, self._basis(one))
                 yield None if update is None else self._placed(one, update)
-            elif (first := self._first.get(one.id)) is None:
-                self._name(one)
-                yield self._first[one.id][1]
             else:
-                yield first[1]
-                if (update := _update(one, first[0])) is not None:
+                yield self._creation(one)
+                if (update := _update(one, self._basis(one))) is not None:
                     yield self._placed(one, update)
+
+    def _creation(self, element: Element) -> PlacedOperation:
+        first = self._basis(element)
+        operation: Operation
+        if isinstance(first, Edge):
+            home = first.source
+            operation = CreateEdge(first.label, home, first.target, first.properties)
+        else:
+            home, operation = first.digest, CreateNode(first.labels, first.properties)
+        partition = partition_of(home, self._partition_count)
+        return PlacedOperation(0, partition, operation, self._first[element.id][1])
 
     def _placed(self, element: Element, operation: Operation) -> PlacedOperation:
         basis = self._basis(element)
         home = basis.source if isinstance(basis, Edge) else basis.digest
         partition = partition_of(home, self._partition_count)
         return PlacedOperation(0, partition, operation, amends=is_new(element))
+
+
+def require_small(values: int, size_bytes: int, limits: LimitConfig) -> None:
+    """Raise TooLarge if a transaction may not write so much."""
+    for name in ("transaction_values_max", "statement_values_max"):
+        if values > (most := getattr(limits, name)):
+            raise too_large(name, most, "writes more than {:,} properties and items of lists")
+    if size_bytes > (most := limits.statement_bytes_max):
+        raise too_large("statement_bytes_max", most, "writes more than {:,} bytes")
 
 
 def _update(element: Element, basis: Entity) -> UpdateNode | UpdateEdge | None:

@@ -20,7 +20,7 @@ from cluster_core.coordinator.statements.results import (
     stamp,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
-from cluster_core.coordinator.statements.write_sets import with_write_sets
+from cluster_core.coordinator.statements.write_sets import as_operations, commit_item
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
@@ -40,7 +40,6 @@ from cluster_core.errors import (
     RetryError,
     Terminated,
 )
-from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
@@ -170,11 +169,11 @@ class RetryLoop:
         self,
         make_store: Callable[[], SnapshotStore],
         work: Callable[[SnapshotStore], Awaitable[T]],
-        end: Callable[[SnapshotStore, T, list[PlacedOperation]], Awaitable[U]],
+        end: Callable[[SnapshotStore, T, TransactionItem | None], Awaitable[U]],
         *,
         is_present: bool = True,
     ) -> U:
-        """Run ``work`` on a new store and pass its operations to ``end``, until an attempt
+        """Run ``work`` on a new store and pass its commit item to ``end``, until an attempt
         succeeds.
 
         No result or error is returned from an unconfirmed snapshot. A commit needs no confirmation,
@@ -202,14 +201,14 @@ class RetryLoop:
 
     async def _try(
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
-    ) -> tuple[T, list[PlacedOperation]] | None:
+    ) -> tuple[T, TransactionItem | None] | None:
         store.snapshot_reader.begin(self.deadline)
         snapshot_due = in_ms(self._context.limits.timeout_ms)
         self.activity.attach(store)
         try:
             async with self.activity.in_time(self.deadline):
                 outcome = await work(store)
-                operations = await store.cids.operations()
+                item = await commit_item(self._context, store)
         except ReadAgain as again:
             self._context.clock.merge(again.timestamp)
         except (NoLeader, HistoryCollected) as error:
@@ -233,8 +232,8 @@ class RetryLoop:
             if await store.snapshot_reader.stands():
                 raise
         else:
-            if operations or await store.snapshot_reader.stands():
-                return outcome, operations
+            if item is not None or await store.snapshot_reader.stands():
+                return outcome, item
         return None
 
     async def pause(self, cause: KotobaError) -> None:
@@ -248,26 +247,22 @@ class RetryLoop:
     async def commit(
         self,
         store: SnapshotStore,
-        operations: list[PlacedOperation],
+        item: TransactionItem | None,
         keyed: TransactionItem | None = None,
     ) -> TransactionResult:
-        """Commit ``operations``. ``keyed`` gives the home partition and the response to store
+        """Commit ``item``. ``keyed`` gives the home partition and the response to store
         there. Raises Outdated or Terminated.
         """
-        item = keyed or TransactionItem(operations[0].partition, operations, answer=b"")
         read_tracker = store.snapshot_reader.read_tracker
         assert read_tracker is not None
-        general = replace(item, operations=operations)
-        item = await with_write_sets(self._context, store, general)
         limits, since = self._context.limits, store.snapshot_reader.timestamp
-        store.account.owns(operations, item.write_sets)
         has_long_lists = False
         while True:
-            changes = len(store.changes.touched) if item.write_sets else 0
-            sent = replace(
-                item, read_set=read_tracker.read_set(since, changes) if operations else []
-            )
-            if item.write_sets and (has_long_lists or needs_segments(sent, limits)):
+            sent = _under_key(item, keyed)
+            if item is not None:
+                changes = len(store.changes.touched) if item.write_sets else 0
+                sent = replace(sent, read_set=read_tracker.read_set(since, changes))
+            if sent.write_sets and (has_long_lists or needs_segments(sent, limits)):
                 sent = segmented(sent, limits)
             self.activity.begin_commit()
             try:
@@ -280,10 +275,22 @@ class RetryLoop:
                 self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
                 has_long_lists = error.extra.get("wide", False)
-                if error.extra.get("other_indexes") and not store.cids.is_large:
-                    item = general
-                elif not (has_long_lists and (item.write_sets or read_tracker.widen())):
+                if error.extra.get("other_indexes"):
+                    item = await as_operations(store)
+                    if store.cids.is_large:
+                        raise
+                elif not (has_long_lists and (sent.write_sets or read_tracker.widen())):
                     raise
+
+
+def _under_key(item: TransactionItem | None, keyed: TransactionItem | None) -> TransactionItem:
+    if item is not None and keyed is not None:
+        return replace(
+            keyed, operations=item.operations, write_sets=item.write_sets, hubs=item.hubs
+        )
+    either = item or keyed
+    assert either is not None
+    return either
 
 
 def writable(context: StatementContext, partition: int | None = None) -> SnapshotStore:
@@ -299,19 +306,17 @@ async def committed(
     keyed: TransactionItem | None,
     store: SnapshotStore,
     result: CypherResult,
-    operations: list[PlacedOperation],
+    item: TransactionItem | None,
 ) -> CypherResult:
     """Commit and return ``result``, or the response stored earlier under the same key."""
     if keyed is not None:
-        keyed = replace(
-            keyed, answer=encode_stored_result(result, 0 if operations else result.timestamp)
-        )
-    elif not operations:
+        keyed = replace(keyed, answer=encode_stored_result(result, 0 if item else result.timestamp))
+    elif item is None:
         return result
-    done = await attempts.commit(store, operations, keyed)
+    done = await attempts.commit(store, item, keyed)
     if isinstance(done, StoredResponse):
         return decode_stored_result(done.answer, done.timestamp)
-    if not operations:
+    if item is None:
         return result
     for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):
         if number:

@@ -38,6 +38,7 @@ from cluster_core.coordinator.statements.streaming import (
     SuspendedStatement,
     run_streaming,
 )
+from cluster_core.coordinator.statements.write_sets import commit_item
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Datum
@@ -48,8 +49,8 @@ from cluster_core.errors import (
     RequestError,
     TooLarge,
 )
-from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.values import encode_message
+from cluster_core.txn.items import TransactionItem
 
 __all__ = ["OpenTransaction"]
 
@@ -164,17 +165,15 @@ class OpenTransaction:
             return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
         attempts = RetryLoop(self._context, self._step(), self._activity)
 
-        async def end(
-            store: SnapshotStore, _: None, operations: list[PlacedOperation]
-        ) -> Timestamp:
-            if not operations:
+        async def end(store: SnapshotStore, _: None, item: TransactionItem | None) -> Timestamp:
+            if item is None:
                 return store.snapshot_reader.timestamp or self._context.clock.latest
-            return (await attempts.commit(store, operations)).timestamp
+            return (await attempts.commit(store, item)).timestamp
 
         with self._admission.statement():
             try:
                 with store.account:
-                    return await end(store, None, await store.cids.operations())
+                    return await end(store, None, await commit_item(self._context, store))
             except (Outdated, NameTaken) as error:
                 if history is None or isinstance(error, NameTaken):
                     raise conflict(error) from None

@@ -9,17 +9,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from msgspec.structs import replace
-
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Partition, group_of
 from cluster_core.common.versions import SEGMENTS, WRITE_SETS
+from cluster_core.coordinator.statements.cid_assignment import require_small
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import is_new
-from cluster_core.coordinator.statements.size_advice import too_large
 from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.values import Relationship
-from cluster_core.errors import AlreadyExists, Outdated, TooLarge
+from cluster_core.errors import AlreadyExists, TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.parts import WriteSet
 from cluster_core.graph.records import EDGE, VERTEX, first_record, next_record
@@ -28,7 +27,7 @@ from cluster_core.graph.write_set_builder import WriteSetBuilder
 from cluster_core.scan.scatter_gather import in_chunks
 from cluster_core.txn.items import TransactionItem
 
-__all__ = ["with_write_sets"]
+__all__ = ["as_operations", "as_write_sets", "commit_item"]
 
 CHANGES_MIN: Final = 8
 """Smaller transactions are sent as operations: their cost is that of their log entries."""
@@ -38,38 +37,49 @@ BYTES_PER_ENTITY: Final = 512
 """A block of this size counts as one more entity in a turn."""
 
 
-async def with_write_sets(
-    context: StatementContext, store: SnapshotStore, item: TransactionItem
-) -> TransactionItem:
-    """Return ``item`` with write sets in place of its operations, or else unchanged.
+async def commit_item(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
+    """Return the item that commits the changes of ``store``, or None if they have no net effect.
 
-    Unless an Idempotency-Key fixes the home, it moves to a partition that this server leads.
+    Raises TooLarge or AlreadyExists.
     """
-    router, is_large = context.router, store.cids.is_large
-    if is_large and router.cluster_version() < SEGMENTS:
+    version = context.router.cluster_version()
+    if len(store.changes.touched) >= CHANGES_MIN and version >= max(WRITE_SETS, SEGMENTS):
+        try:
+            return await as_write_sets(context, store)
+        except AlreadyExists:
+            item = await as_operations(store)
+            if store.cids.is_large:
+                raise
+            return item  # the leaders report it, unless they have a stored response
+    item = await as_operations(store)
+    if not store.cids.is_large:
+        return item
+    if version < SEGMENTS:
         raise TooLarge(
             "This transaction is too large for older servers. Use CALL { … } IN TRANSACTIONS, or "
             f"upgrade all servers to reach cluster version {SEGMENTS}."
         )
-    is_small = not item.operations or len(store.changes.touched) < CHANGES_MIN
-    if (is_small and not is_large) or router.cluster_version() < WRITE_SETS:
-        return item
-    try:
-        write_sets = await _build(context, store)
-    except AlreadyExists:
-        if is_large:
-            if await store.snapshot_reader.stands():
-                raise
-            raise Outdated("the statement's snapshot was not confirmed") from None
-        return item  # the leaders report it, unless they have a stored response
-    if not write_sets:
-        return item
+    return await as_write_sets(context, store)
+
+
+async def as_operations(store: SnapshotStore) -> TransactionItem | None:
+    """The item cannot be sent if ``store.cids.is_large`` is True afterwards."""
+    operations = await store.cids.operations()
+    store.account.owns(operations)
+    return TransactionItem(operations[0].partition, operations, answer=b"") if operations else None
+
+
+async def as_write_sets(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
+    """The item's home is a partition that this server leads, if possible."""
+    if not (write_sets := await _build(context, store)):
+        return None
+    store.account.owns(write_sets)
+    router = context.router
     led_here = (
         one for one, _ in write_sets if router.ready_leader(group_of(one)) == router.node_id
     )
-    home = item.partition if item.dedupe else next(led_here, item.partition)
-    hubs = sorted(store.changes.deleted_hubs)
-    return replace(item, partition=home, operations=[], write_sets=write_sets, hubs=hubs)
+    home, hubs = next(led_here, write_sets[0][0]), sorted(store.changes.deleted_hubs)
+    return TransactionItem(home, [], answer=b"", write_sets=write_sets, hubs=hubs)
 
 
 async def _build(
@@ -83,29 +93,28 @@ async def _build(
         context.reads.partition_count,
         limits.segment_parts_max,
     )
-    time_slice, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0
+    time_slice, written_values, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0, 0
+    each_work = ENTITIES_PER_TURN // CREATIONS_PER_TURN if cids.may_search else 1
     deleted: list[Vertex] = []
     for element in store.changes.touched.values():
-        block = b""
-        if is_new(element):
-            if not element.deleted:
-                entity, block = cids.final_version(element)
-                _create(builder, entity, block)
-        elif not element.deleted:
-            assert element.record is not None
-            entity, block = cids.final_version(element)
-            _update(builder, element.record, entity, block)
-        elif isinstance(element, Relationship):
+        if not element.deleted:
+            entity, block, values = cids.final_version(element)
+            check_size(block, limits)
+            _add(builder, element.record, entity, block)
+            written_values += values
+            written_bytes += len(block)
+            time_slice.work += len(block) // BYTES_PER_ENTITY
+        elif isinstance(element.record, Vertex):
+            deleted.append(element.record)
+        elif isinstance(element, Relationship) and not is_new(element):
             builder.delete_edge(element.id, element.type, element.source.id, element.target.id)
         else:
-            assert isinstance(element.record, Vertex)
-            deleted.append(element.record)
-        check_size(block, limits)
-        if (written_bytes := written_bytes + len(block)) > (most := limits.statement_bytes_max):
-            raise too_large("statement_bytes_max", most, "writes more than {:,} bytes")
-        time_slice.work += 1 + len(block) // BYTES_PER_ENTITY
+            assert is_new(element)
+        time_slice.work += each_work
         if time_slice.is_used_up:
+            require_small(written_values, written_bytes, limits)
             await time_slice.yield_now()
+    require_small(written_values, written_bytes, limits)
     for vertex in deleted:
         builder.delete_vertex(vertex)
         await time_slice.spend(1)
@@ -114,21 +123,18 @@ async def _build(
     return builder.write_sets
 
 
-def _create(builder: WriteSetBuilder, entity: Entity, block: bytes) -> None:
-    if isinstance(entity, Vertex):
-        builder.create_vertex(entity, _record(VERTEX, entity, block))
+def _add(builder: WriteSetBuilder, before: Entity | None, after: Entity, block: bytes) -> None:
+    """Add a new entity, or the new version of a stored one if it has one."""
+    if after is before:
+        return
+    kind = VERTEX if isinstance(after, Vertex) else EDGE
+    if after.version == after.digest:
+        record = first_record(kind, after.digest, block)
     else:
-        builder.create_edge(entity, _record(EDGE, entity, block))
-
-
-def _update(builder: WriteSetBuilder, before: Entity, after: Entity, block: bytes) -> None:
-    """Add the new version of an entity if it has one."""
-    if after is not before:
-        kind = VERTEX if isinstance(after, Vertex) else EDGE
-        builder.update(before, after, _record(kind, after, block))
-
-
-def _record(kind: int, entity: Entity, block: bytes) -> bytes:
-    if entity.version == entity.digest:
-        return first_record(kind, entity.digest, block)
-    return next_record(kind, entity.digest, entity.version, entity.created_at, block)
+        record = next_record(kind, after.digest, after.version, after.created_at, block)
+    if before is not None:
+        builder.update(before, after, record)
+    elif isinstance(after, Vertex):
+        builder.create_vertex(after, record)
+    else:
+        builder.create_edge(after, record)

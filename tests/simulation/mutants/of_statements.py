@@ -147,10 +147,10 @@ def misplaces_idempotency_record(patch: pytest.MonkeyPatch) -> None:
     """A statement's idempotency record is stored in the partition of its first operation."""
     commit = RetryLoop.commit
 
-    def elsewhere(self: RetryLoop, store: Any, operations: Any, keyed: Any = None) -> Any:
-        if keyed is not None and operations:
-            keyed = msgspec.structs.replace(keyed, partition=operations[0].partition)
-        return commit(self, store, operations, keyed)
+    def elsewhere(self: RetryLoop, store: Any, item: Any, keyed: Any = None) -> Any:
+        if keyed is not None and item is not None:
+            keyed = msgspec.structs.replace(keyed, partition=item.partition)
+        return commit(self, store, item, keyed)
 
     patch.setattr(RetryLoop, "commit", elsewhere)
 
@@ -159,8 +159,8 @@ def records_no_empty_statement(patch: pytest.MonkeyPatch) -> None:
     """A statement that changes nothing stores no idempotency record."""
     committed = retry.committed
 
-    def forgetful(tries: RetryLoop, keyed: Any, store: Any, result: Any, operations: Any) -> Any:
-        return committed(tries, keyed if operations else None, store, result, operations)
+    def forgetful(tries: RetryLoop, keyed: Any, store: Any, result: Any, item: Any) -> Any:
+        return committed(tries, keyed if item else None, store, result, item)
 
     patch.setattr(statements, "committed", forgetful)
 

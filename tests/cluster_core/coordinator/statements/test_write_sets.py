@@ -80,15 +80,15 @@ async def change(store, random, number):
 async def test_write_sets_equal_the_evaluated_operations(seed, monkeypatch):
     compared = []
 
-    async def comparing(context, store, item):
-        packed = await write_sets.with_write_sets(context, store, item)
-        expected = effects_of(context, decomposed(context, item.operations))
-        compared.append((effects_of(context, packed.write_sets), expected))
+    async def comparing(context, store):
+        packed = await write_sets.commit_item(context, store)
+        expected = effects_of(context, decomposed(context, await store.cids.operations()))
+        compared.append((effects_of(context, packed.write_sets if packed else []), expected))
         return packed
 
     monkeypatch.setattr(write_sets, "CHANGES_MIN", 1)
     monkeypatch.setattr(write_set_builder, "ENTITIES_MAX", 3)
-    monkeypatch.setattr(retry, "with_write_sets", comparing)
+    monkeypatch.setattr(retry, "commit_item", comparing)
     async with single_node(CONFIG) as cluster:
         if seed:
             await cluster.execute_cypher(UNIQUE)
@@ -130,14 +130,14 @@ async def test_a_refused_batch_writes_nothing(statement, error):
 async def test_write_sets_wait_for_the_cluster_version(version, is_packed, monkeypatch):
     sent = []
 
-    async def recording(context, store, item):
+    async def recording(context, store):
         monkeypatch.setattr(context.router, "cluster_version", lambda: version)
-        sent.append(await write_sets.with_write_sets(context, store, item))
+        sent.append(await write_sets.commit_item(context, store))
         return sent[-1]
 
-    monkeypatch.setattr(retry, "with_write_sets", recording)
+    monkeypatch.setattr(retry, "commit_item", recording)
     async with single_node(CONFIG) as cluster:
         for _ in range(2):
             await cluster.execute_cypher(BATCH, idempotency_key="once")
         assert (await cluster.execute_cypher("MATCH (a) RETURN count(a)")).rows == [[20]]
-    assert {bool(item.write_sets) for item in sent} == {is_packed}
+    assert {bool(item.write_sets) for item in sent if item} == {is_packed}
