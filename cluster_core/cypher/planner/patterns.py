@@ -385,7 +385,25 @@ class _GraphPlanner:
             stage = partial(expand.FarEnds, way, not self.demand.slots, self.error_slot)
             self._add("CountEnds", follow, stage)
         else:
-            self._add("Expand", follow, partial(expand.Expand, way))
+            self._add("Expand", follow, self._expansion(way))
+
+    def _expansion(self, way: HopSpec) -> partial[Any]:
+        """In a write, join on equalities with values of the row: many rows may share a hub."""
+        for slot in (way.far, way.slot) if self.builder.statement.writes else ():
+            compared = [] if slot is None else self.pattern.facts[slot].compared
+            equal = [
+                it
+                for it in compared
+                if it.operator == "eq"
+                and it.needs
+                and it.needs.isdisjoint(self.unbound)
+                and not it.condition.random
+            ][:_PUSHED_MAX]
+            if equal:
+                names = tuple(it.property for it in equal)
+                values = [evaluator_of(it.value, self.builder) for it in equal if it.value]
+                return partial(expand.ExpandJoin, way, slot == way.far, names, values)
+        return partial(expand.Expand, way)
 
     def _is_unreferenced(self, way: HopSpec) -> bool:
         return way.slot is None and not (self.pending or self.paths or self._is_demanded(way.far))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Hashable, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final
@@ -11,7 +11,9 @@ from typing import Final
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.binder.bound_tree import NamedPath
 from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.property_values import are_short, key_bytes, lookup_key, values_key
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.hops import (
     HOPS_AT_A_TIME,
     ID_BYTES_IN_SET,
@@ -23,12 +25,14 @@ from cluster_core.cypher.runtime.hops import (
     relationship_of,
     with_nodes,
 )
-from cluster_core.cypher.runtime.pipeline import Batches, Stage
+from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
 from cluster_core.cypher.runtime.scans import paired
-from cluster_core.cypher.values import Datum, Node, Path, Relationship, kind_of
+from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.scan.plan import Direction
 
 _Pair = tuple[EntityId, EntityId]
+_Candidates = Iterable[tuple[Row, list[Hop]]]
 _HOPS_PER_PAIR: Final = 100
 """Looking up one pair in the store costs as much as scanning this many relationships."""
 
@@ -51,16 +55,20 @@ class Expand(Stage):
         )
         async with aclosing(parts):
             async for hops in parts:
-                for batch in self._followed(rows, hops):
+                for batch in self._followed(await self._candidates(rows, hops)):
                     yield batch
 
-    def _followed(self, rows: Rows, hops: dict[EntityId, list[Hop]]) -> Iterator[Rows]:
+    async def _candidates(self, rows: Rows, hops: dict[EntityId, list[Hop]]) -> _Candidates:
+        near = self.way.near
+        return ((row, hops[row[near].id]) for row in rows if row[near].id in hops)
+
+    def _followed(self, candidates: _Candidates) -> Iterator[Rows]:
         run, way, node_of = self.run, self.way, self.run.store.node
         batch: Rows = []
-        for row in rows:
+        for row, hops in candidates:
             near = row[way.near]
-            walked = way.walked(row) if way.others and near.id in hops else None
-            for hop in hops.get(near.id, ()):
+            walked = way.walked(row) if way.others else None
+            for hop in hops:
                 if walked and hop[1] + (near.id if hop[3] else hop[0]) in walked:
                     continue
                 batch.append(copy := row.copy())
@@ -71,6 +79,49 @@ class Expand(Stage):
                     yield batch
                     batch = []
         yield batch
+
+
+@dataclass
+class ExpandJoin(Expand):
+    """Expands, and hash-joins the rows with the hops on property values.
+
+    Many rows that start at one node then cost their number plus its degree, not the product. It
+    only narrows the candidates: the filter that follows still decides, and raises any error.
+    """
+
+    is_on_far_end: bool
+    """The properties are those of the far node, not of the relationship."""
+    names: tuple[str, ...]
+    values: list[Evaluator]
+
+    async def _candidates(self, rows: Rows, hops: dict[EntityId, list[Hop]]) -> _Candidates:
+        near = self.way.near
+        rows = [row for row in rows if row[near].id in hops]
+        if len({row[near].id for row in rows}) == len(rows):
+            return await super()._candidates(rows, hops)
+        columns = [await value.outcomes(self.run, rows) for value in self.values]
+        keys = [
+            (row[near].id, lookup_key(values)) if are_short(values) else None
+            for row, values in zip(rows, zip(*columns, strict=True), strict=True)
+        ]
+        joined: dict[Hashable, list[Hop]] = {key: [] for key in keys}
+        for some in batched([(node, hop) for node, each in hops.items() for hop in each]):
+            elements = [self._element(node, hop) for node, hop in some]
+            await self.run.load(elements)
+            for (node, hop), element in zip(some, elements, strict=True):
+                key = node, values_key(element.properties or {}, self.names)
+                if key in joined:
+                    joined[key].append(hop)
+                await self.run.spend(3 + key_bytes(key[1]) // ITEM_BYTES)
+        return (
+            (row, hops[row[near].id] if key is None else joined[key])
+            for row, key in zip(rows, keys, strict=True)
+        )
+
+    def _element(self, near: EntityId, hop: Hop) -> Element:
+        node_of = self.run.store.node
+        far = node_of(hop[0])
+        return far if self.is_on_far_end else relationship_of(self.run, node_of(near), far, hop)
 
 
 @dataclass
