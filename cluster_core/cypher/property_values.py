@@ -14,6 +14,8 @@ __all__ = ["are_short", "key_bytes", "lookup_key", "values_key"]
 
 _SHORT_CHARACTERS: Final = 200
 _NUMBER_BYTES: Final = 8
+_OWN_KEYS: Final = frozenset((int, str, float))
+"""A single value of these types is its own lookup key."""
 
 
 def are_short(values: Iterable[Datum]) -> bool:
@@ -36,13 +38,15 @@ def are_short(values: Iterable[Datum]) -> bool:
 
 def lookup_key(values: Sequence[Value]) -> Hashable:
     """Return a key that is equal for equal storable values: 1 equals 1.0, but not true."""
-    if len(values) == 1 and type(values[0]) in (int, str, float):
+    if len(values) == 1 and type(values[0]) in _OWN_KEYS:
         return values[0]  # type: ignore[return-value]
     return b"".join(map(order_key, values))
 
 
 def values_key(properties: Mapping[str, Value], names: Sequence[str]) -> Hashable:
     """Return the :func:`lookup_key` of these properties."""
+    if len(names) == 1 and type(value := properties.get(names[0])) in _OWN_KEYS:
+        return value  # type: ignore[return-value]
     return lookup_key([*map(properties.get, names)])
 
 

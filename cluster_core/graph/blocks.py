@@ -26,6 +26,7 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from hashlib import sha256
 from itertools import repeat
 from operator import add
@@ -75,6 +76,7 @@ _ENTITY_HEAD: Final = b"\x66entity" + _LINK_HEAD
 _SOURCE_HEAD: Final = b"\x66source" + _LINK_HEAD
 _TARGET_HEAD: Final = b"\x66target" + _LINK_HEAD
 
+_LABELS_CACHED: Final = 256
 _SIMPLE: Final = frozenset((str, int, bool))
 _read_id: Final = Struct(">Q").unpack_from
 
@@ -155,12 +157,18 @@ def first_edge_block(
     )
 
 
+@lru_cache(maxsize=_LABELS_CACHED)
 def encode_label(label: str) -> bytes:
     return encode_dag_cbor(label)
 
 
 def encode_labels(labels: Iterable[str]) -> bytes:
     """Encode labels as a block stores them: sorted and without duplicates."""
+    return _encode_labels(tuple(labels))
+
+
+@lru_cache(maxsize=_LABELS_CACHED)
+def _encode_labels(labels: tuple[str, ...]) -> bytes:
     return encode_dag_cbor(sorted(set(labels)))
 
 

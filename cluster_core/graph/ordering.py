@@ -17,6 +17,8 @@ __all__ = ["family_range", "order_key"]
 
 _F64: Final = Struct(">d").pack
 _U16: Final = Struct(">H").pack
+_NUMBER_KEY: Final = Struct(">cdH").pack
+_EXACT_MAX: Final = 1 << 53
 _COMPLEMENT: Final = bytes(range(255, -1, -1))
 _RESIDUE_ZERO: Final = 1 << 15
 
@@ -41,14 +43,16 @@ _TEMPORAL: Final = {
 
 def order_key(value: Value) -> bytes:
     """Return bytes that sort as ``value`` does."""
+    if type(value) is int and 0 <= value <= _EXACT_MAX:  # as in _number: set the sign bit
+        return _NUMBER_KEY(_NUMBER, -float(value), _RESIDUE_ZERO)
+    if isinstance(value, str):
+        return _STRING + _terminated(value.encode("utf-8", "surrogatepass"))
     if value is None:
         return _NULL
     if isinstance(value, bool):
         return _TRUE if value else _FALSE
     if isinstance(value, int | float):
         return _NUMBER + _number(value)
-    if isinstance(value, str):
-        return _STRING + _terminated(value.encode("utf-8", "surrogatepass"))
     if isinstance(value, Link):
         return _LINK + _terminated(value.cid)
     if isinstance(value, bytes):

@@ -15,7 +15,7 @@ entry for those values, and each entry has one owner.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from hashlib import sha256
 from types import MappingProxyType
 from typing import Final
@@ -78,27 +78,28 @@ def with_labels(
     return new_plain, new_unique
 
 
-def unique_key(index: int, values: Sequence[Value]) -> UniqueKey | None:
+def unique_key(index: int, values: Iterable[Value]) -> UniqueKey | None:
     """Return the key for ``values``, given in the index's property order, or None if one is
     null.
     """
+    hashed = name = index.to_bytes(_INDEX_BYTES, "big")
     for value in values:
         if value is None or (type(value) is list and None in value):
             return None
-    name = index.to_bytes(_INDEX_BYTES, "big")
-    return name + sha256(name + b"".join(map(order_key, values))).digest()
+        hashed += order_key(value)
+    return name + sha256(hashed).digest()
 
 
 def unique_keys(
     indexes: UniqueIndexes, labels: Iterable[str], properties: Mapping[str, Value]
 ) -> set[UniqueKey]:
     """Return all unique keys of a vertex with this content."""
-    found = {
-        unique_key(index, [properties.get(name) for name in names])
-        for label in labels
-        for index, names in indexes.get(label, ())
-    }
-    return {key for key in found if key is not None}
+    found = set()
+    for label in labels:
+        for index, names in indexes.get(label, ()):
+            if key := unique_key(index, map(properties.get, names)):
+                found.add(key)
+    return found
 
 
 def index_of(key: UniqueKey) -> int:

@@ -29,7 +29,7 @@ from cluster_core.scan.tasks import (
     as_weight,
 )
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import read_at, versions
+from cluster_core.storage.mvcc import values_at, versions
 
 __all__ = ["history", "load", "locate", "owners"]
 
@@ -121,9 +121,9 @@ async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
             stored = work.engine.get(DATA, keys.index_definition(group, index))
             if stored is not None and decode_definition(stored).state >= IndexState.DROPPING:
                 raise Unavailable(DROPPED)
-        for user_key in map(keys.unique, groups, wanted):
-            found = read_at(work.engine, user_key, work.timestamp)
-            result.digests.append(found[1] or None if found else None)
+        user_keys = list(map(keys.unique, groups, wanted))
+        found = values_at(work.engine, user_keys, work.timestamp)
+        result.digests += [found.get(key) or None for key in user_keys]
         await work.spend(len(wanted))
     result.scanned = work.scanned
     return result

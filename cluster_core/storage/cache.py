@@ -42,7 +42,7 @@ _RUN_BYTES: Final = 200
 _LABEL_BYTES: Final = 56
 """CPython's overhead for an entry, a run and a label. A test checks these estimates."""
 
-_TABLES: Final = keys.ENTITY + keys.IN + keys.OUT
+_TABLES: Final = frozenset(keys.ENTITY + keys.IN + keys.OUT)
 _NEVER: Final = keys.TIMESTAMP_MAX + 1
 
 Labels = tuple[bytes, ...]

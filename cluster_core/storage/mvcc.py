@@ -33,6 +33,7 @@ __all__ = [
     "read_at",
     "scan_at",
     "scan_newest",
+    "values_at",
     "versions",
     "visible_batches",
 ]
@@ -61,6 +62,12 @@ def read_at(
     if pair is None:
         return None
     return TIMESTAMP_MAX - _unpack_from(pair[0], len(user_key))[0], pair[1]
+
+
+def values_at(engine: Engine, user_keys: list[bytes], timestamp: Timestamp) -> dict[bytes, bytes]:
+    """The value of :func:`read_at` for each key that has one, in one call to the engine."""
+    pairs = engine.firsts(user_keys, _pack(TIMESTAMP_MAX - timestamp))
+    return {key[:-8]: value for key, value in pairs}
 
 
 def last_value(engine: Engine, user_key: bytes, timestamp: Timestamp = TIMESTAMP_MAX) -> bytes:

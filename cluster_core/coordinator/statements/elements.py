@@ -127,7 +127,7 @@ class Elements:
         """Return the element for a record of the snapshot."""
         element: Element
         if isinstance(entity, Vertex):
-            element = self.node(id_of(entity.digest))
+            element = self.node(entity.digest[:ID_BYTES])
         else:
             source, target = self.node(id_of(entity.source)), self.node(id_of(entity.target))
             element = self.relationship(id_of(entity.digest), entity.label, source, target)
@@ -149,8 +149,8 @@ class Elements:
         if entity is None:
             element.deleted = True  # it comes from an earlier snapshot
             return
-        if self.keeps:
-            self.weigh(weight_of(entity.properties))
+        if self.keeps and (weight := weight_of(entity.properties)):
+            self.weigh(weight)
         load_record(element, entity)
 
     async def load(self, elements: Iterable[Element]) -> None:

@@ -260,8 +260,7 @@ class SnapshotReader:
     ) -> list[Vertex]:
         """Return the vertices that have one of these values in a unique index."""
         gather = await self._reading()
-        found = (unique_key(index.id, values) for values in wanted)
-        sought = list(dict.fromkeys(key for key in found if key is not None))
+        sought = list(dict.fromkeys(filter(None, map(partial(unique_key, index.id), wanted))))
         if self.read_tracker is not None:
             self.read_tracker.unique_keys(sought)
         owners = [one for one in await gather.owners(sought) if one is not None]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final, TypeAlias
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import EntityId
@@ -41,8 +41,13 @@ def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict
     """Return the update that turns ``before`` into ``after``. None removes a property."""
     if before is after:
         return {}
-    found: dict[str, Value] = {name: None for name in before if name not in after}
-    return found | {name: one for name, one in after.items() if not _is_same(before.get(name), one)}
+    found: dict[str, Value] = {}
+    if not before.keys() <= after.keys():
+        found = {name: None for name in before if name not in after}
+    for name, value in after.items():
+        if (old := before.get(name)) is not value and not _is_same(old, value):
+            found[name] = value
+    return found
 
 
 def _is_same(one: Value, other: Value) -> bool:
@@ -52,16 +57,13 @@ def _is_same(one: Value, other: Value) -> bool:
     return one == other if type(one) in _PLAIN else encode_content(one) == encode_content(other)
 
 
-class _State(NamedTuple):
-    """The labels and properties of an existing element."""
-
-    labels: tuple[str, ...]
-    properties: dict[str, Value]
+_State: TypeAlias = tuple[tuple[str, ...], dict[str, Value]]
+"""The labels and properties of an existing element."""
 
 
 def _state_of(element: Element) -> _State:
     labels = element.labels if isinstance(element, Node) else None
-    return _State(labels or (), element.properties or {})
+    return labels or (), element.properties or {}
 
 
 class WriteBuffer:
@@ -108,7 +110,8 @@ class WriteBuffer:
             if end.deleted:
                 end.current_properties()  # raises
         self._checked_labels((type,))
-        made = Relationship(self._new_id(), type, source, target, self._admitted(properties))
+        admitted = self._admitted(properties) if properties else {}
+        made = Relationship(self._new_id(), type, source, target, admitted)
         self._touch(made, is_created=True)
         self._from.setdefault(source.id, {}).setdefault(target.id, []).append(made)
         self._to.setdefault(target.id, {}).setdefault(source.id, []).append(made)
@@ -124,7 +127,8 @@ class WriteBuffer:
             and are_short(map(current.get, properties))
         ):
             updated = present({**current, **properties})
-            self._elements.weigh(weight_of_short(updated) - weight_of_short(current))
+            if more := weight_of_short(updated) - weight_of_short(current):
+                self._elements.weigh(more)
         else:
             self._elements.weigh(-weight_of(current))
             updated = self._admitted(properties if replace else {**current, **properties})
@@ -163,7 +167,8 @@ class WriteBuffer:
         """Validate all properties of an element, count their memory, and return a copy."""
         admitted = present(dict(properties))
         if self._are_routine(admitted, 0):
-            self._elements.weigh(weight_of_short(admitted))
+            if weight := weight_of_short(admitted):
+                self._elements.weigh(weight)
             return admitted
         check_operation(CreateNode((), admitted), self._limits)
         if len(self._valid_names) < _VALIDATED_MAX:
@@ -295,7 +300,8 @@ def _count(effects: Effects, element: Element, before: _State | None) -> None:
         effects.properties_set += len(element.properties or ())
         effects.labels_added += len(labels)
         return
-    effects.properties_set += len(differences(before.properties, element.properties or {}))
-    if labels != before.labels:
-        effects.labels_added += len(set(labels).difference(before.labels))
-        effects.labels_removed += len(set(before.labels).difference(labels))
+    old_labels, old_properties = before
+    effects.properties_set += len(differences(old_properties, element.properties or {}))
+    if labels != old_labels:
+        effects.labels_added += len(set(labels).difference(old_labels))
+        effects.labels_removed += len(set(old_labels).difference(labels))

@@ -14,7 +14,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from itertools import product
+from itertools import chain, product
 from math import prod
 from typing import Final, NamedTuple, cast
 
@@ -267,12 +267,12 @@ class WriteOverlay:
         known = self._sought.setdefault((labels, names), {}) if self._caches else {}
         keys: list[Hashable] = []
         missing: _Wanted = {}
-        for number, values in enumerate(wanted, 1):
-            keys.append(key := lookup_key(values) if _can_equal(values) else None)
-            if key is not None and key not in known:
-                missing[key] = values
-            if number % PAUSE_AFTER == 0:
+        for some in in_chunks(wanted, PAUSE_AFTER):
+            if keys:
                 await asyncio.sleep(0)
+            keys += (more := _lookup_keys(some))
+            missing |= {key: it for key, it in zip(more, some, strict=True) if key not in known}
+        missing.pop(None, None)
         if missing and self._caches:
             self._elements.weigh(len(missing) + sum(map(key_bytes, missing)) // _KEY_BYTES)
         if missing:
@@ -442,6 +442,14 @@ def _each_of(links: Links) -> Iterator[tuple[EntityId, EntityId, EntityId, str]]
     """Yield node, far end, edge and type."""
     nears = (near for near, n in zip(links.nodes, links.counts, strict=False) for _ in range(n))
     return zip(nears, links.fars, links.edges, links.types, strict=True)
+
+
+def _lookup_keys(wanted: list[Sequence[Datum]]) -> list[Hashable]:
+    """Return the :func:`lookup_key` of each, or None if no stored properties can be equal."""
+    flat = list(chain.from_iterable(wanted))
+    if are_short(flat) and None not in flat:
+        return list(map(lookup_key, wanted))
+    return [lookup_key(values) if _can_equal(values) else None for values in wanted]
 
 
 def _can_equal(values: Sequence[Datum]) -> bool:

@@ -104,6 +104,10 @@ class Dependencies:
         """Return True if the lists of all rows may be evaluated before the first write."""
         return _commute([self._of_values([foreach.source]), self._of_clauses(foreach.clauses)])
 
+    def reads_graph(self, value: Expression | None) -> bool:
+        """Return False only if no write can change the result of ``value``."""
+        return self._of_values([value]) != Footprint()
+
     def is_keyed(self, merge: bound_tree.Merge) -> bool:
         """Return True if only rows with equal values and ends affect each other.
 

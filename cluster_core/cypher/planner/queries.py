@@ -10,8 +10,8 @@ from typing import Any, Final
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.parser.clauses import Change
-from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf, MapOf
+from cluster_core.cypher.parser.clauses import Change, SetProperty
+from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf, MapOf, Slot
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
@@ -29,7 +29,7 @@ from cluster_core.cypher.planner.projections import (
 from cluster_core.cypher.runtime import calls, evaluators, rows, scans, updates, var_length
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
-from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
 from cluster_core.cypher.runtime.in_transactions import InTransactions
 from cluster_core.cypher.runtime.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.pipeline import Pipeline
@@ -196,7 +196,20 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
         subject = evaluator_of(change.subject, builder)
         settings.append(updates.Setting(change, subject, key_evaluator, value_evaluator))
         slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
-    return updates.Settings(updates.grouped(settings), sorted(slots))
+    groups = updates.grouped(settings)
+    is_columnar = (
+        len(groups) == 1
+        and len(settings) <= _SHORT_MAP_KEYS
+        and all(_is_columnar(it, builder) for it in settings)
+    )
+    return updates.Settings(groups, sorted(slots), is_columnar)
+
+
+def _is_columnar(setting: updates.Setting, builder: PlanBuilder) -> bool:
+    match setting:
+        case SetProperty(subject=Slot(), value=value), _, str(), Plain(makes=False):
+            return not builder.statement.dependencies.reads_graph(value)
+    return False
 
 
 def _merge(merge: bound_tree.Merge, builder: PlanBuilder) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, Final, TypeAlias
 
 from cluster_core.columns.arrays import VECTOR_ROWS
@@ -47,6 +47,8 @@ _BYTES_PER_EXAMINATION: Final = 48
 _ELEMENT_BYTES: Final = 250
 _BYTES_PER_BATCH_ROW: Final = 1_024
 """A batch has at most one row for so much of a statement's memory, as many are in flight."""
+_PARAMETER_ROWS_MAX: Final = 50_000
+"""Collecting so many identities takes about 4 ms. Further rows are weighed like other values."""
 _VECTOR_SHARE: Final = 16
 """The values of one vector may take one in so many bytes of the statement's memory."""
 WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
@@ -134,6 +136,13 @@ class ExecutionContext:
             if type(value) is dict:
                 given += islice(value.values(), BATCH - len(given))
         return frozenset(id(value) for value in given if type(value) in (list, dict))
+
+    @cached_property
+    def parameter_row_ids(self) -> frozenset[int]:
+        """Like :attr:`parameter_ids`, with the maps in lists. Holding one takes no more memory."""
+        lists = (it for it in islice(self.parameters.values(), BATCH) if type(it) is list)
+        items = chain.from_iterable(it for it in lists if it and type(it[0]) is dict)
+        return self.parameter_ids.union(map(id, islice(items, _PARAMETER_ROWS_MAX)))
 
     async def pause(self) -> None:
         self.work = 0

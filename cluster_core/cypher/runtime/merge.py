@@ -6,6 +6,7 @@ from collections.abc import Hashable
 from contextlib import aclosing
 from dataclasses import dataclass
 from itertools import chain
+from typing import Final
 
 from cluster_core.cypher.property_values import lookup_key, values_key
 from cluster_core.cypher.runtime.batches import RowBatch
@@ -16,6 +17,7 @@ from cluster_core.cypher.runtime.updates import (
     Creation,
     OrderedStage,
     Settings,
+    are_plain,
     create,
     end_node,
     maps_of,
@@ -24,6 +26,8 @@ from cluster_core.cypher.values import Datum
 from cluster_core.graph.values import Value
 
 __all__ = ["KeyedMerge", "Merge"]
+
+_KEY_WORK: Final = 4
 
 
 @dataclass
@@ -97,13 +101,17 @@ class KeyedMerge(Merge):
         unmatched = [row for index, row in enumerate(rows) if index not in found]
         await self.on_create.load(run, unmatched)
         columns = [await maps_of(it, run, unmatched) for _, it in self.creation.elements]
+        is_checked = all([await are_plain(run, column) for column in columns])
         maps = zip(*columns, strict=True)
         created: dict[Hashable, Row] = {}
         for index, row in enumerate(rows):
             settings = self.on_match
             if (matches := found.get(index)) is None:
                 matches = [row]
-                if self._create_once(row, next(maps), created):
+                given = next(maps)
+                if not is_checked:
+                    self._check(given)
+                if self._create_once(row, given, created):
                     settings = self.on_create
                 if self.creation.paths:
                     await make_paths(self.creation.paths, run, matches)
@@ -125,12 +133,15 @@ class KeyedMerge(Merge):
             await self.run.spend(len(matches) // 4)
         return found
 
+    def _check(self, maps: tuple[Datum, ...]) -> None:
+        for (new, _), given in zip(self.creation.elements, maps, strict=True):
+            self.creation.checked(self.run, new, given)
+
     def _create_once(self, row: Row, maps: tuple[Datum, ...], created: dict[Hashable, Row]) -> bool:
         """Bind the elements with the row's key. Return True if this row has created them."""
         run, creation = self.run, self.creation
-        for index, (new, _) in enumerate(creation.elements):
-            creation.checked(run, new, maps[index])
-        ends = [end_node(row[slot]).id for slot in self.bound]
+        run.work += _KEY_WORK
+        ends = [end_node(row[slot]).id for slot in self.bound] if self.bound else []
         if self.is_undirected:
             ends.sort()
         first = created.setdefault((*map(values_key, maps, self.names), *ends), row)

@@ -160,14 +160,19 @@ class BlockingStage(Stage):
         yield []
 
     async def count(self, rows: Rows) -> None:
-        run, size = self.run, 0
-        for row in rows:
-            size += row_bytes(row) + self._size_of(row)
-            run.work += 2 + len(row) // 16
-            if run.work > PAUSE_AFTER:
-                self.keep(size)
-                size = 0
-                await run.pause()
+        run, size = self.run, len(rows) and len(rows) * row_bytes(rows[0])
+        for values in zip(*rows, strict=True):
+            run.work += 1 + len(values) // 16
+            if _SMALL.issuperset(map(type, values)):
+                size += ITEM_BYTES * (len(values) - values.count(None))
+            elif not run.parameter_row_ids.issuperset(map(id, values)):
+                for value in values:
+                    size += self._size_of(value)
+                    run.work += 1
+                    if run.work > PAUSE_AFTER:
+                        self.keep(size)
+                        size = 0
+                        await run.pause()
         self.keep(size)
 
     async def count_batch(self, batch: Batch) -> None:
@@ -187,7 +192,7 @@ class BlockingStage(Stage):
                 await self.run.spend(len(values) // 16)
                 continue
             for value in values:
-                self.keep(self._size_of([value]))
+                self.keep(self._size_of(value))
                 await self.run.spend(2)
         await self.run.spend(len(vector) // _VECTOR_ROWS_PER_WORK)
 
@@ -201,17 +206,17 @@ class BlockingStage(Stage):
         finally:
             self.run.holders.pop()
 
-    def _size_of(self, values: Iterable[Datum]) -> int:
-        size, counted, given = 0, self._counted, self.run.parameter_ids
-        for value in values:
-            if id(value) in given:
-                continue
-            if value is not None and id(value) not in counted.get(id(value) >> _ADDRESS_BITS, ()):
-                if self.run.holders and any(holds(value) for holds in self.run.holders):
-                    continue
-                size += (own := self.run.held(value))
-                if own > 4 * ITEM_BYTES:
-                    counted[id(value) >> _ADDRESS_BITS].add(id(value))
+    def _size_of(self, value: Datum) -> int:
+        run, address = self.run, id(value)
+        if value is None or address in run.parameter_ids:
+            return 0
+        if address in self._counted.get(address >> _ADDRESS_BITS, ()):
+            return 0
+        for holds in run.holders:
+            if holds(value):
+                return 0
+        if (size := run.held(value)) > 4 * ITEM_BYTES:
+            self._counted[address >> _ADDRESS_BITS].add(address)
         return size
 
     def release(self) -> None:

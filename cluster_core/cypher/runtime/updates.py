@@ -7,8 +7,9 @@ sees a row.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import chain, repeat
 from operator import itemgetter
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelationship
 from cluster_core.cypher.errors import CypherError, type_error
@@ -34,6 +35,7 @@ from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.graph.values import Value
 
 _CHANGE_WORK: Final = 10
+_PLAIN_KEYS_MAX: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +47,7 @@ class PropertyMap(Evaluator):
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         columns = [await value.column(run, rows) for value in self.values]
-        return [dict(zip(self.keys, it, strict=True)) for it in zip(*columns, strict=True)]
+        return list(map(dict, map(zip, repeat(self.keys), zip(*columns, strict=True))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +58,10 @@ class Creation:
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         for new, evaluator in self.elements:
-            for row, given in zip(rows, await maps_of(evaluator, run, rows), strict=True):
-                create(run, new, row, self.checked(run, new, given))
+            maps = await maps_of(evaluator, run, rows)
+            is_checked = await are_plain(run, maps)
+            for row, given in zip(rows, maps, strict=True):
+                create(run, new, row, given if is_checked else self.checked(run, new, given))
                 if run.work > PAUSE_AFTER:
                     await run.pause()
         await make_paths(self.paths, run, rows)
@@ -66,7 +70,6 @@ class Creation:
         self, run: ExecutionContext, new: NewNode | NewRelationship, given: Datum
     ) -> dict[str, Value]:
         """Return ``given`` if a new element can have these properties."""
-        run.work += _CHANGE_WORK
         try:
             properties = _storable(run, given)
         except CypherError as error:
@@ -84,10 +87,20 @@ async def maps_of(evaluator: Evaluator | None, run: ExecutionContext, rows: Rows
     return [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
 
 
+async def are_plain(run: ExecutionContext, maps: list[Datum]) -> bool:
+    """Return True if all are short maps of short values without nulls, which need no checks."""
+    if set(map(type, maps)) != {dict} or max(map(len, maps)) > _PLAIN_KEYS_MAX:
+        return False
+    values = list(chain.from_iterable(map(dict.values, maps)))
+    await run.spend(len(values) // 8)
+    return are_short(values) and None not in values
+
+
 def create(
     run: ExecutionContext, new: NewNode | NewRelationship, row: Row, properties: dict[str, Value]
 ) -> None:
     """Create an element, and bind it in ``row``."""
+    run.work += _CHANGE_WORK + len(properties) // 2
     if isinstance(new, NewNode):
         row[new.slot] = run.store.create_node(new.labels, properties)
         return
@@ -156,12 +169,39 @@ class Settings:
     groups: list[list[Setting]]
     slots: list[int]
     """The slots that the items reference. Their records are loaded for all rows at once."""
+    is_columnar: bool = False
+    """There is one group of property assignments, with constant keys. Its values allocate nothing
+    and do not read the graph, so they may be evaluated for all rows before the first write.
+    """
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         if self.groups:
             await self.load(run, rows)
+            if self.is_columnar and len(rows) > 1 and await self._apply_columns(run, rows):
+                return
             for row in rows:
                 await self.apply_to(run, row)
+
+    async def _apply_columns(self, run: ExecutionContext, rows: Rows) -> bool:
+        """Return False, without a write, if any row needs the checks of :meth:`apply_to`."""
+        (group,) = self.groups
+        keys = [cast("str", it.key) for it in group]
+        values = [cast("Evaluator", it.value) for it in group]
+        try:
+            subjects = await group[0].subject.column(run, rows)
+            maps = await PropertyMap(keys, values).column(run, rows)
+        except CypherError:
+            return False
+        are_live = all(isinstance(it, Element) and not it.deleted for it in subjects)
+        if not (are_live and await are_plain(run, maps)):
+            return False
+        for subject, properties in zip(subjects, maps, strict=True):
+            if run.store.set_properties(subject, properties):
+                run.work += size_of(subject) // 128
+            run.work += _CHANGE_WORK
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        return True
 
     async def load(self, run: ExecutionContext, rows: Rows) -> None:
         await run.load(row[slot] for slot in self.slots for row in rows)

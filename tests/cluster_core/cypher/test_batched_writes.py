@@ -17,6 +17,7 @@ from cluster_core.coordinator.statements import snapshot_reader, write_overlay
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.planner import queries
 from cluster_core.cypher.planner.dependencies import Dependencies
+from cluster_core.cypher.runtime import expand
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.scan import pairs
 from cluster_core.scan.scatter_gather import ScatterGather
@@ -114,6 +115,8 @@ def row_by_row():
     with (
         patch.multiple(Dependencies, **decisions),
         patch.object(queries, "prefetch_plan", lambda *_: ()),
+        patch.object(queries, "_is_columnar", lambda *_: False),
+        patch.object(expand.ExpandJoin, "_candidates", expand.Expand._candidates),
     ):
         yield
 
@@ -186,6 +189,25 @@ async def test_reads_do_not_grow_with_the_rows(body):
     assert tasks.call_count < 20
     assert examined.call_count < 200
     assert (seeks.call_count + pair_lookups.call_count < 5) == (body in BATCHED)
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    ["(h)-[:T]->(:A {k: i})", "(h)-[:T {k: i}]->(:A)", "(h)-[:T]-(:A {k: i * 1.0, v: 1})"],
+)
+async def test_a_merge_at_a_hub_examines_each_relationship_once(pattern):
+    async with single_node(CONFIG) as node:
+        await rows_of(
+            node,
+            f"""CREATE (h:H) WITH h {LOAD} CREATE (h)-[:T {{k: i}}]->(:A {{k: i, v: 1}})
+            FOREACH (_ IN range(1, 10) | CREATE (:H {{idle: true}}), (:A {{k: i, v: 1}}))""",
+            n=60,
+        )
+        text = f"MATCH (h:H) WHERE h.idle IS NULL {LOAD} MERGE {pattern}"
+        with spy(SnapshotStore, "node") as nodes:
+            await rows_of(node, text, n=100)
+        assert await value_of(node, "MATCH (:H)-[r]->() RETURN count(r)") == 100
+    assert 0 < nodes.call_count < 500
 
 
 @pytest.mark.parametrize("needed_version", [0, 1_000])
