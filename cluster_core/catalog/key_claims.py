@@ -75,7 +75,7 @@ class ClaimBatch:
 
     def read(self, replica: Replica, vertices: list[EntityId]) -> None:
         """Add the claims of ``vertices``, which the label index has listed in this turn."""
-        undecided = (intent.prepared - 1 for intent in replica.intents.all())
+        undecided = (intent.prepared - 1 for intent in replica.intents.stored())
         self._read_at = min(self._read_at, replica.applied_timestamp, *undecided)
         prefix = keys.table_prefix(replica.group, keys.ENTITY)
         found = self._engine.firsts([prefix + vertex for vertex in vertices], b"")

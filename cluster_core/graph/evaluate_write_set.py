@@ -19,7 +19,7 @@ from cluster_core.graph.unique import index_of
 from cluster_core.graph.write_set_builder import index_ids
 from cluster_core.storage import keys
 
-__all__ = ["LeaderView", "evaluate_write_set"]
+__all__ = ["LeaderView", "Writes", "delete_edge_record", "evaluate_write_set"]
 
 Writes = list[tuple[bytes, bytes]]
 
@@ -83,17 +83,23 @@ def _require_free(part: WriteSet, view: LeaderView) -> None:
 def _delete_edges(part: WriteSet, view: LeaderView) -> tuple[Writes, list[Change]]:
     writes: Writes = []
     changes: list[Change] = []
-    found, indexes = view.newest_each(part.deleted_edges), view.indexes
+    found = view.newest_each(part.deleted_edges)
     for key in part.deleted_edges:
         if key not in found or not (record := found[key][1]):
             _outdated()
-        name, labels = keys.entity_id(key), record_labels(record)
-        properties = record_properties(record) if labels[0] in indexes else {}
-        writes.append((key, b""))
-        for entry in entry_keys(view.group, EDGE, name, labels, properties, indexes):
-            writes.append((entry, b""))
-        changes.append(Change("delete_edge", record_entity(name, record), None, labels, labels))
+        tombstones, change = delete_edge_record(key, record, view)
+        writes += tombstones
+        changes.append(change)
     return writes, changes
+
+
+def delete_edge_record(key: bytes, record: bytes, view: View) -> tuple[Writes, Change]:
+    """Return the tombstones for an edge's ENTITY ``key`` and index entries, and its change."""
+    name, labels, indexes = keys.entity_id(key), record_labels(record), view.indexes
+    properties = record_properties(record) if labels[0] in indexes else {}
+    entries = entry_keys(view.group, EDGE, name, labels, properties, indexes)
+    writes = [(one, b"") for one in (key, *entries)]
+    return writes, Change("delete_edge", record_entity(name, record), None, labels, labels)
 
 
 def _change_keys(part: WriteSet, view: LeaderView) -> Writes:

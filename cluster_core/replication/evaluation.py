@@ -414,6 +414,14 @@ class Draft:
         self._add_to_overlay(((user_key, value),), timestamp)
         self._puts += (keys.versioned(user_key, timestamp), value)
 
+    def write_all(self, writes: Writes, timestamp: Timestamp) -> None:
+        """Like :meth:`write`, for many keys and values."""
+        if writes:
+            self._add_to_overlay(writes, timestamp)
+            version, puts = keys.versioned(b"", timestamp), self._puts
+            for user_key, value in writes:
+                puts += (user_key + version, value)
+
     def _add_to_overlay(self, writes: Writes, timestamp: Timestamp) -> None:
         self._evaluation._add_versions(writes, timestamp, self.index)
         self.versions += writes

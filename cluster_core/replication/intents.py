@@ -192,9 +192,12 @@ class IntentIndex:
         found = self._intents.get(transaction)
         return None if found is None else found[0]
 
+    def stored(self) -> list[StoredIntent]:
+        return [intent for intent, _ in self._intents.values()]
+
     def all(self) -> list[Intent]:
         """All intents, fully decoded."""
-        return [decode_intent(encode_intent(intent)) for intent, _ in self._intents.values()]
+        return [decode_intent(encode_intent(intent)) for intent in self.stored()]
 
     def heard_of(self, transaction: bytes, now: float) -> None:
         """Restart the coordinator timeout of ``transaction``."""

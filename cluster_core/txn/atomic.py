@@ -294,8 +294,7 @@ def _raise(error: RequestError) -> Parts:
 
 def _fill(draft: Draft, evaluated: Evaluated, timestamp: Timestamp) -> None:
     draft.advance(timestamp)
-    for user_key, value in evaluated.writes:
-        draft.write(user_key, value, timestamp)
+    draft.write_all(evaluated.writes, timestamp)
     for key, value in evaluated.pointers:
         draft.put(key, value)
     for change in evaluated.changes:

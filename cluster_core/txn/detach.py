@@ -25,7 +25,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
@@ -46,8 +45,8 @@ from cluster_core.common.types import (
 )
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.graph.decompose import too_many_edges
-from cluster_core.graph.evaluate import evaluate
-from cluster_core.graph.parts import DropEdge, DropEdgeIn, Part, encode_change
+from cluster_core.graph.evaluate_detach import EdgeHalf, evaluate_halves
+from cluster_core.graph.parts import DropEdge, DropEdgeIn, encode_change
 from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
@@ -88,7 +87,7 @@ class EdgesRequest(msgspec.Struct, array_like=True, frozen=True):
     group: GroupId
     transaction: bytes
     commit: Timestamp
-    parts: list[Part]
+    parts: list[EdgeHalf]
 
 
 class DetachRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -207,8 +206,10 @@ class EdgeDeletion:
         page_edges = PAGE_CHUNKS * self._limits.detach_chunk_keys_max
         turns = asyncio.Semaphore(PARTITIONS_AT_ONCE)
         while after != keys.after(prefix):
-            self._router.leading(home)
+            _, evaluation = self._router.leading(home)
             page = await self._page(prefix, after, page_edges)
+            if self._router.leading(home)[1] is not evaluation:
+                continue  # the replica's data may have been replaced during the scan
             if not page:
                 self._remember(transaction, prefix, keys.after(prefix))
                 return
@@ -253,14 +254,14 @@ class EdgeDeletion:
 
     def _halves(
         self, home: GroupId, vertex: EntityId, page: list[bytes], *, outward: bool
-    ) -> tuple[list[Part], dict[GroupId, list[Part]]]:
+    ) -> tuple[list[EdgeHalf], dict[GroupId, list[EdgeHalf]]]:
         """Split the edges of a page into local parts and remote parts by group.
 
         The listed half is deleted last even if both are local, because a resumed deletion finds the
         other half through it.
         """
-        here: list[Part] = []
-        elsewhere: dict[GroupId, list[Part]] = {}
+        here: list[EdgeHalf] = []
+        elsewhere: dict[GroupId, list[EdgeHalf]] = {}
         for key in page:
             label, far, edge = keys.split_adjacency(key)
             source, target = (vertex, far) if outward else (far, vertex)
@@ -296,9 +297,8 @@ class EdgeDeletion:
         """Delete a chunk and wait until it is applied. Raises NoLeader, StorageFull and the
         like.
         """
-        parts = iter(request.parts)
-        more = bool(request.parts)
-        while more:
+        halves = request.parts
+        while halves:
             replica, evaluation = self._router.leading(request.group)
             transaction = request.transaction
             if evaluation.intent(transaction) is None and transaction not in evaluation.segments:
@@ -307,7 +307,7 @@ class EdgeDeletion:
             self._require_room(replica)
             draft = replica.draft()
             draft.advance(self._clock.now())
-            more = self._fill(draft, evaluation, request.commit, parts)
+            halves = halves[self._fill(draft, evaluation, request.commit, halves) :]
             if draft:
                 await replica.propose(draft, self._deadline())
             else:
@@ -323,33 +323,22 @@ class EdgeDeletion:
             replica.require_room()
 
     def _fill(
-        self,
-        draft: Draft,
-        evaluation: Evaluation,
-        commit: Timestamp,
-        parts: Iterator[Part],
-    ) -> bool:
-        """Add the next chunk of ``parts`` to ``draft``. Return False if they are exhausted."""
-        written = 0
-        for part in parts:
-            written += self._delete(draft, evaluation, commit, part)
-            if written >= self._limits.detach_chunk_keys_max:
-                return True
-        return False
-
-    def _delete(self, draft: Draft, evaluation: Evaluation, commit: Timestamp, part: Part) -> int:
-        """Delete one edge half and return the number of keys written: 0 if it is already gone."""
-        try:
-            outcome = evaluate(part, evaluation, self._limits)
-        except Conflict:
-            return 0
-        if isinstance(part, DropEdgeIn) and not evaluation.record(outcome.writes[0][0]):
-            return 0  # evaluation checks only the half that has the record
-        for key, value in outcome.writes:
-            draft.write(key, value, commit)
-        if outcome.change is not None:
-            draft.change(outcome.change.entity, encode_change(outcome.change), commit)
-        return len(outcome.writes) + (outcome.change is not None)
+        self, draft: Draft, evaluation: Evaluation, commit: Timestamp, halves: list[EdgeHalf]
+    ) -> int:
+        """Add the first chunk of ``halves`` to ``draft``, and return how many it covers."""
+        writes: list[tuple[bytes, bytes]] = []
+        covered = changes = 0
+        for tombstones, change in evaluate_halves(halves, evaluation):
+            covered += 1
+            writes += tombstones
+            if change is not None:
+                draft.change(change.entity, encode_change(change), commit)
+                changes += 1
+            if len(writes) + changes >= self._limits.detach_chunk_keys_max:
+                break
+        writes.sort()  # the store inserts keys faster in order
+        draft.write_all(writes, commit)
+        return covered
 
     def _deadline(self) -> float:
         return in_ms(self._limits.timeout_ms)
