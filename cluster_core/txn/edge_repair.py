@@ -3,13 +3,13 @@
 An edge has one half in its source's partition (the record and the OUT entry) and one in its
 target's (the IN entry). A transaction writes both. After a recovery (``jobs/disaster_recovery/``),
 each partition continues from the end of its own log, so the halves may disagree. *The source half
-is authoritative*, provided that the target vertex exists.
+is authoritative*, provided that both vertices exist. This also concerns edges within a partition:
+a segmented transaction or a chunked deletion writes them, and their ends, in several log entries.
 
-Each leader therefore scans its cross-partition edges once and asks the other leaders about the
-other halves:
+Each leader therefore scans its edges once and asks the responsible leaders about the other halves:
 
-- For an outgoing edge, the target's leader adds a missing IN entry. If the target vertex is gone,
-  the edge is deleted.
+- For an outgoing edge, the target's leader adds a missing IN entry. If either vertex is gone, the
+  edge is deleted.
 - An IN entry is deleted if the source's leader does not have the edge.
 
 Clients keep writing meanwhile. An edge that is locked at either end is checked again later, because
@@ -192,7 +192,7 @@ class EdgeRepair:
         return [user_key for user_key, _, _ in islice(found, PAGE_ENTRIES)]
 
     def _look(self, evaluation: Evaluation, page: Sequence[bytes]) -> dict[_Half, _Found]:
-        """Return the local state of each live, cross-partition half in ``page``."""
+        """Return the local state of each live half in ``page``."""
         now, found = self._clock.latest, {}
         for user_key in page:
             entry = evaluation.newest(user_key)
@@ -200,8 +200,6 @@ class EdgeRepair:
                 continue
             label, far, edge = keys.split_adjacency(user_key)
             near = user_key[3 : keys.ADJACENCY_PREFIX]
-            if self._group_of(far) == evaluation.group:
-                continue
             if user_key[2:3] == keys.OUT:
                 half = _Half(label, near, far, edge, now)
                 found[half] = _edge(evaluation, half)
@@ -323,20 +321,22 @@ def _is_locked(evaluation: Evaluation, half: _Half) -> bool:
 
 
 def _edge(evaluation: Evaluation, half: _Half) -> _Found:
-    """Return the state of the edge's record in its source's partition."""
+    """Return the state of the edge's record and of its source vertex, in their partition."""
     if _is_locked(evaluation, half):
         return _Found.LOCKED
     found = evaluation.newest(keys.entity(evaluation.group, half.edge))
     if found is None or not found[1] or record_kind(found[1]) != EDGE:
         return _Found.GONE
     ends = tuple(map(id_of, edge_ends(found[1])))
-    return _Found.THERE if ends == (half.source, half.target) else _Found.GONE
+    return _vertex(evaluation, half.source) if ends == (half.source, half.target) else _Found.GONE
 
 
 def _target(evaluation: Evaluation, half: _Half) -> _Found:
     """Return the state of the edge's target vertex in its partition."""
-    if _is_locked(evaluation, half):
-        return _Found.LOCKED
-    found = evaluation.newest(keys.entity(evaluation.group, half.target))
+    return _Found.LOCKED if _is_locked(evaluation, half) else _vertex(evaluation, half.target)
+
+
+def _vertex(evaluation: Evaluation, vertex: EntityId) -> _Found:
+    found = evaluation.newest(keys.entity(evaluation.group, vertex))
     is_there = found is not None and found[1] and record_kind(found[1]) == VERTEX
     return _Found.THERE if is_there else _Found.GONE

@@ -13,17 +13,18 @@ import pytest
 
 from cluster_core.catalog.identity import Identity, membership_records
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import Digest, EntityId, id_of, partition_of
 from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.segments import SegmentIndex
 from cluster_core.storage import MemoryDisk, MemoryEngine, keys, mvcc
 from cluster_core.txn import edge_repair
 from cluster_core.txn.resolution import Decided, IntentResolver
 from tests.cluster_core.single_node import execute
 
-CONFIG: Final = ClusterConfig(partition_count=2)
+CONFIG: Final = ClusterConfig(partition_count=2, limits=LimitConfig(segment_parts_max=1))
 SOURCE: Final = 1
 TARGET: Final = 2
 """The groups of the ends."""
@@ -136,3 +137,39 @@ async def test_the_source_half_is_authoritative_while_the_target_exists(half: st
         left = {id_of(edge)} if half == "entry" else set()
         assert halves(node.engine) == (left, left)
         await execute(node, [DeleteNode(source, detach=half == "entry")])
+
+
+def live(engine: Engine, table: bytes) -> list[bytes]:
+    prefixes = [keys.table_prefix(group, table) for group in (SOURCE, TARGET)]
+    return [key for it in prefixes for key, _, _ in mvcc.scan_newest(engine, it, keys.after(it))]
+
+
+def links(engine: Engine, table: bytes) -> set[tuple[EntityId, EntityId, EntityId]]:
+    """The near end, the far end and the edge of each adjacency entry."""
+    return {(keys.entity_id(key), *keys.split_adjacency(key)[1:]) for key in live(engine, table)}
+
+
+@pytest.mark.slow
+async def test_a_transaction_that_lost_some_of_its_segments_leaves_whole_edges() -> None:
+    segments_of, disk = SegmentIndex.of, MemoryDisk()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(
+            SegmentIndex,
+            "of",
+            lambda *given: [one for one in segments_of(*given) if one.transaction[-1] % 5],
+        )
+        async with running(disk) as node:
+            await node.execute_cypher(
+                "UNWIND range(1, 8) AS i CREATE (n) WITH collect(n) AS nodes "
+                "UNWIND nodes AS a UNWIND nodes AS b CREATE (a)-[:LINK]->(b)",
+                timeout_ms=60_000,
+            )
+    lose(disk, *(keys.table_prefix(group, keys.RECORD) for group in (SOURCE, TARGET)))
+    async with running(disk) as node:
+        await until(node, lambda one: node.node.edge_repair.is_done(one) and not one.intents)
+        assert node.engine is not None
+        outgoing, incoming = links(node.engine, keys.OUT), links(node.engine, keys.IN)
+        assert 0 < len(outgoing) < 64
+        assert outgoing == {(source, target, edge) for target, source, edge in incoming}
+        entities = set(map(keys.entity_id, live(node.engine, keys.ENTITY)))
+        assert {one for link in outgoing for one in link} <= entities
