@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.hlc import HybridClock
+from cluster_core.common.hlc import HybridClock, wall_of
 from cluster_core.common.ports import Random
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, RequestError
@@ -79,6 +79,7 @@ class AtomicExecutor:
         self._random = random
         self._clock = clock
         self._limits = config.limits
+        self._horizon_ms = config.replication.transaction_horizon_ms
         self._partition_count = partition_count
         self._participant = participant
         self._transactions = transactions
@@ -221,8 +222,16 @@ class AtomicExecutor:
                 segmented=item.segmented,
                 answer=item.answer or b"",
             )
-            return self._transactions.begin(request, parts, begin or self._clock.now())
+            return self._transactions.begin(request, parts, self._begin_of_attempt(begin))
         return self._write(item, parts, replica, evaluation, draft, deadline)
+
+    def _begin_of_attempt(self, earlier: Timestamp) -> Timestamp:
+        """Keep the age of an ``earlier`` attempt, for wait-die, for half the transaction horizon.
+
+        A statement's timeout may exceed the horizon, beyond which every prepare can be refused.
+        """
+        age_ms = wall_of(self._clock.latest) - wall_of(earlier)
+        return earlier if earlier and 2 * age_ms < self._horizon_ms else self._clock.now()
 
     def _repeated(
         self,

@@ -39,6 +39,10 @@ def test_a_segmented_transaction_is_atomic_and_isolated(name):
     play(1, getattr(schedules, name), config=schedules.SEGMENTED)
 
 
+def test_a_commit_may_be_retried_for_longer_than_the_transaction_horizon():
+    play(1, schedules.retry_beyond_the_horizon, config=schedules.SHORT_HORIZON)
+
+
 @pytest.mark.usefixtures("all_segmented")
 @pytest.mark.parametrize(
     "name", ["commit_after_a_write", "commit_beside_a_write_in_flight", "write_at_a_new_leader"]

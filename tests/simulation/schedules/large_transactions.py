@@ -16,10 +16,12 @@ from tests.simulation.schedules.steps import AT_HOME_S, FIVE_PARTITIONS, at_rest
 
 __all__ = [
     "SEGMENTED",
+    "SHORT_HORIZON",
     "commit_after_a_new_edge",
     "crash_at_each_step",
     "finish_without_the_coordinator",
     "prepare_slowly",
+    "retry_beyond_the_horizon",
 ]
 
 SEGMENTED: Final = replace(
@@ -31,6 +33,12 @@ SEGMENTED: Final = replace(
         detach_chunk_keys_max=4,
     ),
 )
+
+SHORT_HORIZON: Final = replace(
+    SEGMENTED,
+    replication=replace(SEGMENTED.replication, sweep_interval_ms=20, transaction_horizon_ms=1_000),
+)
+"""Refusals expire, and the begin floor rises, about two seconds after a transaction began."""
 
 _THINGS: Final = 6
 _LINK: Final = """
@@ -105,28 +113,48 @@ async def crash_at_each_step(world: World, stride: int = 8) -> None:
     assert sum(map(bool, watch.segments.outcomes.values())) > done > 1
 
 
-async def prepare_slowly(world: World) -> None:
-    """Preparing outlasts the patience of recovery. Unrelated writes go on, related ones wait."""
-    watch = await _start(world)
-    coordinator, other, _ = world.nodes
+async def _renew_slowly(world: World, delay_s: float) -> asyncio.Future[Any]:
+    """Start a renewal whose write sets are delayed, and return it once its read set is locked."""
+    coordinator = world.nodes[0]
     segmented = coordinator.cluster.node.executor._transactions._segmented
     send, writing = segmented._send, asyncio.Event()
 
     async def slow(attempt: Any, group: int, parts: Any) -> None:
         if type(parts[0]).__name__ == "WriteSet":
             writing.set()
-            await asyncio.sleep(4)
+            await asyncio.sleep(delay_s)
         await send(attempt, group, parts)
 
     segmented._send = slow  # type: ignore[method-assign]
     renewing = asyncio.ensure_future(_cypher(coordinator, _RENEW))
     await world.until(writing.is_set, 5, "the read set is locked")
+    return renewing
+
+
+async def prepare_slowly(world: World) -> None:
+    """Preparing outlasts the patience of recovery. Unrelated writes go on, related ones wait."""
+    watch, other = await _start(world), world.nodes[1]
+    renewing = await _renew_slowly(world, 4)
     await _cypher(other, "CREATE (:Other)-[:U]->(:Other)")
     await asyncio.sleep(3.5)
     assert all(watch.segments.outcomes.values()), "a live coordinator's attempt was aborted"
     assert not renewing.done()
     phantom = await _cypher(other, "CREATE (:Thing {n: 0})")
     assert (await renewing).timestamp < phantom.timestamp, "committed after a write unseen"
+    await at_rest(world, watch, History())
+
+
+async def retry_beyond_the_horizon(world: World) -> None:
+    """A commit meets locks for longer than the transaction horizon, and succeeds afterwards."""
+    watch, other = await _start(world), world.nodes[1]
+    renewing = await _renew_slowly(world, 4)
+    creating = asyncio.ensure_future(_cypher(other, "UNWIND range(1, 70) AS n CREATE (:Thing)"))
+    await asyncio.sleep(3.5)
+    assert not creating.done()
+    del world.nodes[0].cluster.node.executor._transactions._segmented._send
+    await world.until(creating.done, 10, "the blocked transaction has committed")
+    assert creating.result().effects.nodes_created == 70
+    await renewing
     await at_rest(world, watch, History())
 
 
