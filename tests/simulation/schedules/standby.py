@@ -478,8 +478,9 @@ async def commit_across_a_switch(pair: Pair) -> None:
     await insist(first, lambda cluster: cluster.execute_cypher(_INCREMENT_COUNTER))
     await _begin_switch(pair)
     await come_to(second, "open")
-    with pytest.raises(Conflict):
+    with suppress(Conflict):
         await node.ask(increment)
+        raise AssertionError("a transaction has overwritten a write that it did not see")
     await run.require_alike(await caught_up(second, first))
 
 
