@@ -222,6 +222,7 @@ class CidAssigner:
             size += len(encode_message(operations))
             require_small(values, size, self._limits)
             placed += [replace(one, index=index) for index, one in enumerate(some, len(placed))]
+            self._changes.account.reserve_commit(size, len(self._changes.touched))
         detached = len(self._changes.detached)
         self.is_large = bool(placed) and (
             len(self._changes.touched) - detached > OPERATIONS_MAX

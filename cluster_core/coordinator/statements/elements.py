@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import Final, cast
+from typing import Final, Literal, cast
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
@@ -123,6 +123,13 @@ class Elements:
             )
             raise TooLarge.beyond("query_held_max", most, detail)
 
+    def weigh_properties(self, properties: dict[str, Value], sign: Literal[1, -1] = 1) -> None:
+        """Account for retaining ``properties``, or with a ``sign`` of -1 for dropping them."""
+        if weight := weight_of(properties):
+            self.weigh(sign * weight)
+            if not are_short(properties.values()):  # a weight has only half of the text
+                self.account.add(sign * (property_text_bytes(properties) // 2))
+
     def of(self, entity: Entity) -> Element:
         """Return the element for a record of the snapshot."""
         element: Element
@@ -149,8 +156,8 @@ class Elements:
         if entity is None:
             element.deleted = True  # it comes from an earlier snapshot
             return
-        if self.keeps and (weight := weight_of(entity.properties)):
-            self.weigh(weight)
+        if self.keeps:
+            self.weigh_properties(entity.properties)
         load_record(element, entity)
 
     async def load(self, elements: Iterable[Element]) -> None:

@@ -13,7 +13,6 @@ from cluster_core.coordinator.statements.elements import (
     Elements,
     identity_of,
     is_new,
-    weight_of,
     weight_of_short,
 )
 from cluster_core.coordinator.statements.size_advice import too_large
@@ -130,7 +129,7 @@ class WriteBuffer:
             if more := weight_of_short(updated) - weight_of_short(current):
                 self._elements.weigh(more)
         else:
-            self._elements.weigh(-weight_of(current))
+            self._elements.weigh_properties(current, -1)
             updated = self._admitted(properties if replace else {**current, **properties})
         self._touch(element)
         element.properties = updated
@@ -173,7 +172,7 @@ class WriteBuffer:
         check_operation(CreateNode((), admitted), self._limits)
         if len(self._valid_names) < _VALIDATED_MAX:
             self._valid_names.update(admitted)
-        self._elements.weigh(weight_of(admitted))
+        self._elements.weigh_properties(admitted)
         return admitted
 
     def _are_routine(self, properties: Mapping[str, Value], others: int) -> bool:

@@ -16,6 +16,10 @@ ELEMENT_BYTES: Final = 256
 """An element without properties, with its entry in the identity map."""
 CHANGE_BYTES: Final = 3_584
 """The buffer entries, block, write set, locks and intent of one changed element."""
+INCLUDED_BYTES: Final = 256
+"""The size of a block that :data:`CHANGE_BYTES` includes."""
+COMMIT_COPIES: Final = 5
+"""Copies of written data during a commit: block, write set, intent, log entry and write batch."""
 STEP_BYTES: Final = 8 << 20
 """Accounts are compared with the budget in steps of this size. Smaller ones are always admitted."""
 LARGE_BYTES: Final = 64 << 20
@@ -32,6 +36,7 @@ class MemoryAccount:
         self._accounts = accounts
         self._bytes_max = bytes_max
         self._admitted_bytes = min(STEP_BYTES, bytes_max)
+        self._written_bytes = 0
         self._owned: list[Iterable[object]] = []
         self._postponed: PostponedCollection | None = None
 
@@ -61,6 +66,13 @@ class MemoryAccount:
         self._admitted_bytes = min(self.used_bytes + STEP_BYTES, most)
         if self.used_bytes > LARGE_BYTES and self._postponed is None:
             self._postponed = PostponedCollection()
+
+    def reserve_commit(self, written_bytes: int, changes: int) -> None:
+        """Account for committing at least ``written_bytes`` in all. Raises as :meth:`add`."""
+        more = written_bytes - changes * INCLUDED_BYTES - self._written_bytes
+        if more > 0:
+            self._written_bytes += more
+            self.add(COMMIT_COPIES * more)
 
     def close(self) -> None:
         """Return the memory to the budget. Dropping the account does the same."""

@@ -113,8 +113,10 @@ async def _build(
         time_slice.work += each_work
         if time_slice.is_used_up:
             require_small(written_values, written_bytes, limits)
+            store.account.reserve_commit(written_bytes, len(store.changes.touched))
             await time_slice.yield_now()
     require_small(written_values, written_bytes, limits)
+    store.account.reserve_commit(written_bytes, len(store.changes.touched))
     for vertex in deleted:
         builder.delete_vertex(vertex)
         await time_slice.spend(1)

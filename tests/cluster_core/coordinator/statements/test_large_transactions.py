@@ -146,6 +146,20 @@ async def test_transactions_share_the_memory_budget_until_they_end(monkeypatch):
         assert await count(cluster) == 62
 
 
+async def test_the_memory_budget_counts_text_and_its_copies_in_a_commit():
+    given, create = {"text": "x" * 100_000}, "UNWIND range(1, {}) AS i CREATE ({{s: $text + i}})"
+    async with started(limits=LimitConfig(), transaction_memory_bytes_max=8 << 20) as cluster:
+        with pytest.raises(TooLarge, match="transaction_memory_bytes_max"):
+            await cluster.begin_cypher().run(create.format(100), given)
+        for _ in range(2):
+            await cluster.execute_cypher(create.format(10), given)
+        for statement in (create.format(20), "MATCH (n) SET n.small = 1"):
+            with pytest.raises(TooLarge, match="transaction_memory_bytes_max"):
+                await cluster.execute_cypher(statement, given)
+        counts = await cluster.execute_cypher("MATCH (n) RETURN count(n), count(n.small)")
+        assert counts.rows == [[20, 0]]
+
+
 @pytest.mark.parametrize(
     ("name", "limit"),
     [
