@@ -204,3 +204,4 @@ async def test_a_timeout_after_a_committed_batch_does_not_claim_a_rollback(sessi
     with pytest.raises(Neo4jError, match="1 of its transactions are committed") as raised:
         await run(session, Query(statement, timeout=3))
     assert raised.value.code == "Neo.DatabaseError.Transaction.TransactionCommitFailed"
+    assert "not known" not in raised.value.message

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import ssl
 from contextlib import suppress
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from kotoba_client import AsyncClient, Client, Unreachable
 from kotoba_client._async import liveness as async_liveness
 from kotoba_client._sync import liveness as sync_liveness
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 
 LINES = b'{"columns":["a"]}\n[1]\n', json.dumps({"truncated": False, "statistics": {}}).encode()
 
@@ -49,35 +51,41 @@ class SlowServer:
             writer.write(part)
 
 
-async def with_asyncio(address):
-    async with AsyncClient(address, timeout_s=0) as client:
+async def with_asyncio(address, tls):
+    async with AsyncClient(address, tls=tls, timeout_s=0) as client:
         return [row async for row in client.cypher_rows("RETURN 1 AS a")]
 
 
-async def with_threads(address):
-    with Client(address, timeout_s=0) as client:
+async def with_threads(address, tls):
+    with Client(address, tls=tls, timeout_s=0) as client:
         return await asyncio.to_thread(list, client.cypher_rows("RETURN 1 AS a"))
 
 
 @pytest.fixture(params=[(with_asyncio, async_liveness), (with_threads, sync_liveness)])
-def ask(request, monkeypatch):
+def ask(request, monkeypatch, tmp_path):
     read_rows, liveness = request.param
     monkeypatch.setattr(liveness, "QUIET_S", 0.01)
 
-    async def ask(probe_status, frozen_s):
+    async def ask(probe_status, frozen_s, *, has_tls=False):
+        context = authority = None
+        if has_tls:
+            make_certificates(tmp_path, [NodeSpec("node1", ("127.0.0.1",))])
+            context, authority = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), tmp_path / "ca.crt"
+            context.load_cert_chain(tmp_path / "node1.crt", tmp_path / "node1.key")
         monkeypatch.setattr(liveness, "FROZEN_S", frozen_s)
         slow = SlowServer(probe_status)
-        async with await asyncio.start_server(slow.accept, "127.0.0.1", 0) as server:
+        async with await asyncio.start_server(slow.accept, "127.0.0.1", 0, ssl=context) as server:
             try:
-                return await read_rows("{}:{}".format(*server.sockets[0].getsockname()))
+                return await read_rows("{}:{}".format(*server.sockets[0].getsockname()), authority)
             finally:
                 await asyncio.gather(*slow.connections)
 
     return ask
 
 
-async def test_a_live_server_is_awaited_before_and_between_rows(ask):
-    assert await ask(200, frozen_s=60) == [{"a": 1}]
+@pytest.mark.parametrize("has_tls", [False, True])
+async def test_a_live_server_is_awaited_before_and_between_rows(ask, has_tls):
+    assert await ask(200, frozen_s=60, has_tls=has_tls) == [{"a": 1}]
 
 
 @pytest.mark.parametrize("probe_status", [None, 502])
