@@ -69,10 +69,9 @@ class MemoryAccount:
 
     def reserve_commit(self, written_bytes: int, changes: int) -> None:
         """Account for committing at least ``written_bytes`` in all. Raises as :meth:`add`."""
-        more = written_bytes - changes * INCLUDED_BYTES - self._written_bytes
-        if more > 0:
-            self._written_bytes += more
-            self.add(COMMIT_COPIES * more)
+        more = max(0, written_bytes - changes * INCLUDED_BYTES - self._written_bytes)
+        self._written_bytes += more
+        self.add(COMMIT_COPIES * more)  # even 0, so that a retry after Overloaded is checked
 
     def close(self) -> None:
         """Return the memory to the budget. Dropping the account does the same."""
