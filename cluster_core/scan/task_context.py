@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress
+from operator import itemgetter
 from struct import Struct
 from typing import Final
 
@@ -33,6 +34,7 @@ PAUSE_AFTER: Final = 500
 _PAIR_BYTES: Final = 2048
 """A pair counts once more per this many bytes, so a 1 MiB record uses a whole time slice."""
 _pack_u64: Final = Struct(">Q").pack
+_VALUE: Final = itemgetter(1)
 
 _Pairs = list[tuple[bytes, bytes]]
 
@@ -173,7 +175,7 @@ class TaskContext:
         """Like :meth:`load` for several entities; the absent ones are left out."""
         table = keys.table_prefix(group_of(partition), keys.ENTITY)
         newest = _pack_u64(keys.TIMESTAMP_MAX - self.timestamp)
-        pairs = [it for it in self.engine.firsts([table + it for it in entities], newest) if it[1]]
+        pairs = list(filter(_VALUE, self.engine.firsts([table + it for it in entities], newest)))
         self.note(len(pairs), weight_of(pairs))
         return pairs
 
@@ -186,7 +188,7 @@ class TaskContext:
 
 
 def weight_of(visible: list[tuple[bytes, bytes]]) -> int:
-    return sum([len(value) for _, value in visible])
+    return sum(map(len, map(_VALUE, visible)))
 
 
 class RecordFilter:
@@ -210,7 +212,7 @@ class RecordFilter:
             pairs = [pair for pair in pairs if self._is_labelled(pair[1])]
         if self._holds is None or not pairs:
             return pairs
-        each = all_properties([record for _, record in pairs])
+        each = all_properties(list(map(_VALUE, pairs)))
         if decoded is None or not isinstance(each, list):
             return list(compress(pairs, map(self._holds, each)))
         verdicts = list(map(self._holds, each))

@@ -62,7 +62,7 @@ _SKIPPED_MAX: Final = 500
 """Tombstones that the cursor skips before it gives up, in about 0.2 ms. A vertex may have any
 number of deleted edges.
 """
-_STEPS_PER_SEEK: Final = 8
+_STEPS_PER_SEEK: Final = 12
 """A seek takes as long as stepping over this many keys."""
 _STEPPED_MIN: Final = 8
 _SEEKING_CALLS: Final = 4
@@ -157,6 +157,7 @@ class RocksEngine:
         self._handles: list[ColumnFamily] = []
         self._cursor: RdictIter | None = None
         self._seeking_calls = 0
+        self._block_cache_bytes = block_cache_bytes
         self._total_order, self._within_prefix = _read_options()
         self._scans: WeakSet[_Scan] = WeakSet()
         self._looked_at = -LOOK_EVERY_S
@@ -310,6 +311,8 @@ class RocksEngine:
         options = ReadOptions()
         options.set_total_order_seek(True)
         options.set_max_skippable_internal_keys(_SKIPPED_MAX)
+        # A scan of more than the block cache holds evicts every block before its next use.
+        options.fill_cache(self.table_bytes(DATA) <= self._block_cache_bytes)  # type: ignore[call-arg]
         cursor = self._families[DATA].iter(options)
         cursor.seek(prefixes[0] + low)
         current, value_of, step = cursor.key, cursor.value, cursor.next
@@ -390,7 +393,7 @@ class RocksEngine:
             family.flush()
 
     def table_bytes(self, family: int) -> int:
-        """The size of the SST files of ``family``. For benchmarks."""
+        """The size of the SST files of ``family``."""
         return self._families[family].property_int_value("rocksdb.live-sst-files-size") or 0
 
     def table_writer(self, family: int, path: str) -> SstFileWriter:
