@@ -64,6 +64,7 @@ SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
 REST_SHARE: Final = 0.5
 REST_S_MAX: Final = 0.005
+REST_TURNS: Final = 24
 _KEY: Final = np.dtype(
     [("group", f">u{keys.GROUP_BYTES}"), ("table", "u1"), ("id", ">u8"), ("time", ">u8")]
 )
@@ -427,13 +428,18 @@ def _visible(page: VersionPage, timestamp: Timestamp) -> tuple[Array, Array, lis
 
 
 async def _rest(began: float) -> float:
-    """Idle for a share of the time since ``began``, and return the time at which that ends.
+    """Let other tasks run for up to a share of the time since ``began``. Return the time then.
 
     A request needs a dozen turns of the event loop, and would otherwise wait for a page in each.
+    On an idle server the turns take almost no time.
     """
     loop = asyncio.get_running_loop()
     await asyncio.sleep(0)  # the loop's clock advances only between turns
-    await asyncio.sleep(min(REST_SHARE * (loop.time() - began), REST_S_MAX))
+    until = loop.time() + min(REST_SHARE * (loop.time() - began), REST_S_MAX)
+    for _ in range(REST_TURNS):
+        await asyncio.sleep(0)
+        if loop.time() >= until:
+            break
     return loop.time()
 
 
