@@ -86,7 +86,6 @@ def _run_node(settings: NodeSettings) -> None:
     _close_data_path(settings.data_path)
     _migrate(settings.data_path)
     send_last_traces = _start_traces(settings.node_id)
-    _import_server(settings)
     try:
         with asyncio.Runner(loop_factory=_loop_factory()) as runner:
             runner.run(_serve(settings, tls))
@@ -147,6 +146,7 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
             bound += await transport.bind_beside(settings.bolt_address, _bolt_of(transport))
         lacks = _check_exposure(settings, bound)
         wants_keys = is_exposed(bound) and not settings.insecure
+        _import_server(settings)
         cluster = _compose(settings, transport, tls, lacks, wants_keys=wants_keys)
         if tls is not None:
             tls.on_refused = cluster.report_certificate
