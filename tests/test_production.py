@@ -60,22 +60,29 @@ def test_systemd_understands_the_unit(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_a_server_notifies_systemd_when_it_is_ready_and_when_it_stops(tmp_path: Path) -> None:
-    (port,) = free_ports(1)
+@pytest.mark.parametrize("status", ["cluster of node1", "waiting for a cluster"])
+def test_a_server_notifies_systemd_when_it_is_ready_and_when_it_stops(
+    tmp_path: Path, status: str
+) -> None:
+    port, *absent = free_ports(3)
     own = {
         "NOTIFY_SOCKET": str(tmp_path / "notify"),
         "KOTOBA_ADDRESS": f"127.0.0.1:{port}",
         "KOTOBA_DATA_DIR": str(tmp_path / "data"),
         "KOTOBA_DISK_RESERVE_BYTES": "0",
     }
+    if status == "waiting for a cluster":
+        own["KOTOBA_PEERS"] = ",".join(f"127.0.0.1:{it}" for it in absent)
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(own["NOTIFY_SOCKET"])
         manager.settimeout(60)
         command = [sys.executable, "-m", "kotoba_server"]
         with subprocess.Popen(command, env={**child_environment(), **own}, cwd=ROOT) as node:
             try:
-                assert manager.recv(1_000) == b"READY=1\nSTATUS=waiting for a cluster"
-                assert manager.recv(1_000) == b"READY=1\nSTATUS=cluster of node1"
+                message = manager.recv(1_000).decode()
+                assert message.startswith("READY=1\n")
+                while message != f"READY=1\nSTATUS={status}":  # a slow start reports its progress
+                    message = manager.recv(1_000).decode()
             finally:
                 node.send_signal(signal.SIGTERM)
             assert manager.recv(1_000) == b"STOPPING=1"
