@@ -163,10 +163,8 @@ class _AdjacencyReader:
             begin, end = span_of(prefix, label)
             if target is not None:
                 begin, end = begin + target, begin + target + _ALL_EDGES
-                if work.engine.first(DATA, begin, end) is None:  # cheaper than opening a scan
-                    continue
-            if after >= end:
-                continue
+            if after >= end or work.engine.first(DATA, begin, end) is None:
+                continue  # a point read finds an empty list much faster than a scan
             for read, visible in work.batches(max(begin, after), end):
                 found = [key for key, _ in visible if column.loops or key[-24:-16] != vertex]
                 if not self._take_keys(column, found):
