@@ -32,7 +32,9 @@ def import_edges(bin_folder: Path, vertices: int, edges: int) -> Cost:
         people, knows = write_files(Path(name), vertices, edges)
         cluster = LocalCluster(3, folder=Path(name, "cluster"))
         for server in cluster.nodes.values():
-            server.command[:1] = python
+            # Releases name the server's package differently, so run its script instead.
+            arguments = server.command[server.command.index("-m") + 2 :]
+            server.command[:] = [*python, str(bin_folder / "kotoba-cluster"), *arguments]
         with cluster:
             cluster.wait_ready(READY_S)
             measure(cluster, "import", people, client=client)
