@@ -8,12 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import wall_of
 from cluster_core.coordinator.statements import retry, write_sets
+from cluster_core.coordinator.statements.context import StatementContext
+from cluster_core.coordinator.statements.deletion import Deletion
 from cluster_core.coordinator.write import paged_items
 from cluster_core.replication import host
 from cluster_core.txn import read_validation
@@ -24,16 +27,23 @@ __all__ = ["low_thresholds", "with_small_segments"]
 
 
 def with_small_segments(limits: LimitConfig) -> LimitConfig:
-    """Return limits with two entities in a segment, and hubs from five relationships."""
-    return replace(limits, segment_parts_max=2, transaction_detach_edges_max=4)
+    """Return limits with two entities in a segment."""
+    return replace(limits, segment_parts_max=2)
 
 
 @contextmanager
 def low_thresholds() -> Iterator[None]:
     """Send two or more changes as write sets, and segment half of those commits.
 
-    Pages and validation steps are short, and most flushes postpone some partitions.
+    A node with five relationships is a hub. Pages and validation steps are short, and most flushes
+    postpone some partitions.
     """
+    begin = Deletion.__init__
+
+    def with_small_hubs(self: Deletion, context: StatementContext, *others: Any) -> None:
+        # For statements only: beyond this limit, the JSON transactions of other clients would fail.
+        limits = replace(context.limits, transaction_detach_edges_max=4)
+        begin(self, replace(context, limits=limits), *others)
 
     def every_other(item: TransactionItem, limits: LimitConfig) -> bool:
         _, first = item.write_sets[0]
@@ -42,6 +52,7 @@ def low_thresholds() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(write_sets, "CHANGES_MIN", 2)
         patch.setattr(retry, "needs_segments", every_other)
+        patch.setattr(Deletion, "__init__", with_small_hubs)
         patch.setattr(paged_items, "PAGE_BYTES", 300)
         patch.setattr(read_validation, "WALKED_PER_TURN", 2)
         patch.setattr(host, "APPLY_BYTES_PER_FLUSH", 300)
