@@ -32,6 +32,8 @@ _Change = tuple[int, bytes, bytes | None, bytes]
 
 _FETCH_MAX: Final = 64
 """Pairs per fetch of a scan: enough to amortize the surrounding loop."""
+_FIRST_FETCH_MAX: Final = 16
+"""The first fetch is shorter, as in RocksDB, because a scan in index order often ends there."""
 
 
 def _no_delay() -> float:
@@ -365,7 +367,8 @@ class _MemoryScan:
 
     def fetch(self) -> list[_Pair]:
         self._engine._check_open()
-        pairs = list(self._buffer) or list(islice(self._rest, _FETCH_MAX))
+        count = _FIRST_FETCH_MAX if self._last is None else _FETCH_MAX
+        pairs = list(self._buffer) or list(islice(self._rest, count))
         if pairs:
             self._last = pairs[-1][0]
         return pairs
