@@ -20,7 +20,7 @@ SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph bench-cypher clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck manual soak bench bench-graph bench-cypher clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
@@ -36,6 +36,7 @@ help:
 	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting"
+	@echo "make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
@@ -121,6 +122,9 @@ fuzz: $(READY)
 
 tck: $(READY)
 	@$(BIN)/python -m tests.tck "$(or $(TCK),$(error set TCK to the folder of the openCypher TCK))" '$(value ONLY)' --cache $(CACHE)
+
+manual: $(READY)
+	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'
 
 soak: $(READY)
 	KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process
