@@ -51,6 +51,7 @@ _ALWAYS: Final[dict[type, Kind]] = {
     **dict.fromkeys(
         (expressions.HasLabels, expressions.Connective, expressions.Quantifier), Kind.BOOLEAN
     ),
+    **dict.fromkeys((expressions.IsTyped, expressions.IsNormalized), Kind.BOOLEAN),
 }
 
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterator
-from types import NoneType
 from typing import Final
 
 from cluster_core.cypher.arithmetic import integer, text_of
 from cluster_core.cypher.errors import CypherError, arithmetic_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.sizes import bounded
-from cluster_core.cypher.values import KINDS, Datum, Kind
+from cluster_core.cypher.type_specs import type_of
+from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 
 __all__ = ["TABLE"]
@@ -75,23 +75,6 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
     yield Function(f"{name}List", (Kind.LIST,), Kind.LIST, body=each, by_item=True)
 
 
-def _value_type(value: Datum) -> str:
-    """Return Neo4j's name for the type, including a list's item types one level deep."""
-    if value is None:
-        return "NULL"
-    if type(value) is not list:
-        return f"{_type_name(type(value))} NOT NULL"
-    types = set(map(type, value))
-    suffix = "" if NoneType in types else " NOT NULL"
-    names = sorted(_type_name(each) + suffix for each in types - {NoneType})
-    return f"LIST<{' | '.join(names) or ('NULL' if types else 'NOTHING')}> NOT NULL"
-
-
-def _type_name(of: type) -> str:
-    names = {Kind.TIME: "ZONED TIME", Kind.DATETIME: "ZONED DATETIME", Kind.LIST: "LIST<ANY>"}
-    return names.get(KINDS[of], str(KINDS[of].name).replace("_", " "))
-
-
 _PLAIN: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN
 
 TABLE: Final = (
@@ -99,5 +82,5 @@ TABLE: Final = (
     *_three("toInteger", _PLAIN, Kind.INTEGER, _to_integer),
     *_three("toFloat", Kind.STRING | Kind.NUMBER, Kind.FLOAT, _to_float),
     *_three("toString", _PLAIN | Kind.TEMPORAL | Kind.LINK, Kind.STRING, text_of),
-    Function("valueType", (Kind.ANY,), Kind.STRING, body=_value_type, takes_null=True),
+    Function("valueType", (Kind.ANY,), Kind.STRING, body=lambda it: str(type_of(it)), takes_null=True, by_item=True),
 )

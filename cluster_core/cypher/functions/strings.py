@@ -9,6 +9,7 @@ from uuid import UUID
 
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
+from cluster_core.cypher.normal_forms import normalized
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, require_room, text_bytes
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
@@ -88,6 +89,7 @@ TABLE: Final = (
     Function("btrim", (_S, _S), _S, optional=1, body=_trimming(str.strip)),
     Function("ltrim", (_S, _S), _S, optional=1, body=_trimming(str.lstrip)),
     Function("rtrim", (_S, _S), _S, optional=1, body=_trimming(str.rstrip)),
+    Function("normalize", (_S, _S), _S, optional=1, body=normalized),
     Function("left", (_S, Kind.INTEGER), _S, body=lambda text, length: text[: _natural(length)]),
     Function("right", (_S, Kind.INTEGER), _S, body=_right),
     Function("substring", (_S, Kind.INTEGER, Kind.INTEGER), _S, optional=1, body=_substring),

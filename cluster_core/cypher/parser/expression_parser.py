@@ -13,6 +13,7 @@ from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER, QUOTED, STRING
 from cluster_core.cypher.parser.numbers import number_of
 from cluster_core.cypher.parser.pattern_parser import SHORTEST, PatternParser
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
+from cluster_core.cypher.parser.types import type_spec
 
 __all__ = ["ExpressionParser"]
 
@@ -29,6 +30,11 @@ _LEVELS: Final = {
 }
 _WORDS: Final = {"TRUE": True, "FALSE": False, "NULL": None}
 _FLOATS: Final = {"NaN": math.nan, "Infinity": math.inf, "Inf": math.inf}
+_NORMAL_FORMS: Final = ("NFC", "NFD", "NFKC", "NFKD")
+_AFTER_IS: Final = ("NOT", "NULL", "TYPED", ":", "NORMALIZED", *_NORMAL_FORMS)
+_CASE_OPERATORS: Final = ("=", "<>", "<", "<=", ">", ">=", "=~")
+_TRIMS: Final = {"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}
+_AFTER_VARIABLE: Final = frozenset((*_LEVELS, ")", ",", ".", "[", "{", ":"))
 
 
 class ExpressionParser(PatternParser):
@@ -43,10 +49,14 @@ class ExpressionParser(PatternParser):
         self.descend()
         start = self.token.start
         left = self._prefixed()
-        while (level := _LEVELS.get(self.keys[self.position], 0)) > above:
+        while (level := self._level()) > above:
             left = self.placed(self._infix(left, level), start)
         self.depth -= 1
         return left
+
+    def _level(self) -> int:
+        key = self.keys[self.position]
+        return _PREDICATE if key == ":" and self.sees(":", ":") else _LEVELS.get(key, 0)
 
     def _prefixed(self) -> Expression:
         start, key = self.token.start, self.key
@@ -62,18 +72,33 @@ class ExpressionParser(PatternParser):
     def _infix(self, left: Expression, level: int) -> Expression:
         if level == _COMPARISON:
             return self._comparisons(left)
+        if self.accept(":", ":"):
+            return expressions.IsTyped(left, type_spec(self, self.bars))
         operator = self.take().key
         if level <= _AND:
             others = self.separated(lambda: self.expression(level), operator)
             return expressions.Connective(operator, [left, *others])
         if operator == "IS":
-            operator = "IS NOT NULL" if self.accept("NOT") else "IS NULL"
-            self.expect("NULL")
-            return expressions.Unary(operator, left)
+            return self._after_is(left)
         if operator in ("STARTS", "ENDS"):
             self.expect("WITH")
             operator += " WITH"
         return expressions.Binary(operator, left, self.expression(level))
+
+    def _after_is(self, operand: Expression) -> Expression:
+        is_negated = self.accept("NOT")
+        if self.accept("NULL"):
+            return expressions.Unary("IS NOT NULL" if is_negated else "IS NULL", operand)
+        test: Expression
+        if self.accept("TYPED") or self.accept(":", ":"):
+            test = expressions.IsTyped(operand, type_spec(self, self.bars))
+        elif self.key == "NORMALIZED" or self.key in _NORMAL_FORMS:
+            form = "NFC" if self.key == "NORMALIZED" else self.take().key
+            self.expect("NORMALIZED")
+            test = expressions.IsNormalized(operand, form)
+        else:
+            raise self.unexpected("`NULL`, `::`, `TYPED` or `NORMALIZED`")
+        return expressions.Unary("NOT", self.placed(test, operand.start)) if is_negated else test
 
     def _comparisons(self, left: Expression) -> Expression:
         """``a < b < c`` is ``a < b AND b < c``."""
@@ -99,7 +124,7 @@ class ExpressionParser(PatternParser):
             else:
                 subject = self._subscript(subject)
             self.placed(subject, start)
-        if self.key == ":":
+        if self.key == ":" and not self.sees(":", ":"):
             return self.placed(expressions.HasLabels(subject, self.labels()), start)
         return subject
 
@@ -168,8 +193,43 @@ class ExpressionParser(PatternParser):
                 return expressions.Call(name, [])
             if self.key == ")":
                 raise self.refusal("count() takes `*` or one argument", "InvalidNumberOfArguments")
+        if name == "trim" and self.key not in (")", "DISTINCT"):
+            return self._trim()
+        if name == "normalize" and self.key != ")":
+            return self._normalize()
         distinct = self.accept("DISTINCT")
+        is_quantifier = self.sees("ALL", "(") and self.keys[self.position + 3] == "IN"
+        if not (distinct or is_quantifier):
+            self._accept_keyword("ALL")
         return expressions.Call(name, self.until(")", self.expression), distinct)
+
+    def _accept_keyword(self, key: str) -> bool:
+        """Consume a keyword that precedes an argument, but not a variable of the same name."""
+        return self.keys[self.position + 1] not in _AFTER_VARIABLE and self.accept(key)
+
+    def _trim(self) -> Expression:
+        """``trim(LEADING 'x' FROM text)`` is ``ltrim(text, 'x')``."""
+        self.descend()
+        side = next(filter(self._accept_keyword, _TRIMS), None)
+        first = [] if self._accept_keyword("FROM") else self.separated(self.expression)
+        if side is None and first and self.key != "FROM":
+            call = expressions.Call("trim", first)
+        else:
+            if first:
+                self.expect("FROM")
+            call = expressions.Call(_TRIMS[side or "BOTH"], [self.expression(), *first])
+        self.expect(")")
+        self.depth -= 1
+        return call
+
+    def _normalize(self) -> Expression:
+        arguments = [self.expression()]
+        if self.accept(","):
+            if self.key not in _NORMAL_FORMS:
+                raise self.unexpected("`NFC`, `NFD`, `NFKC` or `NFKD`")
+            arguments.append(expressions.Constant(self.take().key))
+        self.expect(")")
+        return expressions.Call("normalize", arguments)
 
     def _special_form(self, key: str) -> Expression | None:
         """Parse a construct that only looks like a function call, or return None."""
@@ -247,7 +307,7 @@ class ExpressionParser(PatternParser):
         self.take()
         case = expressions.Case(None if self.key == "WHEN" else self.expression(), [], [], None)
         while self.accept("WHEN"):
-            case.conditions.append(self.expression())
+            case.conditions.append(self.expression() if case.subject is None else self._tests())
             self.expect("THEN")
             case.results.append(self.expression())
         if not case.conditions:
@@ -255,6 +315,27 @@ class ExpressionParser(PatternParser):
         case.otherwise = self.expression() if self.accept("ELSE") else None
         self.expect("END")
         return case
+
+    def _tests(self) -> Expression:
+        """Parse the alternatives after ``WHEN`` in a ``CASE`` with a subject."""
+        self.descend()
+        start, tests = self.token.start, self.separated(self._test)
+        self.depth -= 1
+        return self.placed(tests[0] if len(tests) == 1 else expressions.Connective("OR", tests), start)
+
+    def _test(self) -> Expression:
+        start, key, following = self.token.start, self.key, self.keys[self.position + 1]
+        subject = expressions.CaseSubject(start=start)
+        test: Expression
+        if key in _CASE_OPERATORS:
+            test = expressions.Binary(self.take().key, subject, self.expression(_COMPARISON))
+        elif (key == "IS" and following in _AFTER_IS) or (
+            key in ("STARTS", "ENDS") and following == "WITH"
+        ):
+            test = self._infix(subject, _PREDICATE)
+        else:
+            test = expressions.Binary("=", subject, self.expression())
+        return self.placed(test, start)
 
     def _projection(self) -> Expression:
         subject = self.variable()

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Literal, TypeVar
 
+from cluster_core.cypher.type_specs import TypeSpec
+
 Direction = Literal["out", "in", "both"]
 E = TypeVar("E", bound="Expression")
 
@@ -159,6 +161,24 @@ class Unary(Expression):
 
 
 @dataclass(slots=True)
+class IsTyped(Expression):
+    """``operand IS :: type``"""
+
+    PARTS = ("operand",)
+    operand: Expression
+    type: TypeSpec
+
+
+@dataclass(slots=True)
+class IsNormalized(Expression):
+    """``operand IS NFC NORMALIZED``"""
+
+    PARTS = ("operand",)
+    operand: Expression
+    form: str
+
+
+@dataclass(slots=True)
 class Binary(Expression):
     PARTS = ("left", "right")
     operator: str
@@ -187,7 +207,14 @@ class Call(Expression):
 
 
 @dataclass(slots=True)
+class CaseSubject(Expression):
+    """The value of the subject of a ``CASE``, as the first operand of each of its tests."""
+
+
+@dataclass(slots=True)
 class Case(Expression):
+    """After a subject, ``WHEN 1, > 5`` is read as ``WHEN subject = 1 OR subject > 5``."""
+
     PARTS = ("subject", "conditions", "results", "otherwise")
     subject: Expression | None
     conditions: list[Expression]

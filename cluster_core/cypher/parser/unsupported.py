@@ -41,7 +41,6 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
         (":", PARAMETER),
         (":", "$"),
     ),
-    "type predicates are not supported": (("IS", ":"), ("IS", "TYPED"), (":", ":")),
     "this belongs to a WITH or a RETURN: put WITH * before it": (
         ("ORDER", "BY"),
         *product(("SKIP", "LIMIT"), (NUMBER, PARAMETER)),

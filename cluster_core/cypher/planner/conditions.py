@@ -37,6 +37,7 @@ _INFALLIBLE: Final = (
     expressions.ListOf,
     expressions.HasLabels,
     expressions.Unary,
+    expressions.IsTyped,
     expressions.Connective,
 )
 

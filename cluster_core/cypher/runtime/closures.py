@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from cluster_core.cypher import comparison, operators, regex_match
+from cluster_core.cypher import comparison, normal_forms, operators, regex_match
 from cluster_core.cypher.binder.bound_tree import IdComparison
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions import FUNCTIONS
@@ -262,6 +262,29 @@ def _membership(left: Closure, right: Closure, start: int) -> Closure:
     return is_in
 
 
+def _is_typed(expression: expressions.IsTyped, part: Parts) -> Closure:
+    operand, matches = part(expression.operand), expression.type.matches
+
+    def is_typed(row: Row, run: ExecutionContext) -> Datum:
+        if type(value := operand(row, run)) is list:
+            run.examine(value)
+        return matches(value)
+
+    return is_typed
+
+
+def _is_normalized(expression: expressions.IsNormalized, part: Parts) -> Closure:
+    operand, form = part(expression.operand), expression.form
+
+    def is_normalized(row: Row, run: ExecutionContext) -> Datum:
+        if type(text := operand(row, run)) is not str:
+            return None
+        run.handle(text)
+        return normal_forms.is_normalized(text, form)
+
+    return is_normalized
+
+
 def _connective(expression: expressions.Connective, part: Parts) -> Closure:
     operands, start = [part(operand) for operand in expression.operands], expression.start
     deciding = {"AND": False, "OR": True}.get(expression.operator)
@@ -380,6 +403,8 @@ _COMPILERS: Final[dict[type, Callable[[Any, Parts], Closure]]] = {
     expressions.Slice: _slice,
     expressions.HasLabels: _has_labels,
     expressions.Unary: lambda it, part: _applied(_UNARY[it.operator], [part(it.operand)], it.start),
+    expressions.IsTyped: _is_typed,
+    expressions.IsNormalized: _is_normalized,
     expressions.Binary: _binary,
     IdComparison: _id_comparison,
     expressions.Connective: _connective,

@@ -77,7 +77,6 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         (":schema", "shells"),
         ("BEGIN", "use a driver"),
         ("MATCH (n:$($label)) RETURN n", "IN labels(n)"),
-        ("RETURN 1 IS :: INTEGER", "type predicates are not supported"),
         ("MATCH (n) ORDER BY n.a RETURN n", "WITH *"),
         ("CALL { CREATE () } IN TRANSACTIONS REPORT STATUS AS s", "needs ON ERROR CONTINUE"),
         ("CALL apoc.periodic.iterate('a', 'b', {})", "IN TRANSACTIONS"),

@@ -1,0 +1,104 @@
+"""Parser of types, as in ``x IS :: LIST<INTEGER NOT NULL> | STRING``."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from typing import Final
+
+from cluster_core.cypher import type_specs
+from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.parser.token_stream import TokenStream
+from cluster_core.cypher.type_specs import TypeSpec, list_of, simple, union
+
+__all__ = ["type_spec"]
+
+_SYNONYMS: Final = {
+    "BOOLEAN": ("BOOL",),
+    "STRING": ("VARCHAR",),
+    "INTEGER": ("INT", "SIGNED INTEGER"),
+    "LOCAL TIME": ("TIME WITHOUT TIME ZONE", "TIME WITHOUT TIMEZONE"),
+    "ZONED TIME": ("TIME WITH TIME ZONE", "TIME WITH TIMEZONE"),
+    "LOCAL DATETIME": ("TIMESTAMP WITHOUT TIME ZONE", "TIMESTAMP WITHOUT TIMEZONE"),
+    "ZONED DATETIME": ("TIMESTAMP WITH TIME ZONE", "TIMESTAMP WITH TIMEZONE"),
+    "NODE": ("ANY NODE", "VERTEX", "ANY VERTEX"),
+    "RELATIONSHIP": ("ANY RELATIONSHIP", "EDGE", "ANY EDGE"),
+    "MAP": ("ANY MAP",),
+}
+_BY_PHRASE: Final = {
+    **{it: simple(name) for name in type_specs.SIMPLE_NAMES for it in _SYNONYMS.get(name, ())},
+    **{name: simple(name) for name in type_specs.SIMPLE_NAMES},
+    **dict.fromkeys(("PROPERTY VALUE", "ANY PROPERTY VALUE"), type_specs.PROPERTY_VALUE),
+    **dict.fromkeys(("ANY", "ANY VALUE"), type_specs.ANY),
+    "NOTHING": type_specs.NOTHING,
+    "NULL": type_specs.NULL,
+}
+_BY_KEYS: Final = {tuple(phrase.split()): spec for phrase, spec in _BY_PHRASE.items()}
+_WORDS_MAX: Final = max(map(len, _BY_KEYS))
+_LISTS: Final = ("LIST", "ARRAY")
+_FIRST_WORDS: Final = frozenset((*_LISTS, *(keys[0] for keys in _BY_KEYS)))
+_TYPE_NESTING: Final = 2
+
+
+def type_spec(parser: TokenStream, bars: Container[int] = ()) -> TypeSpec:
+    """Parse a type. ``bars`` has the positions of the ``|`` tokens that may end a comprehension's
+    condition instead of continuing a union."""
+    start = parser.token.start
+    members = [_member(parser)]
+    while _continues_union(parser, bars):
+        parser.take()
+        members.append(_member(parser))
+    if len({it.nullable for it in members if it.names or it.lists}) > 1:
+        message = "the types of a union must either all be nullable, or all be NOT NULL"
+        raise syntax_error("UnexpectedSyntax", message, start)
+    return union(members)
+
+
+def _continues_union(parser: TokenStream, bars: Container[int]) -> bool:
+    """In ``[x IN l WHERE x IS :: INTEGER | date]``, only ``DATE`` in upper case is a type."""
+    if parser.key != "|":
+        return False
+    word, following = parser.tokens[parser.position + 1 : parser.position + 3]
+    if word.key not in _FIRST_WORDS or following.key in ("(", "."):
+        return False
+    return parser.position not in bars or (word.text == word.key != "NULL")
+
+
+def _member(parser: TokenStream) -> TypeSpec:
+    depth = parser.depth
+    if parser.accept("ANY", "<") or parser.accept("ANY", "VALUE", "<"):
+        found = _enclosed(parser)
+        if len(found.members) > 1 and (parser.key == "!" or parser.sees("NOT", "NULL")):
+            raise parser.refusal("a union cannot be NOT NULL: add NOT NULL to each of its types")
+    elif parser.key in _LISTS:
+        parser.take()
+        parser.expect("<")
+        found = list_of(_enclosed(parser))
+    else:
+        found = _named(parser)
+    found = _with_nullability(parser, found)
+    while parser.key in _LISTS:
+        parser.take()
+        parser.descend(_TYPE_NESTING)
+        found = _with_nullability(parser, list_of(found))
+    parser.depth = depth
+    return found
+
+
+def _enclosed(parser: TokenStream) -> TypeSpec:
+    parser.descend(_TYPE_NESTING)
+    found = type_spec(parser)
+    parser.expect(">")
+    return found
+
+
+def _named(parser: TokenStream) -> TypeSpec:
+    for count in range(_WORDS_MAX, 0, -1):
+        keys = tuple(parser.keys[parser.position : parser.position + count])
+        if keys in _BY_KEYS:
+            parser.expect(*keys)
+            return _BY_KEYS[keys]
+    raise parser.unexpected("a type, such as INTEGER, ZONED DATETIME or LIST<STRING>")
+
+
+def _with_nullability(parser: TokenStream, spec: TypeSpec) -> TypeSpec:
+    return spec.not_null() if parser.accept("!") or parser.accept("NOT", "NULL") else spec
