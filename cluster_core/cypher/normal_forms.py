@@ -33,7 +33,9 @@ def _checked(text: str) -> str:
     if len(text) > _CHARACTERS_MAX:
         message = f"at most {_CHARACTERS_MAX} characters can be normalized at once"
         raise TooLarge(message, limit=_CHARACTERS_MAX)
-    is_mark = {it: unicodedata.combining(unicodedata.normalize("NFKD", it)[0]) > 0 for it in {*text}}
+    is_mark = {
+        it: unicodedata.combining(unicodedata.normalize("NFKD", it)[0]) > 0 for it in {*text}
+    }
     if b"\1" * (_MARKS_MAX + 1) in bytes(map(is_mark.__getitem__, text)):
         message = f"at most {_MARKS_MAX} consecutive combining marks can be normalized"
         raise TooLarge(message, limit=_MARKS_MAX)

@@ -63,6 +63,8 @@ class NewNode:
     slot: int
     labels: list[str]
     properties: Expression | None
+    dynamic: list[Expression] = field(default_factory=list)
+    """The expressions of ``:$(…)``, which give further labels."""
 
 
 @dataclass(slots=True)
@@ -72,6 +74,8 @@ class NewRelationship:
     source: int
     target: int
     properties: Expression | None
+    dynamic: list[Expression] = field(default_factory=list)
+    """The expression of ``:$(…)``, if there is one; ``type`` is then empty."""
 
 
 @dataclass(slots=True)

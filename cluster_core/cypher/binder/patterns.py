@@ -13,6 +13,7 @@ from cluster_core.cypher.binder.bound_tree import (
     NewRelationship,
 )
 from cluster_core.cypher.binder.expressions import bind, bind_condition, conjuncts, slots_of
+from cluster_core.cypher.binder.labels import bind_label_values, label_conditions
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import expressions
@@ -122,9 +123,7 @@ class _GraphBinder:
                 scope.own[element.variable.name] = slot
         conditions = _equalities(element, slot, scope)
         if element.labels is not None and (link is None or link.types is None):
-            conditions.insert(
-                0, expressions.HasLabels(Slot(slot), element.labels, start=element.start)
-            )
+            conditions[:0] = label_conditions(slot, element.labels, element.start, scope)
         if element.where is not None:
             conditions += conjuncts(bind_condition(element.where, scope))
         if link is not None and link.length is not None:
@@ -198,11 +197,9 @@ def bind_creation(patterns: list[PathPattern], scope: Scope) -> Create:
         nodes = [_created_node(node, scope, create) for node in pattern.nodes]
         links = []
         for index, relationship in enumerate(pattern.relationships):
-            properties = _properties(relationship, scope)
-            links.append(scope.declare(relationship.variable, Kind.RELATIONSHIP))
-            create.elements.append(
-                _new_relationship(relationship, links[-1], nodes[index : index + 2], properties)
-            )
+            new = _new_relationship(relationship, nodes[index : index + 2], scope)
+            links.append(new.slot)
+            create.elements.append(new)
         if pattern.variable is not None:
             slot = scope.declare(pattern.variable, Kind.PATH)
             create.paths.append(NamedPath(slot, nodes[0], links))
@@ -220,13 +217,15 @@ def bind_merge(pattern: PathPattern, scope: Scope) -> tuple[Graph, Create]:
     for node, slot, link in binder.elements:
         if link is None:
             if slot in graph.declares and slot not in nodes:
-                create.elements.append(NewNode(slot, _labels(node), _properties(node, before)))
+                create.elements.append(_new_node(node, before, slot))
+                if node.variable is not None:  # later elements may read its properties
+                    before.own[node.variable.name] = slot
             else:
                 _refuse_if_described(node, scope)
             nodes.append(slot)
     for relationship, link in zip(pattern.relationships, graph.links, strict=True):
-        ends, properties = [link.left, link.right], _properties(relationship, before)
-        create.elements.append(_new_relationship(relationship, link.slot, ends, properties))
+        ends = [link.left, link.right]
+        create.elements.append(_new_relationship(relationship, ends, before, link.slot))
     return graph, create
 
 
@@ -243,7 +242,8 @@ def _require_creatable(pattern: PathPattern, scope: Scope, *, merging: bool) -> 
         if it.length is not None:
             message = "a variable-length relationship cannot be created"
             raise syntax_error("CreatingVarLength", message, it.start)
-        if it.labels is None or len(it.labels.names("any") or ()) != 1:
+        listed = None if it.labels is None else it.labels.listed()
+        if listed is None or len(listed[0]) + len(listed[1]) != 1:
             message = "a new relationship needs exactly one type, as in -[:KNOWS]->"
             raise syntax_error("NoSingleRelationshipType", message, it.start)
         if it.direction == "both" and not merging:
@@ -255,10 +255,8 @@ def _created_node(node: NodePattern, scope: Scope, create: Create) -> int:
     if node.variable is not None and scope.find(node.variable.name) is not None:
         _refuse_if_described(node, scope)
         return _slot_of(node, Kind.NODE, scope)
-    properties = _properties(node, scope)
-    slot = scope.declare(node.variable, Kind.NODE)
-    create.elements.append(NewNode(slot, _labels(node), properties))
-    return slot
+    create.elements.append(new := _new_node(node, scope))
+    return new.slot
 
 
 def _refuse_if_described(node: ElementPattern, scope: Scope) -> None:
@@ -266,19 +264,29 @@ def _refuse_if_described(node: ElementPattern, scope: Scope) -> None:
         scope.refuse_if_bound(node.variable)
 
 
+def _new_node(pattern: ElementPattern, scope: Scope, slot: int | None = None) -> NewNode:
+    """Without a ``slot``, declare the variable, which its own properties cannot read."""
+    properties, (labels, dynamic) = _properties(pattern, scope), _labels(pattern, scope)
+    slot = scope.declare(pattern.variable, Kind.NODE) if slot is None else slot
+    return NewNode(slot, labels, properties, dynamic)
+
+
 def _new_relationship(
-    pattern: RelationshipPattern, slot: int, ends: list[int], properties: Expression | None
+    pattern: RelationshipPattern, ends: list[int], scope: Scope, slot: int | None = None
 ) -> NewRelationship:
+    properties, (types, dynamic) = _properties(pattern, scope), _labels(pattern, scope)
+    slot = scope.declare(pattern.variable, Kind.RELATIONSHIP) if slot is None else slot
     source, target = reversed(ends) if pattern.direction == "in" else ends
-    return NewRelationship(slot, _labels(pattern)[0], source, target, properties)
+    return NewRelationship(slot, types[0] if types else "", source, target, properties, dynamic)
 
 
-def _labels(element: ElementPattern) -> list[str]:
-    names = [] if element.labels is None else element.labels.names("all")
-    if names is None:
+def _labels(element: ElementPattern, scope: Scope) -> tuple[list[str], list[Expression]]:
+    if element.labels is None:
+        return [], []
+    if (listed := element.labels.listed()) is None:
         message = "the labels of a new node must be listed, as in (:A:B)"
         raise syntax_error("UnexpectedSyntax", message, element.start)
-    return names
+    return listed[0], bind_label_values(listed[1], scope)
 
 
 def _properties(element: ElementPattern, scope: Scope) -> Expression | None:

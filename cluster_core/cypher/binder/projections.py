@@ -9,12 +9,16 @@ from cluster_core.cypher.binder.expressions import bind, bind_condition, is_aggr
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.binder.type_inference import kind, require
 from cluster_core.cypher.errors import CypherError, syntax_error
-from cluster_core.cypher.parser.clauses import Item, Projection, SortKey
+from cluster_core.cypher.parser.clauses import Item, Projection, SortKey, Subquery
 from cluster_core.cypher.parser.expressions import (
     Call,
     Constant,
     Expression,
+    MapProjection,
+    PatternComprehension,
+    PatternPredicate,
     Property,
+    ShortestPath,
     Slot,
     Variable,
 )
@@ -24,6 +28,7 @@ __all__ = ["bind_projection", "bind_row_count"]
 
 MENTIONS_MAX: Final = 50_000
 """Variable references in a statement. The token limit does not bound them, since ``*`` expands."""
+_WITH_PATTERNS: Final = (Subquery, PatternComprehension, PatternPredicate, ShortestPath)
 
 
 def bind_projection(clause: Projection, scope: Scope) -> tuple[bound_tree.Projection, Scope]:
@@ -69,7 +74,7 @@ class _ProjectionBinder:
         }
         for item in self.items:
             self.columns[item.name] = slots[item.name] if item.name in slots else self._result(item)
-        both = Scope(self.info, self.scope.own | self.columns, self.scope.outer)
+        both = Scope(self.info, self.scope.own | self._visible_columns(), self.scope.outer)
         result.order = [
             SortKey(self._sort_key(key.expression, both), key.descending) for key in clause.order
         ]
@@ -85,6 +90,15 @@ class _ProjectionBinder:
                 message = "an expression in WITH needs a name: add AS …"
                 raise syntax_error("NoExpressionAlias", message, item.start)
         return result
+
+    def _visible_columns(self) -> dict[str, int]:
+        """The column of ``RETURN n {.a}`` hides ``n`` only if it has all that is sorted by."""
+        implicit = [item for item in self.items if item.is_implicit and self.clause.final]
+        parts = (
+            [it for key in self.clause.order for it in key.expression.walk()] if implicit else []
+        )
+        hidden = {item.name for item in implicit if not _suffices(item, parts)}
+        return {name: slot for name, slot in self.columns.items() if name not in hidden}
 
     def _key(self, item: Item) -> int:
         slots_before = len(self.info.names)
@@ -173,6 +187,17 @@ class _ProjectionBinder:
         name = self.info.names[slot.index]
         message = f"`{name}` is not defined: DISTINCT and aggregates keep only their columns"
         return syntax_error("UndefinedVariable", message, slot.start)
+
+
+def _suffices(item: Item, parts: list[Expression]) -> bool:
+    """Return True if ``parts`` use the variable of a map projection only for the map's keys."""
+    projection = item.expression
+    assert isinstance(projection, MapProjection)
+    if any(isinstance(it, _WITH_PATTERNS) for it in parts):
+        return False
+    keys = [it.key for it in parts if isinstance(it, Property) and it.subject == projection.subject]
+    is_complete = projection.everything or set(keys) <= set(projection.keys)
+    return is_complete and len(keys) == parts.count(projection.subject)
 
 
 def _items(clause: Projection, scope: Scope) -> list[Item]:

@@ -10,6 +10,7 @@ from cluster_core.cypher.binder.batching import LaterClauses, bind_batching
 from cluster_core.cypher.binder.calls import bind_call
 from cluster_core.cypher.binder.commands import bind_command
 from cluster_core.cypher.binder.expressions import bind, is_aggregate
+from cluster_core.cypher.binder.labels import bind_label_values
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
 from cluster_core.cypher.binder.projections import bind_projection
 from cluster_core.cypher.binder.scopes import Scope, StatementInfo
@@ -215,11 +216,13 @@ def _change(change: tree.Change, scope: Scope) -> tree.Change:
         change.key, change.value = bind(change.key, scope), bind(change.value, scope)
     elif isinstance(change, tree.SetProperties):
         change.value = require(bind(change.value, scope), Kind.MAP | Kind.ELEMENT, info, "SET")
+    else:
+        change.dynamic = bind_label_values(change.dynamic, scope)
     return change
 
 
 def _deleted(target: Expression, scope: Scope) -> Expression:
-    if isinstance(target, expressions.HasLabels):
+    if isinstance(target, expressions.HasLabels | expressions.HasDynamicLabels):
         raise syntax_error("InvalidDelete", "use REMOVE to remove a label", target.start)
     wanted = Kind.ELEMENT | Kind.PATH
     if not isinstance(target, expressions.Binary):

@@ -51,7 +51,9 @@ _ALWAYS: Final[dict[type, Kind]] = {
     **dict.fromkeys(
         (expressions.HasLabels, expressions.Connective, expressions.Quantifier), Kind.BOOLEAN
     ),
-    **dict.fromkeys((expressions.IsTyped, expressions.IsNormalized), Kind.BOOLEAN),
+    **dict.fromkeys(
+        (expressions.IsTyped, expressions.IsNormalized, expressions.HasDynamicLabels), Kind.BOOLEAN
+    ),
 }
 
 
@@ -103,5 +105,9 @@ def check_operands(expression: Expression, info: StatementInfo) -> None:
             require(operand, _SCALABLE, info, operator)
         case expressions.HasLabels(subject):
             require(subject, Kind.ELEMENT, info, "a label predicate")
+        case expressions.HasDynamicLabels(subject, _, values):
+            require(subject, Kind.ELEMENT, info, "a label predicate")
+            for value in values:
+                require(value, Kind.STRING | Kind.LIST, info, "a dynamic label or type")
         case expressions.MapProjection(subject):
             require(subject, Kind.ELEMENT | Kind.MAP, info, "a map projection")

@@ -82,5 +82,12 @@ TABLE: Final = (
     *_three("toInteger", _PLAIN, Kind.INTEGER, _to_integer),
     *_three("toFloat", Kind.STRING | Kind.NUMBER, Kind.FLOAT, _to_float),
     *_three("toString", _PLAIN | Kind.TEMPORAL | Kind.LINK, Kind.STRING, text_of),
-    Function("valueType", (Kind.ANY,), Kind.STRING, body=lambda it: str(type_of(it)), takes_null=True, by_item=True),
+    Function(
+        "valueType",
+        (Kind.ANY,),
+        Kind.STRING,
+        body=lambda it: str(type_of(it)),
+        takes_null=True,
+        by_item=True,
+    ),
 )

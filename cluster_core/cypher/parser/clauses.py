@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from cluster_core.cypher.parser.expressions import Expression, PathPattern, Placed, Variable
@@ -49,7 +49,9 @@ class Item(Placed):
     name: str
     """The alias; without one, the variable's name or the source text."""
     named: bool
-    """True if the item has an alias or is a variable."""
+    """True if the item has an alias, is a variable, or ``is_implicit``."""
+    is_implicit: bool = False
+    """The item is a map projection that is named after its variable."""
 
 
 @dataclass(slots=True)
@@ -103,6 +105,8 @@ class SetLabels:
     subject: Expression
     labels: list[str]
     present: bool
+    dynamic: list[Expression] = field(default_factory=list)
+    """The expressions of ``:$(…)``, which give further labels."""
 
 
 Change = SetProperty | SetProperties | SetLabels

@@ -125,7 +125,7 @@ class ExpressionParser(PatternParser):
                 subject = self._subscript(subject)
             self.placed(subject, start)
         if self.key == ":" and not self.sees(":", ":"):
-            return self.placed(expressions.HasLabels(subject, self.labels()), start)
+            return self.placed(expressions.label_predicate(subject, self.labels()), start)
         return subject
 
     def _subscript(self, subject: Expression) -> Expression:
@@ -285,9 +285,7 @@ class ExpressionParser(PatternParser):
         second = self.keys[self.position + 1] if self.token.is_name else None
         iterates = second == "IN" and self.key not in _WORDS
         matches = self.begins_pattern(self.position + 2 * (second == "="))
-        if not (iterates or matches) or any(
-            self.keys[at] == "," for at in self.directly_inside(opening)
-        ):
+        if not (iterates or matches) or self._has_items(opening):
             return expressions.ListOf(self.until("]", self.expression))
         self._reserve_bar(opening)
         found: Expression
@@ -302,6 +300,18 @@ class ExpressionParser(PatternParser):
             found = expressions.PatternComprehension(pattern, condition, self.expression())
         self.expect("]")
         return found
+
+    def _has_items(self, opening: int) -> bool:
+        """Return True if the brackets contain a comma, other than one of ``WHEN 1, 2 THEN``."""
+        has_case, open_tests = False, 0
+        for at in self.directly_inside(opening):
+            key = self.keys[at]
+            if key == "," and not open_tests:
+                return True
+            if self.keys[at - 1] != ".":
+                has_case |= key == "CASE"
+                open_tests += has_case * ((key == "WHEN") - (key == "THEN"))
+        return False
 
     def _case(self) -> Expression:
         self.take()
@@ -321,7 +331,9 @@ class ExpressionParser(PatternParser):
         self.descend()
         start, tests = self.token.start, self.separated(self._test)
         self.depth -= 1
-        return self.placed(tests[0] if len(tests) == 1 else expressions.Connective("OR", tests), start)
+        return self.placed(
+            tests[0] if len(tests) == 1 else expressions.Connective("OR", tests), start
+        )
 
     def _test(self) -> Expression:
         start, key, following = self.token.start, self.key, self.keys[self.position + 1]

@@ -144,12 +144,51 @@ class Labels:
         joined = self.operator == operator or (len(names) == 1 and self.operator != "none")
         return names if names and joined and len(names) == len(self.terms) else None
 
+    def dynamic_terms(self) -> list[DynamicLabels]:
+        return [
+            it for term in self.terms if isinstance(term, Labels) for it in term.dynamic_terms()
+        ]
+
+    def listed(self) -> tuple[list[str], list[Expression]] | None:
+        """Return the names and the dynamic values if this lists labels, as ``:A:$(x)`` does."""
+        names, dynamic = [it for it in self.terms if isinstance(it, str)], self.dynamic_terms()
+        others = [it for it in self.terms if not isinstance(it, str | DynamicLabels)]
+        if others or any(it.operator != "all" for it in (self, *dynamic)):
+            return None
+        return names, [it.value for it in dynamic]
+
+
+@dataclass(slots=True)
+class DynamicLabels(Labels):
+    """``$all(value)``, which ``$(value)`` abbreviates, or ``$any(value)``. It has no terms."""
+
+    value: Expression
+
+    def dynamic_terms(self) -> list[DynamicLabels]:
+        return [self]
+
 
 @dataclass(slots=True)
 class HasLabels(Expression):
     PARTS = ("subject",)
     subject: Expression
     labels: Labels
+
+
+@dataclass(slots=True)
+class HasDynamicLabels(Expression):
+    """A label predicate with dynamic terms. Only ``values`` are bound, not the terms' own."""
+
+    PARTS = ("subject", "values")
+    subject: Expression
+    labels: Labels
+    values: list[Expression]
+    """The value of each of ``labels.dynamic_terms()``."""
+
+
+def label_predicate(subject: Expression, labels: Labels) -> HasLabels | HasDynamicLabels:
+    values = [term.value for term in labels.dynamic_terms()]
+    return HasDynamicLabels(subject, labels, values) if values else HasLabels(subject, labels)
 
 
 @dataclass(slots=True)

@@ -6,23 +6,28 @@ expressions, indexes and constraints.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from typing import Final, Literal
 
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import clauses as tree
+from cluster_core.cypher.parser.administration import refuse_administration
 from cluster_core.cypher.parser.clauses import Change, Clause, Query, Statement
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import (
     Constant,
     Expression,
+    HasDynamicLabels,
     HasLabels,
     ListOf,
+    MapProjection,
     Property,
     Subscript,
     Variable,
 )
-from cluster_core.cypher.parser.lexer import END, NUMBER, TOKENS_MAX
+from cluster_core.cypher.parser.lexer import END, TOKENS_MAX
+from cluster_core.cypher.parser.preamble import preamble, use_clause
 from cluster_core.cypher.parser.schema_parser import schema_command, shown
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 
@@ -33,7 +38,6 @@ ROWS_PER_TRANSACTION: Final = 1000
 
 _UNSUPPORTED: Final = {
     "LOAD": "LOAD CSV is not supported: use `kotoba import`, or UNWIND a parameter",
-    "USE": "USE is not supported: a cluster has one graph",
 }
 
 
@@ -44,21 +48,15 @@ def parse(text: str, tokens_max: int = TOKENS_MAX) -> Statement:
 
 class _Parser(ExpressionParser):
     def statement(self) -> Statement:
-        self._version()
-        mode: Literal["run", "explain", "profile"]
-        mode = (
-            "explain" if self.accept("EXPLAIN") else "profile" if self.accept("PROFILE") else "run"
-        )
+        mode = preamble(self)
+        use_clause(self)
+        refuse_administration(self)
         body = schema_command(self) or self.query()
         if self.accept(";") and self.key != END:
             raise self.refusal("send one statement at a time")
         if self.key != END:
             raise self.unexpected("a clause or the end")
         return Statement(body, mode)
-
-    def _version(self) -> None:
-        """Skip the ``CYPHER 5`` prefix that some libraries send."""
-        self.accept("CYPHER", NUMBER)
 
     def query(self) -> Query:
         start = self.token.start
@@ -74,9 +72,12 @@ class _Parser(ExpressionParser):
 
     def _clauses(self) -> list[Clause]:
         clauses: list[Clause] = []
+        use_clause(self)
         while read := _CLAUSES.get(self.key):
             start = self.token.start
             clauses.append(self.placed(read(self), start))
+            if len(clauses) == 1 and isinstance(clauses[0], tree.Projection):
+                use_clause(self)  # it may follow the importing WITH of a subquery
         if self.key in _UNSUPPORTED:
             raise self.unsupported(_UNSUPPORTED[self.key])
         if not clauses:
@@ -109,11 +110,22 @@ class _Parser(ExpressionParser):
         distinct = self.accept("DISTINCT")
         everything = self.accept("*")
         items = self.separated(self._item) if not everything or self.accept(",") else []
-        order = self.separated(self._sort_key) if self.accept("ORDER", "BY") else []
-        skip = self.expression() if self.accept("SKIP") or self.accept("OFFSET") else None
-        limit = self.expression() if self.accept("LIMIT") else None
+        _name_map_projections(items, keeps_variables=final and everything)
+        order, skip, limit = self._order_and_limits()
         where = None if final else self.where()
         return tree.Projection(final, distinct, everything, items, order, skip, limit, where)
+
+    def _order_and_limits(self) -> tuple[list[tree.SortKey], Expression | None, Expression | None]:
+        order = []
+        if self.accept("ORDER"):
+            self.expect("BY")
+            order = self.separated(self._sort_key)
+        skip = self.expression() if self.accept("SKIP") or self.accept("OFFSET") else None
+        return order, skip, self.expression() if self.accept("LIMIT") else None
+
+    def _ordering_clause(self) -> Clause:
+        """``ORDER BY``, ``SKIP`` and ``LIMIT`` by themselves are read as those of ``WITH *``."""
+        return tree.Projection(False, False, True, [], *self._order_and_limits(), None)
 
     def _item(self) -> tree.Item:
         expression = self.expression()
@@ -157,7 +169,7 @@ class _Parser(ExpressionParser):
 
     def _setting(self) -> Change:
         target = self.postfixed()
-        if isinstance(target, HasLabels):
+        if isinstance(target, HasLabels | HasDynamicLabels):
             return _labelling(target, present=True)
         if isinstance(target, Variable) and self.key in ("=", "+="):
             replace = self.take().key == "="
@@ -167,7 +179,7 @@ class _Parser(ExpressionParser):
 
     def _removal(self) -> Change:
         target = self.postfixed()
-        if isinstance(target, HasLabels):
+        if isinstance(target, HasLabels | HasDynamicLabels):
             return _labelling(target, present=False)
         return _assignment(target, Constant(None))
 
@@ -284,11 +296,26 @@ class _Parser(ExpressionParser):
         return tree.Command(subject, arguments, self.placed(chosen, start), has_yield)
 
 
-def _labelling(target: HasLabels, *, present: bool) -> Change:
-    names = target.labels.names("all")
-    if names is None:
+def _name_map_projections(items: list[tree.Item], *, keeps_variables: bool) -> None:
+    """Name the column of ``n {…}`` after ``n``, unless another column could have that name."""
+    subjects = [
+        (item, item.expression.subject.name)
+        for item in items
+        if isinstance(item.expression, MapProjection)
+        and isinstance(item.expression.subject, Variable)
+        and not (item.named or keeps_variables)
+    ]
+    claims = Counter([*(item.name for item in items), *(name for _, name in subjects)])
+    for item, name in subjects:
+        if claims[name] == 1:
+            item.name, item.named, item.is_implicit = name, True, True
+
+
+def _labelling(target: HasLabels | HasDynamicLabels, *, present: bool) -> Change:
+    if (listed := target.labels.listed()) is None:
         raise syntax_error("UnexpectedSyntax", "name the labels, as in n:A:B", target.start)
-    return tree.SetLabels(target.subject, names, present)
+    names, dynamic = listed
+    return tree.SetLabels(target.subject, names, present, dynamic)
 
 
 def _assignment(target: Expression, value: Expression) -> Change:
@@ -306,6 +333,7 @@ _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
     "UNWIND": _Parser._unwind,
     "WITH": _Parser._projection_clause,
     "RETURN": _Parser._projection_clause,
+    **dict.fromkeys(("ORDER", "SKIP", "OFFSET", "LIMIT"), _Parser._ordering_clause),
     "FINISH": _Parser._finish,
     "CREATE": _Parser._create,
     "INSERT": _Parser._create,

@@ -7,6 +7,7 @@ from typing import Final, Literal
 
 from cluster_core.cypher.parser.expressions import (
     Direction,
+    DynamicLabels,
     Expression,
     Labels,
     NodePattern,
@@ -185,9 +186,22 @@ class PatternParser(TokenStream, ABC):
     def _conjunction(self) -> Labels | str:
         return _joined("all", self.separated(self._label, "&"))
 
+    def _dynamic_labels(self) -> Labels:
+        is_any = self.take().text.lower() == "any"
+        self.expect("(")
+        self.descend(_LABEL_NESTING)
+        value = self.expression()
+        self.depth -= _LABEL_NESTING
+        self.expect(")")
+        return DynamicLabels("any" if is_any else "all", [], value)
+
     def _label(self) -> Labels | str:
         if self.accept("%"):
             return Labels("any", [])
+        if self.sees("$", "(") or (
+            self.sees(PARAMETER, "(") and self.token.text.lower() in ("all", "any")
+        ):
+            return self._dynamic_labels()
         if self.key not in ("!", "("):
             return self.name("a label")
         self.descend(_LABEL_NESTING)

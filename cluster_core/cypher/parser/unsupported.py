@@ -10,41 +10,24 @@ from collections.abc import Sequence
 from itertools import product
 from typing import Final
 
-from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER
+from cluster_core.cypher.parser.lexer import PARAMETER
 
 __all__ = ["advice_at", "advice_on"]
 
 _BEGINNING: Final = ""
-_VERBS: Final = ("CREATE", "DROP", "SHOW", "ALTER")
 
 _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "write CREATE INDEX FOR (n:Label) ON (n.key), or CREATE CONSTRAINT FOR (n:Label) REQUIRE n.key"
     " IS UNIQUE, and DROP them by their names": (("ON", "("), ("ON", ":")),
     "an index or a constraint has no options": (("OPTIONS", "{"),),
-    "a cluster has one graph, and no commands for databases": (
-        *product(_VERBS, ("DATABASE", "DATABASES")),
-        ("OR", "REPLACE"),
-    ),
-    "there are no users; access is controlled by API keys, which have roles": (
-        *product(_VERBS, ("USER", "USERS", "ROLE", "ROLES")),
-        *product((_BEGINNING,), ("GRANT", "DENY", "REVOKE")),
-    ),
     "commands that start with a colon belong to Neo4j's shells": ((_BEGINNING, ":"),),
     "each statement is a transaction; use a driver for a transaction of several statements": (
         *product((_BEGINNING,), ("BEGIN", "COMMIT", "ROLLBACK")),
     ),
-    "there are no options for a statement: leave them out": ((_BEGINNING, "CYPHER"),),
     "write CALL { … } IN TRANSACTIONS; files are loaded by `kotoba import`": (
         ("USING", "PERIODIC"),
     ),
-    "dynamic labels and types are not supported; to test for one, write $label IN labels(n)": (
-        (":", PARAMETER),
-        (":", "$"),
-    ),
-    "this belongs to a WITH or a RETURN: put WITH * before it": (
-        ("ORDER", "BY"),
-        *product(("SKIP", "LIMIT"), (NUMBER, PARAMETER)),
-    ),
+    "a label or type from a parameter is written :$($name)": ((":", PARAMETER),),
     "GROUP BY is implicit: an aggregate groups by the other columns": (("GROUP", "BY"),),
     "write NOT x IN list": (("NOT", "IN"),),
     "use `=` for equality": (("=", "="),),

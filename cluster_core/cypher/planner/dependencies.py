@@ -116,7 +116,11 @@ class Dependencies:
         elements, links = merge.create.elements, merge.graph.links
         if len(links) > 1 or (len(elements) == 3 and links[0].direction == "both"):
             return False  # what one row creates could match another in a different position
+        if any(it.dynamic for it in elements):
+            return False  # a row with fewer labels matches what another one has created
         maps = [it.properties for it in elements if it.properties is not None]
+        if any(slots_of(it) & merge.graph.declares for it in maps):
+            return False  # the key is not known before the earlier elements exist
         for it in maps:
             if not isinstance(it, tree.MapOf) or len({*it.keys}) < len(it.keys) or is_random(it):
                 return False
@@ -184,6 +188,10 @@ class Dependencies:
                 found = self._of_values(it.properties for it in elements)
                 found.created = {frozenset(it.labels) for it in elements if isinstance(it, NewNode)}
                 found.writes = {("type", it.type) for it in elements if not isinstance(it, NewNode)}
+                for it in elements:
+                    if it.dynamic:
+                        found.add(self._of_values(it.dynamic))
+                        found.writes.add(("label" if isinstance(it, NewNode) else "type", None))
                 return found
             case bound_tree.Update(changes):
                 return Footprint().add(*map(self._of_change, changes))
@@ -209,9 +217,9 @@ class Dependencies:
 
     def _of_change(self, change: Change) -> Footprint:
         match change:
-            case SetLabels(subject, labels):
-                found = self._of_values([subject])
-                found.writes = {("label", label) for label in labels}
+            case SetLabels(subject, labels, _, dynamic):
+                found = self._of_values([subject, *dynamic])
+                found.writes = {("label", None)} if dynamic else {("label", it) for it in labels}
             case SetProperty(subject, key, value):
                 found = self._of_values([subject, key, value])
                 found.writes = self._properties(subject, _name_in(key))
@@ -236,6 +244,8 @@ class Dependencies:
                 return self._properties(subject, None)
             case tree.HasLabels(_, labels):
                 return {("label", name) for name in labels.names("all") or (None,)}
+            case tree.HasDynamicLabels():
+                return {("label", None)}
             case tree.Call(name) if self._has_elements(part):
                 return {_EXISTENCE} if name in _IGNORING_CONTENT else set(_CONTENT)
         return set()

@@ -40,7 +40,7 @@ class ExplainFormatter:
                 return "null" if value is None else repr(value)
             case tree.Property(subject, key):
                 return f"{self.of(subject)}.{key}"
-            case tree.HasLabels(subject, labels):
+            case tree.HasLabels(subject, labels) | tree.HasDynamicLabels(subject, labels):
                 return f"{self.of(subject)}:{_labels(labels) or 'any node'}"
             case tree.Binary(operator, left, right):
                 return f"{self.of(left)} {operator} {self.of(right)}"
@@ -69,6 +69,8 @@ class ExplainFormatter:
 def _labels(labels: Labels | str) -> str:
     if isinstance(labels, str):
         return labels
+    if isinstance(labels, tree.DynamicLabels):
+        return f"${labels.operator}(…)"
     terms = [term if isinstance(term, str) else f"({_labels(term)})" for term in labels.terms]
     if labels.operator == "none":
         return f"!{terms[0]}"

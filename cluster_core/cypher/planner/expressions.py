@@ -85,7 +85,9 @@ def _composed(
 
 
 def _size(expression: Expression) -> int:
-    return _terms(expression.labels) if isinstance(expression, expressions.HasLabels) else 1
+    if isinstance(expression, expressions.HasLabels | expressions.HasDynamicLabels):
+        return _terms(expression.labels)
+    return 1
 
 
 def _makes(expression: Expression) -> bool:

@@ -10,7 +10,7 @@ from typing import Any, Final
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.parser.clauses import Change, SetProperty
+from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf, MapOf, Slot
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planner.dependencies import Dependencies
@@ -174,7 +174,14 @@ def _creation(
     create: bound_tree.Create, builder: PlanBuilder, *, merging: bool
 ) -> updates.Creation:
     elements = [(it, _properties(it.properties, builder)) for it in create.elements]
-    return updates.Creation(elements, create.paths, merging)
+    dynamic = {
+        it.slot: evaluator_of(_listed(it.dynamic), builder) for it in create.elements if it.dynamic
+    }
+    return updates.Creation(elements, create.paths, merging, dynamic)
+
+
+def _listed(values: list[Expression]) -> Expression:
+    return ListOf(values, start=values[0].start)
 
 
 def _properties(given: Expression | None, builder: PlanBuilder) -> Evaluator | None:
@@ -187,6 +194,8 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
     settings, slots = [], set()
     for change in changes:
         key, value = getattr(change, "key", None), getattr(change, "value", None)
+        if isinstance(change, SetLabels) and change.dynamic:
+            value = _listed(change.dynamic)
         key_evaluator, value_evaluator = (
             key.value
             if isinstance(key, Constant) and isinstance(key.value, str)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
 from cluster_core.cypher import comparison, normal_forms, operators, regex_match
 from cluster_core.cypher.binder.bound_tree import IdComparison
+from cluster_core.cypher.dynamic_labels import label_names
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.ids import refuse_numbers
@@ -376,7 +377,39 @@ def _has_labels(expression: expressions.HasLabels, part: Parts) -> Closure:
     return labelled
 
 
+def _has_dynamic_labels(expression: expressions.HasDynamicLabels, part: Parts) -> Closure:
+    subject, values = part(expression.subject), list(map(part, expression.values))
+
+    def labelled(row: Row, run: ExecutionContext) -> Datum:
+        if (element := subject(row, run)) is None:
+            return None
+        run.examine(given := [value(row, run) for value in values])
+        try:
+            if not isinstance(element, Node | Relationship):
+                raise type_error(f"{kind_of(element)} has no labels")
+            own = element.current_labels() if isinstance(element, Node) else (element.type,)
+            return _holds(expression.labels, own, iter(given))
+        except CypherError as error:
+            raise error.at(expression.start) from None
+
+    return labelled
+
+
+def _holds(labels: Labels | str, own: tuple[str, ...], values: Iterator[Datum]) -> bool:
+    """Test a label expression. Each dynamic term takes the next of ``values``."""
+    if isinstance(labels, str):
+        return labels in own
+    if isinstance(labels, expressions.DynamicLabels):
+        outcomes = [name in own for name in label_names([next(values)])]
+    else:
+        outcomes = [_holds(term, own, values) for term in labels.terms] or [bool(own)]
+    if labels.operator == "none":
+        return not any(outcomes)
+    return all(outcomes) if labels.operator == "all" else any(outcomes)
+
+
 def label_test(labels: Labels | str) -> Callable[[tuple[str, ...]], bool]:
+    assert not isinstance(labels, expressions.DynamicLabels)
     if isinstance(labels, str):
         return lambda own: labels in own
     tests = [label_test(term) for term in labels.terms]
@@ -402,6 +435,7 @@ _COMPILERS: Final[dict[type, Callable[[Any, Parts], Closure]]] = {
     ),
     expressions.Slice: _slice,
     expressions.HasLabels: _has_labels,
+    expressions.HasDynamicLabels: _has_dynamic_labels,
     expressions.Unary: lambda it, part: _applied(_UNARY[it.operator], [part(it.operand)], it.start),
     expressions.IsTyped: _is_typed,
     expressions.IsNormalized: _is_normalized,

@@ -17,7 +17,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
@@ -37,7 +37,7 @@ from cluster_core.cypher.runtime.context import (
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Vector
 from cluster_core.cypher.sizes import require_room, weight
-from cluster_core.cypher.values import Datum, Element, NotLoaded, kind_of
+from cluster_core.cypher.values import Datum, Element, NotLoaded
 
 KERNEL_ROWS_MIN: Final = 64
 """For fewer rows of Python objects, a closure is faster than array kernels."""
@@ -212,11 +212,9 @@ class Loop(Evaluator):
     slot: int
 
     async def lists(self, run: ExecutionContext, rows: Rows) -> list[list[Datum] | None]:
-        lists = await self.source.column(run, rows)
-        for items in lists:
-            if items is not None and type(items) is not list:
-                raise type_error(f"IN takes a list, not {kind_of(items)}")
-        return lists
+        """As in Neo4j, a value other than a list or null stands for a list of itself."""
+        values = await self.source.column(run, rows)
+        return [it if it is None or type(it) is list else [it] for it in values]
 
     async def turns(
         self, run: ExecutionContext, rows: Rows, lists: list[list[Datum] | None]

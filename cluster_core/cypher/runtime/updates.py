@@ -6,12 +6,13 @@ sees a row.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, repeat
 from operator import itemgetter
 from typing import Final, NamedTuple, cast
 
 from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelationship
+from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.operators import stored
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
@@ -55,13 +56,17 @@ class Creation:
     elements: list[tuple[NewNode | NewRelationship, Evaluator | None]]
     paths: list[NamedPath]
     merging: bool
+    dynamic: dict[int, Evaluator]
+    """Evaluates the list of an element's dynamic labels or type, by the element's slot."""
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         for new, evaluator in self.elements:
             maps = await maps_of(evaluator, run, rows)
             is_checked = await are_plain(run, maps)
+            names = self.dynamic.get(new.slot)
             for row, given in zip(rows, maps, strict=True):
-                create(run, new, row, given if is_checked else self.checked(run, new, given))
+                named = new if names is None else _named(new, await names.value(run, row))
+                create(run, named, row, given if is_checked else self.checked(run, new, given))
                 if run.work > PAUSE_AFTER:
                     await run.pause()
         await make_paths(self.paths, run, rows)
@@ -81,6 +86,16 @@ class Creation:
             )
             raise _located(CypherError("SemanticError", "MergeReadOwnWrites", message), new)
         return properties
+
+
+def _named(new: NewNode | NewRelationship, values: list[Datum]) -> NewNode | NewRelationship:
+    """Return ``new`` with the labels or the type that its dynamic terms have for one row."""
+    try:
+        if isinstance(new, NewNode):
+            return replace(new, labels=new.labels + label_names(values))
+        return replace(new, type=relationship_type(values))
+    except CypherError as error:
+        raise error.at(new.dynamic[0].start) from None
 
 
 async def maps_of(evaluator: Evaluator | None, run: ExecutionContext, rows: Rows) -> list[Datum]:
@@ -143,6 +158,7 @@ class Setting(NamedTuple):
     subject: Evaluator
     key: Evaluator | str | None
     value: Evaluator | None
+    """For labels, the list of the dynamic ones."""
 
 
 def grouped(settings: list[Setting]) -> list[list[Setting]]:
@@ -230,18 +246,21 @@ async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
         await run.load((subject,))
     if isinstance(change, SetLabels):
         assert isinstance(subject, Node)
-        added, removed = (change.labels, ()) if change.present else ((), change.labels)
+        labels = change.labels
+        if first.value is not None:
+            labels = labels + label_names(await first.value.value(run, row))
+        added, removed = (labels, ()) if change.present else ((), labels)
         run.store.set_labels(subject, add=added, remove=removed)
         return
     if isinstance(change, SetProperty):
-        properties, replace = await _assigned(group, run, row), False
+        properties, replaces = await _assigned(group, run, row), False
     else:
         assert first.value is not None
         if isinstance(value := await first.value.value(run, row), Element):
             await run.load((value,))
             value = value.current_properties()
-        properties, replace = _storable(run, value), change.replace
-    if run.store.set_properties(subject, properties, replace=replace):
+        properties, replaces = _storable(run, value), change.replace
+    if run.store.set_properties(subject, properties, replace=replaces):
         run.work += size_of(subject) // 128
 
 

@@ -48,7 +48,7 @@ _TIME: Final = r"""
     (?P<hour>\d\d | \d(?=:))
     (?: :?(?P<minute>\d\d) (?: :?(?P<second>\d\d) (?: [.,](?P<fraction>\d{1,9}) )? )? )?"""
 _OFFSET: Final = r"(?P<offset> Z | [+-][\d:]{2,8} )?"
-_ZONE: Final = r"(?: \[ (?P<zone>[A-Za-z][\w/+-]{1,63}) \] )?"
+_ZONE: Final = r"(?: \[ (?P<zone>[A-Za-z][\w/+ -]{1,63}) \] )?"
 _AMOUNT: Final = r"([+-]?\d{1,20}(?:[.,]\d{1,20})?)"
 _DURATION: Final = rf"""
     ([+-]?) P (?!$)
@@ -128,10 +128,11 @@ def _offset_s(match: re.Match[str]) -> int:
 
 
 def _datetime(match: re.Match[str]) -> DateTime:
-    if match["zone"] and not match["offset"]:
-        return placed(_days(match), _nanos(match), match["zone"])
+    zone = zone_from_text(match["zone"]) if match["zone"] else None
+    if zone is not None and not match["offset"]:
+        return placed(_days(match), _nanos(match), zone)
     value = DateTime(_days(match), _nanos(match), _offset_s(match))
-    return zoned(value.epoch_ns, match["zone"]) if match["zone"] else value
+    return value if zone is None else zoned(value.epoch_ns, zone)
 
 
 def _duration(match: re.Match[str]) -> Duration:

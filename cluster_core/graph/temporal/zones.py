@@ -30,8 +30,9 @@ def zone_from_text(text: str) -> Zone:
         return 0
     match = _OFFSET.fullmatch(text)
     if match is None:
-        _rules(text)
-        return text
+        name = text.replace(" ", "_")  # as in 'America/New York'
+        _rules(name)
+        return name
     hours, minutes, seconds = (int(part or 0) for part in match.groups()[1:])
     offset_s = hours * 3600 + minutes * 60 + seconds
     if offset_s > OFFSET_S_MAX:

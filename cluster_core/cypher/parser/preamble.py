@@ -1,0 +1,71 @@
+"""Parser of the text before a statement's body: ``EXPLAIN``, ``PROFILE``, options and ``USE``."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias
+
+from cluster_core.common.activity import DATABASE
+from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.parser.lexer import NUMBER
+from cluster_core.cypher.parser.token_stream import TokenStream
+
+__all__ = ["preamble", "use_clause"]
+
+Mode: TypeAlias = Literal["run", "explain", "profile"]
+
+_MODES: Final[dict[str, Mode]] = {"EXPLAIN": "explain", "PROFILE": "profile"}
+_ENGINES: Final = ("default", "interpreted", "compiled")
+_OPTIONS: Final = {
+    "runtime": ("default", "slotted", "pipelined", "parallel", "interpreted", "legacy"),
+    "planner": ("default", "cost", "idp", "dp"),
+    "replan": ("default", "force", "skip"),
+    "connectComponentsPlanner": ("default", "greedy", "idp"),
+    "updateStrategy": ("default", "eager"),
+    "expressionEngine": _ENGINES,
+    "operatorEngine": _ENGINES,
+    "interpretedPipesFallback": ("default", "disabled", "whitelisted_plans_only", "all"),
+    "inferSchemaParts": ("default", "off", "most_selective_label"),
+    "parallelRuntimeSupport": ("all", "disabled"),
+}
+"""Neo4j's query options. They select among its planners and runtimes, and have no effect here."""
+_OPTION_NAMES: Final = {name.upper(): name for name in _OPTIONS}
+
+
+def preamble(parser: TokenStream) -> Mode:
+    """Parse ``EXPLAIN`` or ``PROFILE``, and ``CYPHER [version] [option=value …]``, in any order."""
+    mode: Mode = "run"
+    options: dict[str, str] = {}
+    while parser.key == "CYPHER" or parser.key in _MODES:
+        if parser.accept("CYPHER"):
+            parser.accept(NUMBER)
+            while parser.token.is_name and parser.keys[parser.position + 1] == "=":
+                _option(parser, options)
+        elif mode in ("run", _MODES[parser.key]):
+            mode = _MODES[parser.take().key]
+        else:
+            raise parser.refusal("EXPLAIN and PROFILE cannot be combined")
+    return mode
+
+
+def _option(parser: TokenStream, options: dict[str, str]) -> None:
+    if (name := _OPTION_NAMES.get(parser.key)) is None:
+        raise parser.unexpected(f"an option ({', '.join(_OPTIONS)})")
+    parser.expect(parser.key, "=")
+    if (value := parser.key.lower()) not in _OPTIONS[name]:
+        raise parser.unexpected(f"a value of {name} ({', '.join(_OPTIONS[name])})")
+    if options.setdefault(name, value) != value:
+        raise parser.refusal(f"the option {name} has two different values")
+    parser.take()
+
+
+def use_clause(parser: TokenStream) -> None:
+    """Parse ``USE`` if it comes next. It must name the cluster's one database."""
+    if not parser.accept("USE"):
+        return
+    if parser.key == "GRAPH" and parser.tokens[parser.position + 1].is_name:
+        parser.take()
+    start = parser.token.start
+    name = ".".join(parser.separated(lambda: parser.name("the name of a database"), "."))
+    if name.lower() != DATABASE:
+        message = f"a cluster has one graph, so USE can name only the database `{DATABASE}`"
+        raise syntax_error("UnsupportedFeature", message, start)
