@@ -13,5 +13,5 @@ A statement passes through four stages::
 ``engine.py`` is the entry point: it drives the stages and caches prepared statements. The engine
 reads and writes the graph only through the interface in ``store.py``, which
 :mod:`cluster_core.coordinator.statements` implements with snapshots and transactions.
-``functions/`` and ``procedures.py`` hold the built-in functions and procedures.
+``functions/`` and ``procedures/`` hold the built-in functions and procedures.
 """

@@ -58,13 +58,26 @@ async def prepare(text: str, limits: LimitConfig) -> Program:
     """Return the program for ``text``, cached if possible. Raises CypherError and TooLarge."""
     program = _programs.find(text, limits)
     if program is None:
-        if len(text) > (most := limits.cypher_characters_max):
-            detail = f"a statement may have at most {most} characters: send data as parameters"
-            raise TooLarge.beyond("cypher_characters_max", most, detail)
+        _require_short(text, limits)
         program = await _in_thread_if_long(len(text), partial(_program, text, limits))
         if isinstance(program, _QueryProgram):
             _programs.keep(program)
     return program
+
+
+async def _prepare_dynamic(text: str, limits: LimitConfig) -> Program:
+    """Prepare a statement for a procedure. Its parameters may be elements, so it is not cached."""
+    _require_short(text, limits)
+    program = await _in_thread_if_long(len(text), partial(_program, text, limits))
+    if isinstance(program, _QueryProgram):
+        program.allow_element_parameters()
+    return program
+
+
+def _require_short(text: str, limits: LimitConfig) -> None:
+    if len(text) > (most := limits.cypher_characters_max):
+        detail = f"a statement may have at most {most} characters: send data as parameters"
+        raise TooLarge.beyond("cypher_characters_max", most, detail)
 
 
 def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
@@ -97,6 +110,9 @@ class _QueryProgram:
     def is_current(self) -> bool:
         return all(PROCEDURES.get(it.name) is it for it in self._info.procedures)
 
+    def allow_element_parameters(self) -> None:
+        self._info.has_element_parameters = True
+
     async def run(
         self,
         store: Store,
@@ -122,6 +138,7 @@ class _QueryProgram:
         stats = await self._statistics(store)
         plan = await self._plan(stats)
         run = ExecutionContext(store, parameters, function_context, governor, self.limits)
+        run.prepare = _prepare_dynamic
         if self._wants_columns(store, plan):
             run.view = await store.columns(plan.cost, plan.properties, run.spend)
         if run.view is not None:

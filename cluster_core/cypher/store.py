@@ -26,7 +26,7 @@ from typing import Literal, NamedTuple, Protocol
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
-from cluster_core.common.activity import RunningTransaction, Termination
+from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
@@ -305,6 +305,10 @@ class Store(Protocol):
 
         They may be unloaded, and may turn out to be deleted.
         """
+        ...
+
+    def client(self) -> ClientInfo:
+        """Return the client that sent the statement."""
         ...
 
     # The cluster's transactions, as far as this one's client may see them.

@@ -13,7 +13,7 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.temporal.types import Duration
 
-__all__ = ["DEFAULT_COLUMNS", "TRANSACTION_COMMANDS"]
+__all__ = ["TRANSACTION_COMMANDS"]
 
 IDS_MAX: Final = 10_000
 
@@ -99,7 +99,12 @@ _TAKES: Final = {"ids": Kind.STRING | Kind.LIST}
 
 TRANSACTION_COMMANDS: Final = {
     "transactions": Procedure(
-        "SHOW TRANSACTIONS", _TAKES, dict.fromkeys(_COLUMNS, Kind.ANY), _show, optional=1
+        "SHOW TRANSACTIONS",
+        _TAKES,
+        dict.fromkeys(_COLUMNS, Kind.ANY),
+        _show,
+        optional=1,
+        brief=tuple(DEFAULT_COLUMNS),
     ),
     "terminate": Procedure(
         "TERMINATE TRANSACTIONS",

@@ -286,12 +286,12 @@ class SnapshotStore:
     # Transaction commands.
 
     async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]:
-        return (await self._context.activity.running(self._client(), ids)).transactions
+        return (await self._context.activity.running(self.client(), ids)).transactions
 
     async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]:
-        return await self._context.activity.terminate(self._client(), ids)
+        return await self._context.activity.terminate(self.client(), ids)
 
-    def _client(self) -> ClientInfo:
+    def client(self) -> ClientInfo:
         if self.activity is None:
             raise InvalidRequest("a transaction command cannot be replayed")
         return self.activity.client

@@ -34,7 +34,11 @@ def bind_call(
             raise syntax_error("UndefinedVariable", message, variable.start)
         yields.append((scope.declare(variable, procedure.gives[name]), outputs.index(name)))
     where = None if call.where is None else bind_condition(call.where, scope)
+    if procedure.in_transactions and (scope.info.depth or call.optional):
+        message = f"{procedure.name}() commits batches, so it cannot be optional or in a subquery"
+        raise syntax_error("InvalidClauseComposition", message, call.start)
     scope.info.writes += procedure.writes
+    scope.info.writes_in_transactions += procedure.in_transactions
     return bound_tree.CallProcedure(procedure, arguments, yields, where, call.optional)
 
 

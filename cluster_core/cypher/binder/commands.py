@@ -12,7 +12,7 @@ from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser.expressions import Variable
 from cluster_core.cypher.procedures import SHOWN
-from cluster_core.cypher.transaction_commands import DEFAULT_COLUMNS, TRANSACTION_COMMANDS
+from cluster_core.cypher.transaction_commands import TRANSACTION_COMMANDS
 
 __all__ = ["bind_command"]
 
@@ -36,8 +36,7 @@ def bind_command(command: tree.Command, scope: Scope) -> tuple[list[bound_tree.C
             message = f"{procedure.name} has no column `{column.name}`, only {known}"
             raise syntax_error("UndefinedVariable", message, column.start)
     if command.projection.everything:
-        is_brief = command.subject == "transactions" and not command.has_yield
-        names = DEFAULT_COLUMNS if is_brief else procedure.gives
+        names = procedure.brief if procedure.brief and not command.has_yield else procedure.gives
         items = [*(tree.Item(Variable(name), name, True) for name in names), *items]
     chosen = replace(command.projection, everything=False, items=kept + items)
     projection, following = bind_projection(chosen, inner)

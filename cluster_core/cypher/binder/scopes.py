@@ -43,6 +43,8 @@ class StatementInfo:
     writes: int = 0
     """The number of updating clauses."""
     writes_in_transactions: int = 0
+    has_element_parameters: bool = False
+    """Parameters may contain nodes and relationships, as those from a procedure do."""
     depth: int = 0
 
     def slot(self, kind: Kind = Kind.ANY, name: str = "") -> int:

@@ -15,6 +15,7 @@ from typing import Final, Literal, TypeAlias
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
 from cluster_core.cypher.binder.expressions import is_random, slots_of
+from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Expression, Slot
@@ -74,8 +75,9 @@ def _overlap(some: set[_Resource], others: set[_Resource]) -> bool:
 class Dependencies:
     """The analysis of one statement."""
 
-    def __init__(self, query: bound_tree.Query, kinds: Sequence[Kind]) -> None:
-        self._kinds = kinds
+    def __init__(self, query: bound_tree.Query, info: StatementInfo) -> None:
+        self._kinds = info.kinds
+        self._has_element_parameters = info.has_element_parameters
         self._is_data: dict[int, bool] = {}
         """True for a slot that cannot contain an element, such as an item of a parameter."""
         if query.writes:
@@ -157,6 +159,8 @@ class Dependencies:
         match value:
             case Slot(slot):
                 return not self._is_data.get(slot)
+            case tree.Parameter():
+                return self._has_element_parameters
             case tree.Property(Slot(slot)) if self._kinds[slot] in (Kind.NODE, Kind.RELATIONSHIP):
                 return False
         return isinstance(value, Nested) or any(map(self._has_elements, value.parts()))

@@ -33,6 +33,7 @@ from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
 from cluster_core.cypher.runtime.in_transactions import InTransactions
 from cluster_core.cypher.runtime.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.pipeline import Pipeline
+from cluster_core.cypher.runtime.procedure_calls import CallInTransactions, ProcedureCall
 from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_statement"]
@@ -74,7 +75,7 @@ def plan_statement(
             query.writes,
             width,
             _nested,
-            Dependencies(query, info.kinds),
+            Dependencies(query, info),
         )
     )
     _query(query, builder)
@@ -290,14 +291,16 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder) -> None:
 
 def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     procedure, builder.statement.has_order = call.procedure, True
-    wrapped = procedure.writes or (call.optional and bool(procedure.gives))
+    is_eager = procedure.writes and not procedure.in_transactions
+    wrapped = is_eager or (call.optional and bool(procedure.gives))
     inner = builder.branch() if wrapped else builder
     arguments = [evaluator_of(argument, inner) for argument in call.arguments]
     inner.rows *= LIST_ITEMS if procedure.gives else 1
-    stage = partial(calls.Call, procedure, arguments, call.yields)
+    operator = CallInTransactions if procedure.in_transactions else ProcedureCall
+    stage: partial[Any] = partial(operator, procedure, arguments, call.yields)
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
     plan_filter(call.where, inner)
-    if procedure.writes:
+    if is_eager:
         application = calls.Application(inner.subplan(), True, call.optional)
         builder.add("Apply", "", partial(calls.ApplyWrites, application))
     elif wrapped:

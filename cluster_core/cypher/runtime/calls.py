@@ -1,4 +1,4 @@
-"""Apply and call operators: they run a subquery or a procedure for each input row."""
+"""Apply operators: they run a subquery for each input row."""
 
 from __future__ import annotations
 
@@ -11,17 +11,13 @@ from typing import Final
 import numpy as np
 
 from cluster_core.columns.arrays import VECTOR_ROWS, Array
-from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.procedures import Procedure
 from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
-from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Row, Rows
-from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Rows
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BatchStage,
     Pipeline,
-    Stage,
     Subplan,
     batched,
     flow_batches,
@@ -29,7 +25,6 @@ from cluster_core.cypher.runtime.pipeline import (
 )
 from cluster_core.cypher.runtime.updates import OrderedStage
 from cluster_core.cypher.runtime.vectors import Numbers, integers
-from cluster_core.cypher.values import Datum, Kind, kind_of
 
 _BUFFERED_MAX: Final = 10 * BATCH
 """Up to this many rows are buffered to restore the order of their input rows."""
@@ -150,37 +145,3 @@ class Union(BatchStage):
             async with aclosing(flow_batches(branch, self.run, batch.copy())) as outputs:
                 async for output in outputs:
                     yield output
-
-
-@dataclass
-class Call(Stage):
-    procedure: Procedure
-    arguments: list[Evaluator]
-    yields: list[tuple[int, int]]
-
-    async def feed(self, rows: Rows) -> Batches:
-        for row in rows:
-            arguments = [await argument.value(self.run, row) for argument in self.arguments]
-            records = await self.procedure.body(self.run.store, *self._coerced(arguments))
-            await self.run.spend(10)
-            if not self.procedure.gives:
-                yield [row]
-                continue
-            for some in batched(list(records)):
-                yield [self._with(row, record) for record in some]
-
-    def _coerced(self, arguments: list[Datum]) -> list[Datum]:
-        procedure = self.procedure
-        for value, kind in zip(arguments, procedure.accepted, strict=False):
-            if not kind_of(value) & kind:
-                raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
-        return [
-            float(value) if kind is Kind.FLOAT and value is not None else value
-            for value, kind in zip(arguments, procedure.takes.values(), strict=False)
-        ]
-
-    def _with(self, row: Row, record: Datum) -> Row:
-        copy = row.copy()
-        for slot, index in self.yields:
-            copy[slot] = record[index]
-        return copy

@@ -7,7 +7,7 @@ flight (*passing*).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain, islice
@@ -20,6 +20,7 @@ from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
 from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.statements import Program
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.errors import TooLarge
@@ -100,17 +101,19 @@ class ExecutionContext:
         """The most memory held since an operator last reset this."""
         self.holders: list[Callable[[Datum], bool]] = []
         """For each operator that is running a subplan, tests whether it has counted a value."""
-        self._governor = governor
+        self.governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
+        self.prepare: Callable[[str, LimitConfig], Awaitable[Program]] | None = None
+        """Prepares the dynamic Cypher of a procedure."""
 
     def fork(self, store: Store) -> ExecutionContext:
         """Return a context for an inner transaction on ``store``. The caller must close it."""
         functions = replace(self.function_context, digest_of=store.digest_of)
-        inner = ExecutionContext(store, self.parameters, functions, self._governor, self.limits)
+        inner = ExecutionContext(store, self.parameters, functions, self.governor, self.limits)
         inner.profile = self.profile
         return inner
 
@@ -202,7 +205,7 @@ class ExecutionContext:
                 "the statement uses too much memory: filter before sorting, grouping or writing",
             )
         if (more := held - self._claimed_bytes) > CLAIM_BYTES:
-            self._governor.claim(more, self.limits)
+            self.governor.claim(more, self.limits)
             self._claimed_bytes = held
 
     def require_short(self, rows: int, passing_before: int) -> None:
@@ -212,7 +215,7 @@ class ExecutionContext:
             raise BatchTooLong
 
     def close(self) -> None:
-        self._governor.release(self._claimed_bytes)
+        self.governor.release(self._claimed_bytes)
         if self.view is not None:
             self.view.close()
 

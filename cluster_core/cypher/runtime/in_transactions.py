@@ -27,7 +27,7 @@ from cluster_core.cypher.runtime.rows import Amount
 from cluster_core.cypher.store import BatchOutcome, Store
 from cluster_core.cypher.values import Datum
 
-__all__ = ["InTransactions"]
+__all__ = ["InTransactions", "adopted"]
 
 
 class _Started(NamedTuple):
@@ -82,7 +82,7 @@ class InTransactions(BlockingStage):
                 yield batch
         self.run.store.renew()
         for batch in batched(self.rows):
-            yield await _adopted(self.run, batch)
+            yield await adopted(self.run, batch)
 
     async def _evaluate_bounds(self) -> tuple[int, int]:
         """Return the rows of a batch, and the number of batches that run at a time."""
@@ -108,7 +108,7 @@ class InTransactions(BlockingStage):
     async def _apply(self, rows: Rows, store: Store) -> Rows:
         with closing(self.run.fork(store)) as run:
             stage = ApplyWrites(self.application, run=run, seed=self.seed)
-            return await stage.applied(await _adopted(run, rows))
+            return await stage.applied(await adopted(run, rows))
 
     async def _end_oldest(self) -> Rows:
         """Wait for the oldest batch, and return its output unless that is held back."""
@@ -151,13 +151,14 @@ def _status_of(outcome: BatchOutcome) -> Datum:
     }
 
 
-async def _adopted(run: ExecutionContext, rows: Rows) -> Rows:
-    adopted: dict[int, Datum] = {}  # many rows may share one long list
+async def adopted(run: ExecutionContext, rows: Rows) -> Rows:
+    """Return copies of ``rows`` with the elements of the store of ``run``."""
+    own: dict[int, Datum] = {}  # many rows may share one long list
     for row in rows:
         for value in row:
             if id(value) in run.parameter_ids:
-                adopted[id(value)] = value
-            elif id(value) not in adopted:
-                adopted[id(value)] = run.store.adopt(value)
+                own[id(value)] = value
+            elif id(value) not in own:
+                own[id(value)] = run.store.adopt(value)
                 await run.spend(run.handle(value) // 64 + 1)
-    return [[adopted[id(value)] for value in row] for row in rows]
+    return [[own[id(value)] for value in row] for row in rows]

@@ -1,0 +1,29 @@
+"""Procedures for ``CALL``, and the ``SHOW`` commands.
+
+To add a built-in procedure, add a row to the ``TABLE`` of its module; ``registry.py`` lists the
+modules. An application that embeds a server can add procedures with :func:`register`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.cypher.procedures import indexes, listings
+from cluster_core.cypher.procedures.indexes import name_of
+from cluster_core.cypher.procedures.registry import PROCEDURES, register, unregister
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, Procedure, Records
+
+__all__ = [
+    "PROCEDURES",
+    "SHOWN",
+    "Invocation",
+    "Pages",
+    "Procedure",
+    "Records",
+    "name_of",
+    "register",
+    "unregister",
+]
+
+SHOWN: Final = indexes.SHOWN | listings.SHOWN
+"""The ``SHOW`` commands by their subject."""

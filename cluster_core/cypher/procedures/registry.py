@@ -1,0 +1,23 @@
+"""The table of procedures that ``CALL`` can name."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.cypher.procedures import database, indexes
+from cluster_core.cypher.procedures.signatures import Procedure
+
+__all__ = ["PROCEDURES", "register", "unregister"]
+
+PROCEDURES: Final[dict[str, Procedure]] = {
+    procedure.name: procedure for subject in (database, indexes) for procedure in subject.TABLE
+}
+
+
+def register(procedure: Procedure) -> None:
+    """Register a procedure for all servers in this process, replacing one of the same name."""
+    PROCEDURES[procedure.name] = procedure
+
+
+def unregister(name: str) -> None:
+    del PROCEDURES[name]

@@ -1,0 +1,132 @@
+"""Procedure signatures, and the context that a built-in procedure runs in."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
+from json import dumps
+from typing import Any, Protocol, TypeAlias
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.cypher.functions import FunctionContext
+from cluster_core.cypher.statements import Program, Table
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["Invocation", "Pages", "Procedure", "Records", "built_in", "type_text"]
+
+Records: TypeAlias = Iterable[Sequence[Datum]]
+Pages: TypeAlias = AsyncGenerator[Records, None]
+"""A stream of records. The next page is requested only when the statement needs it."""
+
+
+class Invocation(Protocol):
+    """One call of a procedure. Its time and memory count against the calling statement."""
+
+    @property
+    def store(self) -> Store: ...
+
+    @property
+    def limits(self) -> LimitConfig: ...
+
+    @property
+    def functions(self) -> FunctionContext: ...
+
+    async def spend(self, work: int) -> None:
+        """Count about so many microseconds of work, and yield to the event loop when it is due."""
+        ...
+
+    def keep(self, size_bytes: int) -> None:
+        """Count memory until the call ends, or free it if negative. Raises TooLarge."""
+        ...
+
+    async def load(self, values: Iterable[Datum]) -> None:
+        """Load the unloaded elements among ``values``."""
+        ...
+
+    async def prepare(self, text: str) -> Program:
+        """Prepare dynamic Cypher, whose parameters may contain elements.
+
+        Raises CypherError if it needs more access than the procedure has declared.
+        """
+        ...
+
+    async def run(
+        self, program: Program, store: Store, parameters: Mapping[str, Datum], *, stream: bool
+    ) -> Table:
+        """Run a prepared statement on this store, or on that of a batch."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Procedure:
+    """A procedure for ``CALL``, with its named arguments (``takes``) and outputs (``gives``)."""
+
+    name: str
+    takes: Mapping[str, Kind]
+    gives: Mapping[str, Kind]
+    body: Callable[..., Awaitable[Records] | Pages]
+    """Takes the store and the arguments, and returns records with a value for each of ``gives``,
+    or yields pages of them.
+
+    It runs on the event loop, and runs again when its statement is retried.
+    """
+    description: str = ""
+    writes: bool = False
+    """A statement that calls it is a write, and needs a writer's key."""
+    optional: int = 0
+    """The number of trailing arguments that may be omitted."""
+    _: KW_ONLY
+    defaults: Sequence[Datum] = ()
+    """The values of the ``optional`` arguments. Without them the body gets fewer arguments."""
+    takes_invocation: bool = False
+    """The body takes an :class:`Invocation` instead of the store."""
+    prefetch: Callable[[Store, list[list[Datum]]], Awaitable[None]] | None = None
+    """Gets the arguments of a batch of calls first, so that the store caches their lookups."""
+    in_transactions: bool = False
+    """It commits batches by itself, like ``CALL { … } IN TRANSACTIONS``."""
+    virtual: bool = False
+    """It returns elements that are not stored, so its statement must not use the graph."""
+    admin: bool = False
+    """Only an admin may call it."""
+    brief: Sequence[str] = ()
+    """For a ``SHOW`` command, its columns without ``YIELD``. The default is all."""
+
+    @property
+    def accepted(self) -> list[Kind]:
+        """The accepted argument types. An integer is accepted for a float."""
+        return [kind | Kind.INTEGER if kind & Kind.FLOAT else kind for kind in self.takes.values()]
+
+    @property
+    def default_texts(self) -> dict[str, str]:
+        """The default values as literals, by the name of their argument."""
+        return dict(zip(reversed([*self.takes]), map(dumps, reversed(self.defaults)), strict=False))
+
+    @property
+    def signature(self) -> str:
+        defaults = {name: f" = {text}" for name, text in self.default_texts.items()}
+        takes = (f"{it}{defaults.get(it, '')} :: {type_text(of)}" for it, of in self.takes.items())
+        gives = (f"{it} :: {type_text(of)}" for it, of in self.gives.items())
+        return f"{self.name}({', '.join(takes)}) :: ({', '.join(gives)})"
+
+
+def built_in(
+    name: str,
+    takes: Mapping[str, Kind],
+    gives: Mapping[str, Kind],
+    body: Callable[..., Awaitable[Records] | Pages],
+    description: str,
+    *defaults: Datum,
+    **options: Any,
+) -> Procedure:
+    """Declare a procedure that takes an :class:`Invocation`, and ``defaults`` at its end."""
+    options |= {"optional": len(defaults), "defaults": defaults, "takes_invocation": True}
+    return Procedure(name, takes, gives, body, description, **options)
+
+
+def type_text(kind: Kind) -> str:
+    """Format a type for a signature: ``INTEGER | FLOAT``."""
+    if kind is Kind.ANY:
+        return "ANY"
+    zoned = (Kind.TIME, Kind.DATETIME)
+    return " | ".join(f"{'ZONED ' * (it in zoned)}{it.name}".replace("_", " ") for it in kind)
