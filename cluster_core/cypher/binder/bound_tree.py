@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from cluster_core.cypher.parser.clauses import Change, SortKey
-from cluster_core.cypher.parser.expressions import Call, Direction, Expression
+from cluster_core.cypher.parser.expressions import Call, Direction, Expression, Selector
 from cluster_core.cypher.procedures import Procedure
 
 Assignment = tuple[int, Expression]
@@ -34,6 +34,12 @@ class Link:
     """Identifies the clause. Two links of one clause never match the same relationship."""
     selector: bool = False
     """``shortest`` is a path selector, which also matches a cycle back to the start node."""
+    body: Graph | None = None
+    """One repetition of a quantified path pattern. ``slot`` then lists the relationships of all
+    repetitions, and ``length`` counts relationships.
+    """
+    groups: dict[int, int] = field(default_factory=dict)
+    """For each element of ``body``, the slot of its group variable."""
 
 
 @dataclass(slots=True)
@@ -41,6 +47,20 @@ class NamedPath:
     slot: int
     first: int
     links: list[int]
+    group: tuple[int, int] | None = None
+    """For a group variable, which lists one element of each repetition instead of a path: that
+    element's position among the nodes and relationships of a repetition, and the repetition's
+    length.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class Hint:
+    """A preferred starting point: by an index on ``properties``, or without any, by a scan."""
+
+    slot: int
+    label: str
+    properties: tuple[str, ...]
 
 
 @dataclass(slots=True)
@@ -56,6 +76,17 @@ class Graph:
     """The slots that this graph binds. Earlier clauses have bound all others."""
     post_filters: list[Expression] = field(default_factory=list)
     """The ``conditions`` that apply only after a path selector has chosen its paths."""
+    selector: Selector | None = None
+    """Selects among the matches of ``links``, which then form one path, in order. A selector that
+    needs only the shortest paths of one link is in :attr:`Link.shortest` instead.
+    """
+    hints: list[Hint] = field(default_factory=list)
+
+    @property
+    def link_conditions(self) -> list[Expression]:
+        """The conditions on each step of the variable-length links."""
+        each = [condition for link in self.links for _, condition in link.each]
+        return each + [it for link in self.links if link.body for it in link.body.conditions]
 
 
 @dataclass(slots=True)

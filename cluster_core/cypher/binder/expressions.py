@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import check_operands, item_kind, require
 from cluster_core.cypher.errors import syntax_error
@@ -16,7 +17,15 @@ from cluster_core.cypher.parser.token_stream import NESTING_MAX, too_deep
 from cluster_core.cypher.parser.unsupported import advice_on
 from cluster_core.cypher.values import Kind
 
-__all__ = ["bind", "bind_condition", "conjuncts", "is_aggregate", "is_random", "slots_of"]
+__all__ = [
+    "bind",
+    "bind_condition",
+    "conjuncts",
+    "is_aggregate",
+    "is_random",
+    "slots_of",
+    "substituted",
+]
 
 Lift = Callable[[Call], Expression]
 """Receives each aggregate call and returns its replacement. Without one, aggregates are errors."""
@@ -168,6 +177,19 @@ def slots_of(expression: Expression) -> set[int]:
         elif isinstance(part, expressions.Reduce):
             own += (part.variable, part.accumulator)
     return used.difference(slot.index for slot in own if isinstance(slot, Slot))
+
+
+def substituted(expression: Expression, values: Mapping[int, Expression]) -> Expression | None:
+    """Replace slots with ``values``. Return None if a subquery or a loop needs them as slots."""
+    named = {it.index for it in expression.walk() if isinstance(it, Slot)} & values.keys()
+    nested = (it for it in expression.walk() if isinstance(it, Nested))
+    if named - slots_of(expression) or any(named & slots_of(it) for it in nested):
+        return None
+
+    def replaced(part: Expression) -> Expression:
+        return values.get(part.index, part) if isinstance(part, Slot) else part.rebuilt(replaced)
+
+    return replaced(expression)
 
 
 def conjuncts(condition: Expression) -> list[Expression]:

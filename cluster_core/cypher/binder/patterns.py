@@ -12,8 +12,15 @@ from cluster_core.cypher.binder.bound_tree import (
     NewNode,
     NewRelationship,
 )
-from cluster_core.cypher.binder.expressions import bind, bind_condition, conjuncts, slots_of
+from cluster_core.cypher.binder.expressions import (
+    bind,
+    bind_condition,
+    conjuncts,
+    is_random,
+    slots_of,
+)
 from cluster_core.cypher.binder.labels import bind_label_values, label_conditions
+from cluster_core.cypher.binder.repetitions import declare_groups, inner_scope, set_body
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import expressions
@@ -22,6 +29,7 @@ from cluster_core.cypher.parser.expressions import (
     Expression,
     NodePattern,
     PathPattern,
+    QuantifiedPattern,
     RelationshipPattern,
     Slot,
 )
@@ -46,6 +54,8 @@ class _GraphBinder:
         self.graph = Graph()
         self.elements: list[tuple[ElementPattern, int, Link | None]] = []
         self.relationship_names: set[str] = set()
+        self.repetitions: list[tuple[PathPattern, Link, list[int]]] = []
+        """The body of each quantified path pattern, with its link and its group variables."""
 
     def bind(self, patterns: list[PathPattern], where: Expression | None) -> Graph:
         nodes = sum(len(pattern.nodes) for pattern in patterns)
@@ -56,49 +66,105 @@ class _GraphBinder:
             raise syntax_error("PatternTooLarge", message, patterns[0].start)
         first = len(self.info.names)
         for pattern in patterns:
-            self._path(pattern)
+            self._path(pattern, is_alone=len(patterns) == 1)
         graph = self.graph
         graph.declares = set(range(first, len(self.info.names)))
         # Predicates are bound last, because a property may refer to a later element.
         for element, slot, link in self.elements:
             self._conditions(element, slot, link)
-        if where is not None:
-            conditions = conjuncts(bind_condition(where, self.scope))
-            graph.conditions += conditions
-            graph.post_filters = _post_filters(graph, conditions)
+        for pattern in patterns:
+            if pattern.where is not None:
+                graph.conditions += conjuncts(bind_condition(pattern.where, self.scope))
+        filters = [] if where is None else conjuncts(bind_condition(where, self.scope))
+        steering = graph.conditions + (filters if graph.selector is None else [])
+        for body, link, groups in self.repetitions:
+            inner = _GraphBinder(inner_scope(body, self.scope)).bind([body], None)
+            set_body(link, inner, groups, steering)
+        if patterns[0].where is None:
+            self._place_selector()
+        graph.conditions += filters
+        graph.post_filters = _post_filters(graph, filters)
         for condition in graph.conditions:
             if isinstance(condition, expressions.HasLabels):
                 self.info.labels.update(condition.labels.names("all") or ())
         self.info.has_choices |= self.info.graphs > 1 or not _has_one_access_path(graph)
         return graph
 
-    def _path(self, pattern: PathPattern) -> None:
-        if pattern.shortest and len(pattern.relationships) != 1:
+    def _path(self, pattern: PathPattern, *, is_alone: bool) -> None:
+        if pattern.shortest and not _has_one_relationship(pattern):
             message = "a shortest path needs exactly two nodes: shortestPath((a)-[*]-(b))"
             raise syntax_error("InvalidRelationshipPattern", message, pattern.start)
+        selector, shortest = pattern.selector, pattern.shortest
+        if selector is not None and _is_one_shortest_link(pattern):
+            shortest = "all" if selector.groups else "one"
+        elif selector is not None and selector.count is not None and pattern.relationships:
+            if not is_alone:
+                message = "a pattern with this path selector needs a MATCH clause of its own"
+                raise syntax_error("UnexpectedSyntax", message, pattern.start)
+            self.graph.selector = selector
+            for end in (pattern.nodes[0], pattern.nodes[-1]):
+                if end.variable is not None:
+                    _slot_of(end, Kind.NODE, self.scope)
         first = left = self._node(pattern.nodes[0])
         links = []
         for relationship, node in zip(pattern.relationships, pattern.nodes[1:], strict=True):
-            if pattern.shortest and not pattern.selector and relationship.length is None:
+            if pattern.shortest and relationship.length is None:
                 relationship.length = (1, 1)
-            link = self._link(relationship, left)
-            link.right = left = self._node(node)
-            link.shortest, link.selector = pattern.shortest, pattern.selector
+            if isinstance(relationship, QuantifiedPattern):
+                link = self._repetition(relationship, left)
+            else:
+                link = self._link(relationship, left)
+            link.right = left = self._node(node, is_inside=node is not pattern.nodes[-1])
+            link.shortest, link.selector = shortest, bool(shortest and selector)
             links.append(link.slot)
-        if pattern.variable is not None:
-            slot = self.scope.declare(pattern.variable, Kind.PATH)
-            self.graph.paths.append(NamedPath(slot, first, links))
+        for variable in (pattern.variable, pattern.inner_variable):
+            if variable is not None:
+                slot = self.scope.declare(variable, Kind.PATH)
+                self.graph.paths.append(NamedPath(slot, first, links))
 
-    def _node(self, node: NodePattern) -> int:
-        slot = _slot_of(node, Kind.NODE, self.scope)
+    def _repetition(self, pattern: QuantifiedPattern, left: int) -> Link:
+        link = Link(left, left, left, "both", None, pattern.length, clause=self.info.graphs)
+        groups = declare_groups(pattern.body, link, self.graph, self.scope)
+        self.relationship_names.update(
+            it.variable.name for it in pattern.body.relationships if it.variable
+        )
+        self.graph.links.append(link)
+        self.repetitions.append((pattern.body, link, groups))
+        return link
+
+    def _place_selector(self) -> None:
+        """Move the selector into a quantified path pattern that has become a plain link."""
+        graph = self.graph
+        if graph.selector is None or graph.selector.count != 1 or len(graph.links) > 1:
+            return
+        (link,) = graph.links
+        if self.repetitions and link.body is None and link.length and link.length[0] <= 1:
+            link.shortest, link.selector = "all" if graph.selector.groups else "one", True
+            graph.selector = None
+
+    def _inner_slot(self, element: ElementPattern, kind: Kind) -> int:
+        """A selector binds everything between its ends, so a known variable becomes a condition."""
+        variable = element.variable
+        if self.graph.selector is None or not variable or self.scope.find(variable.name) is None:
+            return _slot_of(element, kind, self.scope)
+        known, slot = _slot_of(element, kind, self.scope), self.info.slot(kind)
+        self.graph.conditions.append(expressions.Binary("=", Slot(slot), Slot(known)))
+        return slot
+
+    def _node(self, node: NodePattern, *, is_inside: bool = False) -> int:
+        slot = (
+            self._inner_slot(node, Kind.NODE)
+            if is_inside
+            else _slot_of(node, Kind.NODE, self.scope)
+        )
         if slot not in self.graph.nodes:
             self.graph.nodes.append(slot)
         self.elements.append((node, slot, None))
         return slot
 
     def _link(self, relationship: RelationshipPattern, left: int) -> Link:
-        slot = _slot_of(
-            relationship, Kind.LIST if relationship.length else Kind.RELATIONSHIP, self.scope
+        slot = self._inner_slot(
+            relationship, Kind.LIST if relationship.length else Kind.RELATIONSHIP
         )
         if variable := relationship.variable:
             if variable.name in self.relationship_names:
@@ -132,8 +198,25 @@ class _GraphBinder:
             self.graph.conditions += conditions
 
 
+def _is_one_shortest_link(pattern: PathPattern) -> bool:
+    """Return True if the selector asks for just what a shortest-path function finds."""
+    return (
+        pattern.selector is not None
+        and pattern.selector.count == 1
+        and pattern.where is None
+        and _has_one_relationship(pattern)
+    )
+
+
+def _has_one_relationship(pattern: PathPattern) -> bool:
+    return [type(it) for it in pattern.relationships] == [RelationshipPattern]
+
+
 def _post_filters(graph: Graph, where: list[Expression]) -> list[Expression]:
     """Return the conditions that read a selected path. The others commute with the selection."""
+    if graph.selector is not None:
+        inside = graph.declares - {graph.links[0].left, graph.links[-1].right}
+        return [it for it in where if inside & slots_of(it) or is_random(it)]
     selected = {link.slot for link in graph.links if link.selector}
     selected |= {path.slot for path in graph.paths if not selected.isdisjoint(path.links)}
     return [it for it in where if selected & slots_of(it)] if selected else []
@@ -233,8 +316,8 @@ def _require_creatable(pattern: PathPattern, scope: Scope, *, merging: bool) -> 
     if not pattern.relationships and (variable := pattern.nodes[0].variable):
         scope.refuse_if_bound(variable)
     conditions = [it.where for it in (*pattern.nodes, *pattern.relationships) if it.where]
-    if pattern.shortest or conditions:
-        message = "WHERE and shortest paths are not allowed in a CREATE or MERGE pattern"
+    if pattern.shortest or pattern.selector or pattern.where or conditions:
+        message = "WHERE and path selectors are not allowed in a CREATE or MERGE pattern"
         raise syntax_error("UnexpectedSyntax", message, pattern.start)
     for it in pattern.relationships:
         if it.variable is not None:

@@ -10,6 +10,7 @@ from cluster_core.cypher.binder.batching import LaterClauses, bind_batching
 from cluster_core.cypher.binder.calls import bind_call
 from cluster_core.cypher.binder.commands import bind_command
 from cluster_core.cypher.binder.expressions import bind, is_aggregate
+from cluster_core.cypher.binder.hints import bind_hints
 from cluster_core.cypher.binder.labels import bind_label_values
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
 from cluster_core.cypher.binder.projections import bind_projection
@@ -126,6 +127,7 @@ class _Branch:
         match clause:
             case tree.Match():
                 graph = bind_graph(clause.patterns, clause.where, scope)
+                bind_hints(clause.hints, graph, scope)
                 return bound_tree.Match(graph, clause.optional)
             case tree.Unwind():
                 source = bind(clause.source, scope)

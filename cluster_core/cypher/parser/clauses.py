@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -31,10 +32,21 @@ class Subquery(Expression):
 
 
 @dataclass(slots=True)
+class Hint(Placed):
+    """``USING INDEX``, ``USING SCAN`` or ``USING JOIN``."""
+
+    kind: Literal["index", "scan", "join"]
+    variables: list[Variable]
+    label: str = ""
+    properties: tuple[str, ...] = ()
+
+
+@dataclass(slots=True)
 class Match(Clause):
     patterns: list[PathPattern]
     where: Expression | None
     optional: bool = False
+    hints: Sequence[Hint] = ()
 
 
 @dataclass(slots=True)

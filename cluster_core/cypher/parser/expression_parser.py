@@ -11,7 +11,7 @@ from cluster_core.cypher.parser.clauses import Match, Query, Subquery
 from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER, QUOTED, STRING
 from cluster_core.cypher.parser.numbers import number_of
-from cluster_core.cypher.parser.pattern_parser import SHORTEST, PatternParser
+from cluster_core.cypher.parser.pattern_parser import PATH_OPENERS, SHORTEST, PatternParser
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.parser.types import type_spec
 
@@ -378,7 +378,7 @@ class ExpressionParser(PatternParser):
         self.expect("{")
         self.descend(SUBQUERY_NESTING)
         start = self.token.start
-        if self.key == "(" or self.keys[self.position + 1] == "=":
+        if self.key in PATH_OPENERS or self.keys[self.position + 1] == "=":
             match = self.placed(Match(self.separated(self.path), self.where()), start)
             query = self.placed(Query([[match]]), start)
         else:

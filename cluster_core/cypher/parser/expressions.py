@@ -314,13 +314,37 @@ class RelationshipPattern(ElementPattern):
 
 
 @dataclass(slots=True)
+class QuantifiedPattern(RelationshipPattern):
+    """``((a)-->(b) WHERE …){1,3}``, in the place of a relationship between two node patterns.
+
+    Its ``length`` counts repetitions of ``body``.
+    """
+
+    body: PathPattern
+
+
+@dataclass(frozen=True, slots=True)
+class Selector:
+    """A path selector: keeps the ``count`` shortest paths between each pair of end nodes."""
+
+    count: int | None
+    """None for ``ALL``."""
+    groups: bool = False
+    """``count`` is a number of lengths, and all paths of those lengths are kept."""
+
+
+@dataclass(slots=True)
 class PathPattern(Placed):
     variable: Variable | None
     nodes: list[NodePattern]
     relationships: list[RelationshipPattern]
     shortest: Literal["one", "all"] | None = None
-    selector: bool = False
-    """``shortest`` was written as a path selector (``ANY SHORTEST``), not as a function."""
+    """Set by the functions ``shortestPath`` and ``allShortestPaths``."""
+    selector: Selector | None = None
+    inner_variable: Variable | None = None
+    """The ``p`` of ``(p = … WHERE …)``."""
+    where: Expression | None = None
+    """A condition inside the pattern's parentheses. It applies before the selector."""
 
 
 @dataclass(slots=True)

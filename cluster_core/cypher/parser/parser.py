@@ -26,6 +26,7 @@ from cluster_core.cypher.parser.expressions import (
     Subscript,
     Variable,
 )
+from cluster_core.cypher.parser.hint_parser import hints_of
 from cluster_core.cypher.parser.lexer import END, TOKENS_MAX
 from cluster_core.cypher.parser.preamble import preamble, use_clause
 from cluster_core.cypher.parser.schema_parser import schema_command, shown
@@ -94,10 +95,8 @@ class _Parser(ExpressionParser):
 
     def _match(self) -> tree.Match:
         self.take()
-        patterns = self.separated(self.path)
-        if self.key == "USING":
-            raise self.unsupported("hints are not supported: EXPLAIN shows which index is used")
-        return tree.Match(patterns, self.where())
+        patterns, hints = self.separated(self.path), hints_of(self)
+        return tree.Match(patterns, self.where(), hints=hints)
 
     def _unwind(self) -> Clause:
         self.take()

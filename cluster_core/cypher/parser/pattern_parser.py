@@ -5,27 +5,34 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import Final, Literal
 
+from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser.expressions import (
+    Connective,
     Direction,
     DynamicLabels,
     Expression,
     Labels,
     NodePattern,
     PathPattern,
+    QuantifiedPattern,
     RelationshipPattern,
+    Selector,
     Variable,
 )
 from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER
 from cluster_core.cypher.parser.numbers import number_of
 from cluster_core.cypher.parser.token_stream import TokenStream
 
-__all__ = ["SHORTEST", "PatternParser"]
+__all__ = ["PATH_OPENERS", "SHORTEST", "PatternParser"]
 
 SHORTEST: Final[dict[str, Literal["one", "all"]]] = {
     "SHORTESTPATH": "one",
     "ALLSHORTESTPATHS": "all",
 }
+PATH_OPENERS: Final = frozenset(("(", "ALL", "ANY", "SHORTEST", *SHORTEST))
+"""The tokens that can begin a path pattern without a variable."""
 _LABEL_NESTING: Final = 2
+_PATH_NESTING: Final = 3
 
 
 class PatternParser(TokenStream, ABC):
@@ -49,7 +56,8 @@ class PatternParser(TokenStream, ABC):
         if keys[at] != "(" or at not in self.closing:
             return False
         inside = at + 1 + self.tokens[at + 1].is_name
-        if keys[inside] not in (")", ":", "{", "WHERE", PARAMETER):
+        follows_name = keys[inside] in (")", ":", "{", "WHERE", "IS", PARAMETER)
+        if not follows_name and not self._is_label_keyword(at + 1):
             return False
         at = self.closing[at] + 1
         at += keys[at] == "<"
@@ -67,48 +75,98 @@ class PatternParser(TokenStream, ABC):
         if shortest := SHORTEST.get(self.key):
             self.take()
             self.expect("(")
-            path = self._chain()
+            path = self._concatenation()
             self.expect(")")
         else:
-            shortest = self._selector()
-            path = self._chain()
-            path.selector = shortest is not None
+            selector = self._selector()
+            path = self._concatenation()
+            path.selector = selector
+        if path.inner_variable is not None and path.selector is None:
+            message = "a path variable in parentheses needs a selector: write p = (…)"
+            raise _invalid(message, path.inner_variable.start)
         path.variable, path.shortest = variable, shortest
         return self.placed(path, start)
 
-    def _selector(self) -> Literal["one", "all"] | None:
-        if self.accept("ALL", "SHORTEST"):
-            return "all"
-        if self.sees("SHORTEST", NUMBER):
-            self.take()
-            if self.token.text != "1":
-                raise self.unsupported(
-                    "only SHORTEST 1, ANY SHORTEST and ALL SHORTEST are supported"
-                )
-            self.take()
-            return "one"
-        return "one" if self.accept("ANY", "SHORTEST") else None
+    def _selector(self) -> Selector | None:
+        """``ANY k`` is read as ``SHORTEST k``, which is one of its valid answers."""
+        if self.key not in ("ALL", "ANY", "SHORTEST"):
+            return None
+        word = self.take().key
+        is_shortest = word != "SHORTEST" and self.accept("SHORTEST")
+        count = None if is_shortest or word == "ALL" else self._path_count()
+        if not self.accept("PATH"):
+            self.accept("PATHS")
+        if word == "ALL":
+            return Selector(1, groups=True) if is_shortest else Selector(None)
+        groups = word == "SHORTEST" and (self.accept("GROUP") or self.accept("GROUPS"))
+        if word == "SHORTEST" and count is None and not groups:
+            raise self.unexpected("a number of paths, as in SHORTEST 1")
+        return Selector(count or 1, groups)
 
-    def _chain(self) -> PathPattern:
-        path = PathPattern(None, [self.node()], [])
+    def _path_count(self) -> int | None:
+        if self.key not in (NUMBER, "-", PARAMETER):
+            return None
+        if self.key != NUMBER or not isinstance(count := number_of(self.token), int) or not count:
+            raise self.refusal("the number of paths must be a positive integer literal")
+        self.take()
+        return count
+
+    def _concatenation(self) -> PathPattern:
+        """Parse simple and quantified patterns. Adjacent ones share a node, written or not."""
+        start, path = self.token.start, PathPattern(None, [], [])
+        may_be_empty = True
+        while self.key == "(" or not path.nodes:
+            ends_in_node = len(path.nodes) > len(path.relationships)
+            if not self._sees_parenthesized():
+                if ends_in_node:
+                    raise self.refusal("put a relationship or a comma between two node patterns")
+                self._chain(path)
+                may_be_empty = False
+                continue
+            inner = self._parenthesized()
+            if (bounds := self._repetition()) is None:
+                if path.nodes or self.key == "(":
+                    message = "a pattern in parentheses needs a quantifier to adjoin another"
+                    raise _invalid(message, inner.start)
+                return inner
+            path.nodes += [] if ends_in_node else [_any_node()]
+            path.relationships.append(_quantified(inner, *bounds))
+            may_be_empty &= bounds[0] == 0
+        if may_be_empty:
+            raise _invalid("this pattern could match no node: add a node pattern beside it", start)
+        if len(path.nodes) == len(path.relationships):
+            path.nodes.append(_any_node())
+        return path
+
+    def _sees_parenthesized(self) -> bool:
+        at = self.position
+        return self.key == "(" and (self.keys[at + 1] == "(" or self.keys[at + 2] == "=")
+
+    def _parenthesized(self) -> PathPattern:
+        start, variable = self.take().start, None
+        self.descend(_PATH_NESTING)
+        if self.key != "(":
+            variable = self.variable()
+            self.expect("=")
+        path = self._concatenation()
+        if variable is not None and path.inner_variable is not None:
+            raise _invalid("this path already has a variable", path.inner_variable.start)
+        path.inner_variable = variable or path.inner_variable
+        if (where := self.where()) is not None:
+            path.where = where if path.where is None else Connective("AND", [path.where, where])
+        self.depth -= _PATH_NESTING
+        self.expect(")")
+        return self.placed(path, start)
+
+    def _chain(self, path: PathPattern) -> None:
+        path.nodes.append(self.node())
         while self.key == "-" or self.sees("<", "-"):
             path.relationships.append(self.relationship())
             path.nodes.append(self.node())
-        if self.key == "(":
-            raise self._quantified()
-        return path
-
-    def _quantified(self) -> Exception:
-        return self.unsupported(
-            "a pattern in parentheses cannot be repeated: repeat one relationship, as in "
-            "-[:T*1..3]->, and put a comma between two patterns"
-        )
 
     def node(self) -> NodePattern:
         start = self.token.start
         self.expect("(")
-        if self.key == "(":
-            raise self._quantified()
         node = NodePattern(self._own_name(), self._own_labels(), self._properties(), self.where())
         self.expect(")")
         return self.placed(node, start)
@@ -130,9 +188,25 @@ class PatternParser(TokenStream, ABC):
         return self.placed(found, start)
 
     def _own_name(self) -> Variable | None:
-        return self.variable() if self.token.is_name and self.key != "WHERE" else None
+        is_named = (
+            self.token.is_name and self.key != "WHERE" and not self._is_label_keyword(self.position)
+        )
+        return self.variable() if is_named else None
+
+    def _is_label_keyword(self, at: int) -> bool:
+        """Tell ``(IS Label)`` from a variable that is named ``is``."""
+        if self.keys[at] != "IS":
+            return False
+        following = self.tokens[at + 1]
+        if following.key == "IS":
+            return self.keys[at + 2] in (")", "]")
+        return following.key in ("!", "%", "(", "$") or (
+            following.is_name and following.key != "WHERE"
+        )
 
     def _own_labels(self) -> Labels | None:
+        if self.accept("IS"):
+            return self.label_expression()
         return self.labels() if self.key == ":" else None
 
     def _properties(self) -> Expression | None:
@@ -150,7 +224,7 @@ class PatternParser(TokenStream, ABC):
         return 1 if least is None else least, most
 
     def _repetition(self) -> tuple[int, int | None] | None:
-        """Parse a quantifier after the arrow: ``+``, ``*`` or ``{1,3}``."""
+        """Parse a quantifier after an arrow or a parenthesis: ``+``, ``*`` or ``{1,3}``."""
         if self.key in ("+", "*"):
             return int(self.take().key == "+"), None
         if not self.accept("{"):
@@ -174,6 +248,11 @@ class PatternParser(TokenStream, ABC):
         """Parse a label expression, starting at its first colon."""
         self.expect(":")
         found = _joined("all", self.separated(self._alternatives, ":"))
+        return Labels("all", [found]) if isinstance(found, str) else found
+
+    def label_expression(self) -> Labels:
+        """Parse the label expression after ``IS``."""
+        found = self._alternatives()
         return Labels("all", [found]) if isinstance(found, str) else found
 
     def _alternatives(self) -> Labels | str:
@@ -213,6 +292,28 @@ class PatternParser(TokenStream, ABC):
             self.expect(")")
         self.depth -= _LABEL_NESTING
         return found
+
+
+def _invalid(message: str, offset: int) -> Exception:
+    return syntax_error("UnexpectedSyntax", message, offset)
+
+
+def _quantified(body: PathPattern, least: int, most: int | None) -> QuantifiedPattern:
+    if not body.relationships:
+        raise _invalid("a quantified path pattern needs a relationship", body.start)
+    if body.inner_variable is not None:
+        raise _invalid("a quantified path pattern cannot declare a path variable", body.start)
+    for it in body.relationships:
+        if it.length is not None:
+            raise _invalid("a quantified path pattern cannot contain another repetition", it.start)
+    if most is not None and most < max(least, 1):
+        message = "the upper bound of a quantifier must be at least 1, and at least its lower bound"
+        raise _invalid(message, body.start)
+    return QuantifiedPattern(None, None, None, None, "both", (least, most), body, start=body.start)
+
+
+def _any_node() -> NodePattern:
+    return NodePattern(None, None, None, None)
 
 
 def _joined(operator: Literal["all", "any"], terms: list[Labels | str]) -> Labels | str:

@@ -186,6 +186,8 @@ class Pattern:
         own = expression.variable.index
         if link is None or (slots_of(expression.condition) - {own}) & self.graph.declares:
             return False
+        if link.body is not None:
+            return self._moved_into_body(expression, link, link.body, of_nodes)
         if of_nodes:  # the slot holds the relationship first, then each of its ends
             ends: list[Expression] = [Call(name, [Slot(own)]) for name in ("startnode", "endnode")]
             link.each.append((own, replace(expression, source=expressions.ListOf(ends))))
@@ -197,12 +199,21 @@ class Pattern:
         )
         return True
 
+    def _moved_into_body(
+        self, quantifier: expressions.Quantifier, link: Link, body: Graph, of_nodes: bool
+    ) -> bool:
+        members = [own for own, group in link.groups.items() if Slot(group) == quantifier.source]
+        members = members or (body.nodes if of_nodes else [it.slot for it in body.links])
+        each = [replace(quantifier, source=expressions.ListOf([Slot(it)])) for it in members]
+        link.body = replace(body, conditions=[*body.conditions, *each])
+        return not of_nodes  # a path without repetitions still has a node
+
     def _link_of(self, source: Expression) -> tuple[Link | None, bool]:
         """Return the variable-length link that ``source`` lists, and True if it lists nodes."""
         slots: list[int] = []
         match source:
             case Slot(slot):
-                slots = [slot]
+                slots = [next((it.slot for it in self.links if slot in it.groups.values()), slot)]
             case Call("relationships" | "nodes", [Slot(slot)]):
                 slots = next((path.links for path in self.graph.paths if path.slot == slot), [])
         links = (it for it in self.links if [it.slot] == slots and it.length is not None)

@@ -207,8 +207,7 @@ class Dependencies:
         return Footprint(is_serial=True)
 
     def _of_graph(self, graph: bound_tree.Graph) -> Footprint:
-        each = [condition for link in graph.links for _, condition in link.each]
-        found = self._of_values(graph.conditions + each)
+        found = self._of_values(graph.conditions + graph.link_conditions)
         labels: dict[int, set[str]] = {it: set() for it in graph.nodes if it in graph.declares}
         for condition in graph.conditions:
             match condition:

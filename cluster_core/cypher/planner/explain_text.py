@@ -56,6 +56,11 @@ class ExplainFormatter:
     def link(self, link: Link, *, backwards: bool = False) -> str:
         """Format a link in the direction of traversal."""
         near, far = (link.right, link.left) if backwards else (link.left, link.right)
+        if link.body is not None and link.length is not None:
+            steps = link.body.links[:: -1 if backwards else 1]
+            body = ", ".join(self.link(it, backwards=backwards) for it in steps)
+            bounds = ",".join("" if it is None else str(it // len(steps)) for it in link.length)
+            return f"({self.name(near)}) ({body}){{{bounds}}} ({self.name(far)})"
         inside = "".join(self.named([link.slot]))
         inside += f":{'|'.join(link.types)}" if link.types else ""
         if link.length is not None:

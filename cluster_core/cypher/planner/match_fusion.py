@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Clause, Graph, Match
-from cluster_core.cypher.binder.expressions import is_random
+from cluster_core.cypher.binder.expressions import is_random, slots_of
 
 __all__ = ["joined"]
 
@@ -30,6 +30,8 @@ def joined(clauses: list[Clause]) -> list[Clause]:
 def _fit(first: Graph, second: Graph) -> bool:
     return (
         len({*first.nodes, *second.nodes}) <= _NODES_MAX
+        and first.selector is second.selector is None
+        and all(first.declares.isdisjoint(slots_of(it)) for it in second.link_conditions)
         and len(first.links) + len(second.links) <= _NODES_MAX
         and not any(link.shortest or link.slot in first.declares for link in second.links)
         and not any(link.shortest for link in first.links)
@@ -45,4 +47,5 @@ def _union(first: Graph, second: Graph) -> Graph:
         first.paths + second.paths,
         first.conditions + second.conditions,
         first.declares | second.declares,
+        hints=first.hints + second.hints,
     )

@@ -126,6 +126,7 @@ class _Optimizer:
     def best(self, rows: float) -> list[Move]:
         unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
         first = sorted(self._moves(unbound, self.pattern.links, rows), key=self._greedy_score)
+        first = [it for it in first if self._is_hinted(it)] or first
         orders = [self._from(move, set(unbound)) for move in first[:_FIRST_MOVES_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
 
@@ -186,12 +187,14 @@ class _Optimizer:
         count = self.estimates.count(self._of(slot), labels)
         binds = {slot} if link is None else {slot, link.left, link.right}
         twice = 2 if link is not None and link.direction == "both" else 1
+        compared = [it for it in facts.compared if self._is_known(it.needs, unbound)]
+        hinted = self._hinted(slot, compared)
         for it in facts.identified:
-            if self._is_known(it.needs, unbound):
+            if hinted is None and self._is_known(it.needs, unbound):
                 found = rows * (LIST_ITEMS if it.several else 1)
                 what = Find(slot, link, "cid", labels, [], it, None)
                 return self._move(what, binds, unbound, found * self.costs.look_up, found * twice)
-        compared = [it for it in facts.compared if self._is_known(it.needs, unbound)]
+        compared = compared if hinted is None else hinted
         equal = list({it.property: it for it in compared if it.operator == "eq"}.values())
         index = self.estimates.index(self._of(slot), labels, compared)
         key = unique_key(index, compared) if index is not None and index.unique else []
@@ -216,6 +219,21 @@ class _Optimizer:
         return self._move(
             what, binds, unbound, cost + rows * each * self.costs.row, rows * each * twice
         )
+
+    def _hinted(self, slot: int, compared: list[Compared]) -> list[Compared] | None:
+        """Return the comparisons that a hint leaves to the access path, or None if none applies."""
+        labels = self._labels(slot)
+        for hint in self.pattern.graph.hints:
+            if hint.slot == slot and hint.label in labels:
+                left = [it for it in compared if it.property in hint.properties]
+                index = self.estimates.index(self._of(slot), (hint.label,), left)
+                if set(index.properties if index else ()) == set(hint.properties):
+                    return left
+        return None
+
+    def _is_hinted(self, move: Move) -> bool:
+        what = move.what
+        return isinstance(what, Find) and self._hinted(what.slot, what.compared) is not None
 
     def _is_known(self, needs: set[int], unbound: set[int]) -> bool:
         return needs.isdisjoint(unbound) and all(

@@ -18,6 +18,8 @@ from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
+from cluster_core.cypher.planner.repetitions import plan_step, split_body
+from cluster_core.cypher.planner.selectors import plan_selection
 from cluster_core.cypher.runtime import expand, scans
 from cluster_core.cypher.runtime.cached.expand import (
     CachedConnect,
@@ -34,6 +36,7 @@ from cluster_core.cypher.runtime.cached.scans import (
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.hops import OPPOSITE, HopSpec
+from cluster_core.cypher.runtime.repeat import Repeat
 from cluster_core.cypher.runtime.rows import Filter, PatternFilter
 from cluster_core.cypher.runtime.shortest_path import Shortest
 from cluster_core.cypher.runtime.var_length import Reach, Trails
@@ -65,6 +68,9 @@ class Supply(NamedTuple):
 def plan_graph(
     graph: Graph, builder: PlanBuilder, demand: Demand, *, merging: bool = False
 ) -> Supply:
+    if graph.selector is not None:
+        plan_selection(graph, graph.selector, builder, plan_graph)
+        return Supply()
     planner = _CachedGraphPlanner if builder.statement.is_cached else _GraphPlanner
     return planner(graph, builder, demand).plan(merging)
 
@@ -77,7 +83,7 @@ class _GraphPlanner:
         self.pattern = Pattern(graph)
         self.unbound = set(graph.declares)
         self.pending = self.pattern.conditions
-        each = (condition for link in self.pattern.links for _, condition in link.each)
+        each = replace(graph, links=self.pattern.links).link_conditions
         self.needed_by_links = set().union(*map(slots_of, each))
         self.paths = [path for path in graph.paths if self._is_wanted(path.slot)]
         self.walked: list[Link] = []
@@ -362,6 +368,8 @@ class _GraphPlanner:
             self._ends(follow)
         elif link.shortest:
             self._shortest(follow)
+        elif link.body is not None:
+            self._repeat(follow, link.body)
         elif link.length is not None:
             self._trails(follow, last)
         else:
@@ -417,6 +425,16 @@ class _GraphPlanner:
         unequal = [it for it in self.pending if _says_unequal(it, way.near, way.far)]
         self._drop(unequal)
         self._reach(follow, way, excludes_start=bool(unequal), last=last)
+
+    def _repeat(self, follow: Follow, body: Graph) -> None:
+        graph = self.pattern.graph
+        body, deferred = split_body(follow.link, body, self.unbound, self.builder)
+        for expression in deferred:
+            self.pending.append(Condition(expression, slots_of(expression) & graph.declares))
+        groups = (it for it in graph.paths if it.group and it.links == [follow.link.slot])
+        self.paths += [it for it in groups if it not in self.paths and self._is_wanted(it.slot)]
+        step = plan_step(body, follow.backwards, self.builder, plan_graph)
+        self._add("Repeat", follow, partial(Repeat, self._hop_spec(follow), step))
 
     def _trail_search(self, way: HopSpec) -> partial[Any]:
         return partial(Trails, way)

@@ -34,6 +34,8 @@ from cluster_core.cypher.runtime.in_transactions import InTransactions
 from cluster_core.cypher.runtime.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.runtime.procedure_calls import CallInTransactions, ProcedureCall
+from cluster_core.cypher.runtime.repeat import Repeat
+from cluster_core.cypher.runtime.select_paths import SelectPaths
 from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_statement"]
@@ -42,6 +44,7 @@ _SHORT_MAP_KEYS: Final = 64
 _UNBOUNDED: Final = (
     *(scans.Scan, var_length.Trails, var_length.Reach),
     *(CachedScan, CachedTrails, CachedReach),
+    *(Repeat, SelectPaths),
 )
 """Stages that may produce far more than the one row that ``EXISTS`` needs."""
 

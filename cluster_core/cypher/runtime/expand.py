@@ -338,6 +338,11 @@ async def make_paths(paths: list[NamedPath], run: ExecutionContext, rows: Rows) 
             nodes = [row[path.first]]
             for it in relationships:
                 nodes.append(it.target if it.source.id == nodes[-1].id else it.source)
-            row[path.slot] = Path(nodes, relationships)
+            if path.group is None:
+                row[path.slot] = Path(nodes, relationships)
+            else:
+                position, length = path.group
+                elements = relationships if position % 2 else nodes
+                row[path.slot] = elements[position // 2 :: length][: len(relationships) // length]
             run.take(passing=16 * len(nodes))
             await run.spend(1 + len(nodes) // 4)

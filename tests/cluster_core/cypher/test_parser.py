@@ -39,6 +39,8 @@ def expression(text: str) -> expressions.Expression:
         ("`a``b` /* so */ // and so", "`a``b`"),
         ("exists(n.a)", "n.a IS NOT NULL"),
         ("exists((a)-->())", "EXISTS { MATCH (a)-->() }"),
+        ("(a IS A|B)-[IS T]->(IS !C)", "(a:A|B)-[:T]->(:!C)"),
+        ("(IS A)-[is]->(is IS B)", "(:A)-[`is`]->(`is`:B)"),
         ("(a)-[:T]->{2,}()", "(a)-[:T*2..]->()"),
     ],
 )
@@ -77,7 +79,7 @@ def test_schema_commands_are_parsed() -> None:
         ("RETURN 1; »RETURN 2", "one statement"),
         ("RETURN 1 < (1 < 2 < 3) »< 4", "use AND"),
         ("MATCH ()-[*»$n]->() RETURN 1", "integer literal"),
-        ("MATCH (»(a)-->(b))+ RETURN 1", "cannot be repeated"),
+        ("MATCH (a) »(b) RETURN 1", "a relationship or a comma"),
         ("»LOAD CSV FROM 'x' AS r RETURN r", "kotoba import"),
         ("CREATE CONSTRAINT FOR (n:L) REQUIRE n.a »IS NOT NULL", "only IS UNIQUE"),
     ],

@@ -1,0 +1,144 @@
+"""Planning of a path pattern with a selector, such as ``SHORTEST 3``.
+
+The plan finds one end, or both, and searches from there. A condition is tested as early as its
+slots allow: on the ends, on a step, on the node between two segments, or on a complete path.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Graph, Link
+from cluster_core.cypher.binder.expressions import is_random, slots_of, substituted
+from cluster_core.cypher.parser.expressions import Expression, ListOf, Quantifier, Selector, Slot
+from cluster_core.cypher.planner.conditions import Pattern
+from cluster_core.cypher.planner.optimizer import best_order
+from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
+from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
+from cluster_core.cypher.runtime.path_search import Segment
+from cluster_core.cypher.runtime.pipeline import Pipeline
+from cluster_core.cypher.runtime.select_paths import SelectPaths
+
+__all__ = ["plan_selection"]
+
+_FAR_ENDS_MAX: Final = 10
+"""So few far ends are looked up first, because the search can stop when it has reached them."""
+
+
+def plan_selection(graph: Graph, selector: Selector, builder: PlanBuilder, plan: PlanGraph) -> None:
+    _SelectionPlanner(graph, builder, plan).select(selector)
+
+
+class _SelectionPlanner:
+    def __init__(self, graph: Graph, builder: PlanBuilder, plan: PlanGraph) -> None:
+        pattern = Pattern(graph)
+        self.graph = replace(graph, links=pattern.links)
+        self.builder = builder
+        self.plan = plan
+        self.pending = [
+            it.expression for it in pattern.conditions if it not in pattern.post_filters
+        ]
+        self.unbound = set(graph.declares)
+        self.in_search: list[Expression] = []
+        """The conditions that the steps of the search evaluate."""
+
+    def select(self, selector: Selector) -> None:
+        graph, builder, statement = self.graph, self.builder, self.builder.statement
+        near, far = graph.links[0].left, graph.links[-1].right
+        counts = {end: self._count(end) for end in (near, far)}
+        if backwards := counts[far] < counts[near]:
+            near, far = far, near
+        is_read = any(far in slots_of(it) for it in graph.link_conditions)
+        closes = near == far or counts[far] <= _FAR_ENDS_MAX or is_read
+        ends = list(dict.fromkeys([near, far] if closes else [near]))
+        self.plan(self._graph_of(ends, self._take(set(ends))), builder, Demand(frozenset(ends)))
+        self.unbound.difference_update(ends)
+
+        links = graph.links[:: -1 if backwards else 1]
+        if closes:  # steps must not overwrite the far end, which their conditions may read
+            last, copy = links[-1], statement.slot()
+            links[-1] = replace(last, left=copy) if backwards else replace(last, right=copy)
+        segments = [self._segment(link, backwards) for link in links]
+        inputs = set().union(*map(slots_of, self.in_search))
+        is_repeatable = not any(map(is_random, self.in_search))
+        stage = partial(
+            SelectPaths,
+            selector,
+            segments,
+            self._test(),
+            near,
+            far if closes else None,
+            backwards,
+            tuple(inputs) if is_repeatable else None,
+        )
+        builder.rows *= 1 if closes else counts[far]
+        details = ", ".join(statement.formatter.link(it, backwards=backwards) for it in graph.links)
+        details = f"SHORTEST {selector.count}{' GROUPS' * selector.groups} {details}"
+        binds = sorted(self.unbound - {path.slot for path in graph.paths})
+        builder.add("SelectPaths", details, stage, binds=binds)
+        self.plan(self._paths_with(graph.post_filters), builder, Demand())
+
+    def _graph_of(self, ends: list[int], conditions: list[Expression]) -> Graph:
+        declares = self.graph.declares.intersection(ends)
+        return Graph(ends, conditions=conditions, declares=declares, hints=self.graph.hints)
+
+    def _paths_with(self, conditions: list[Expression]) -> Graph:
+        paths = self.graph.paths
+        return Graph(paths=paths, conditions=conditions, declares={it.slot for it in paths})
+
+    def _count(self, end: int) -> float:
+        """Estimate the number of nodes that ``end`` matches. A known one counts as none."""
+        own = [it for it in self.pending if slots_of(it) & self.unbound == {end}]
+        pattern = Pattern(self._graph_of([end], own))
+        moves = best_order(pattern, self.builder.statement.estimates, 1.0, seeks=False)
+        return moves[-1].rows if moves else 0.0
+
+    def _take(self, slots: set[int]) -> list[Expression]:
+        """Remove and return the pending conditions that read no unbound slot but ``slots``."""
+        others = self.unbound - slots
+        taken = [it for it in self.pending if others.isdisjoint(slots_of(it))]
+        self.pending = [it for it in self.pending if not others.isdisjoint(slots_of(it))]
+        return taken
+
+    def _segment(self, link: Link, backwards: bool) -> Segment:
+        far = link.left if backwards else link.right
+        on_far = self._take({far})
+        body = self._body_of(link)
+        self.in_search += [*body.conditions, *on_far]
+        self.builder.statement.count_hop(link)
+        step = plan_step(body, backwards, self.builder, self.plan)
+        test = None
+        if on_far:
+            test = plan_step(Graph([far], conditions=on_far), False, self.builder, self.plan)
+        length, (least, most) = len(body.links), link.length or (1, 1)
+        most = None if most is None else most // length
+        return Segment(step, least // length, most, test, link.slot, link.length is not None, far)
+
+    def _body_of(self, link: Link) -> Graph:
+        """Return the query graph of one step along ``link``."""
+        if link.body is not None:
+            body, deferred = split_body(link, link.body, self.unbound, self.builder)
+            self.pending += deferred
+            return body
+        if link.length is None:
+            slots = {link.left, link.slot, link.right}
+            return Graph([link.left, link.right], [link], [], self._take(slots), slots)
+        left, slot, right = (self.builder.statement.slot() for _ in range(3))
+        one = Link(slot, left, right, link.direction, link.types)
+        body = Graph([left, right], [one], declares={left, slot, right})
+        for own, condition in link.each:
+            if not self.unbound.isdisjoint(slots_of(condition)):
+                self.pending.append(Quantifier("all", Slot(own), Slot(link.slot), condition))
+                continue
+            on_one = Quantifier("all", Slot(own), ListOf([Slot(slot)]), condition)
+            body.conditions.append(substituted(condition, {own: Slot(slot)}) or on_one)
+        return body
+
+    def _test(self) -> Pipeline:
+        if not self.pending:
+            return ()
+        inner = self.builder.branch()
+        self.plan(self._paths_with(self.pending), inner, Demand(frozenset()))
+        return inner.operators
