@@ -126,6 +126,9 @@ class ExpressionParser(PatternParser):
             self.placed(subject, start)
         if self.key == ":" and not self.sees(":", ":"):
             return self.placed(expressions.label_predicate(subject, self.labels()), start)
+        is_variable = isinstance(subject, expressions.Variable)
+        if is_variable and self.keys[self.position + 1] not in _AFTER_IS and self.accept("IS"):
+            return self.placed(expressions.label_predicate(subject, self.label_expression()), start)
         return subject
 
     def _subscript(self, subject: Expression) -> Expression:

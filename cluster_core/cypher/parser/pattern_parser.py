@@ -201,7 +201,9 @@ class PatternParser(TokenStream, ABC):
         if following.key == "IS":
             return self.keys[at + 2] in (")", "]")
         return following.key in ("!", "%", "(", "$") or (
-            following.is_name and following.key != "WHERE"
+            self.keys[at + 2] == "("
+            if following.key == PARAMETER
+            else following.is_name and following.key != "WHERE"
         )
 
     def _own_labels(self) -> Labels | None:

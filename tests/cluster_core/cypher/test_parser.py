@@ -40,6 +40,7 @@ def expression(text: str) -> expressions.Expression:
         ("exists(n.a)", "n.a IS NOT NULL"),
         ("exists((a)-->())", "EXISTS { MATCH (a)-->() }"),
         ("(a IS A|B)-[IS T]->(IS !C)", "(a:A|B)-[:T]->(:!C)"),
+        ("n IS A|B AND n IS NULL", "(n:A|B) AND (n IS NULL)"),
         ("(IS A)-[is]->(is IS B)", "(:A)-[`is`]->(`is`:B)"),
         ("(a)-[:T]->{2,}()", "(a)-[:T*2..]->()"),
     ],

@@ -63,6 +63,7 @@ async def node(request):
         ),
         (f"MATCH ({ADA}-[r:KNOWS]->(b) WHERE r.since > 5) RETURN b.name", [["Cy"]]),
         ("MATCH p = SHORTEST 3 (n:City) RETURN length(p)", [[0]]),
+        ("MATCH (n:City) SET n IS Old REMOVE n IS Old RETURN n IS City, n IS Old", [[True, False]]),
         ("MATCH (n IS Cook)-[r IS LIVES_IN]->(IS City) RETURN n.name", [["Cy"]]),
     ],
 )
