@@ -22,7 +22,7 @@ from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.common.versions import MANY_INDEXES
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition
+from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition, name_of
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 
@@ -119,9 +119,12 @@ class IndexProgress:
             partition_count=count,
             since=definition.since if ready else None,
             unique=bool(definition.unique),
-            properties=definition.unique,
+            properties=definition.unique or definition.composite,
             twins=list(duplicates),
             population_percent=percent,
+            name=name_of(definition),
+            kind=definition.kind,
+            for_relationships=definition.for_relationships,
         )
 
     async def finished(self, changing: Sequence[IndexDefinition]) -> dict[int, Timestamp]:

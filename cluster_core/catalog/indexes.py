@@ -24,10 +24,18 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, NodeId, Timestamp
-from cluster_core.common.versions import BULK_KEY_CLAIMS, MANY_INDEXES
+from cluster_core.common.versions import BULK_KEY_CLAIMS, INDEX_KINDS, MANY_INDEXES, require_version
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.cid import cid_text
-from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition
+from cluster_core.graph.indexes import (
+    IndexDefinition,
+    IndexState,
+    decode_definition,
+    is_plain,
+    name_of,
+    properties_of,
+    target_of,
+)
 from cluster_core.graph.operations import CreateNode
 from cluster_core.graph.validation import check_operation
 from cluster_core.graph.values import Problem, invalid
@@ -36,7 +44,15 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
 
-__all__ = ["LAST_INDEX_STATE", "IndexTable", "declare_in", "drop_in", "path_of", "require_room_for"]
+__all__ = [
+    "LAST_INDEX_STATE",
+    "IndexTable",
+    "declare_in",
+    "drop_in",
+    "path_of",
+    "require_kinds",
+    "require_room_for",
+]
 
 log = logging.getLogger("kotoba.indexes")
 
@@ -69,6 +85,24 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     for_relationships: bool = False
     building: int | None = None
     """Restricts a drop to the index with this id, and to the time of its build."""
+    kind: str = ""
+    """Empty for a range index, whether it was declared for nodes or for relationships."""
+    composite: tuple[str, ...] = ()
+
+    def definition(self) -> IndexDefinition:
+        """Return the index that this change is about, without id and time."""
+        return IndexDefinition(
+            0,
+            self.label,
+            self.property,
+            IndexState.BUILDING,
+            0,
+            self.unique,
+            self.name,
+            self.for_relationships,
+            kind=self.kind or "range",
+            composite=self.composite,
+        )
 
 
 class _Changed(msgspec.Struct, array_like=True, frozen=True):
@@ -160,30 +194,48 @@ class IndexTable:
         unique: bool = False,
         name: str = "",
         for_relationships: bool = False,
+        kind: str = "",
     ) -> tuple[IndexDefinition, bool]:
         """Declare an index and start its backfill. Returns its definition, and whether it is new.
         If the same index or one with this ``name`` exists, that is returned and nothing changes.
+        Without ``kind`` it is a range index on one property, for nodes and relationships alike.
 
         Raises InvalidRequest for names that no entity can have, and TooLarge at ``indexes_max``.
         """
-        _check_names(label, names, self._config.limits)
+        if kind != "lookup":
+            _check_names(label, names, self._config.limits)
         change = msgspec.structs.replace(
-            _named(label, names, unique), name=name, for_relationships=for_relationships
+            _named(label, names, unique, kind), name=name, for_relationships=for_relationships
         )
+        require_kinds([change.definition()], self._router.cluster_version())
         changed = await self._change(change, deadline)
         return changed.definition, changed.changed
 
     async def drop(
-        self, label: str, names: Collection[str], deadline: float, *, unique: bool = False
+        self,
+        label: str,
+        names: Collection[str],
+        deadline: float,
+        *,
+        unique: bool = False,
+        for_relationships: bool = False,
+        kind: str = "",
     ) -> IndexStatus:
         """Drop an index: queries stop using it, and its entries are deleted. Raises NotFound."""
-        change = msgspec.structs.replace(_named(label, names, unique), drop=True)
+        change = msgspec.structs.replace(
+            _named(label, names, unique, kind), drop=True, for_relationships=for_relationships
+        )
         changed = await self._change(change, deadline)
         return self.progress.status(changed.definition)
 
     async def cancel_build(self, index: IndexDefinition, deadline: float) -> None:
         """Drop ``index`` if it is still being built."""
-        change = _Change(index.label, index.property, True, index.unique, building=index.id)
+        change = msgspec.structs.replace(
+            _named(index.label, properties_of(index), bool(index.unique), index.kind),
+            drop=True,
+            for_relationships=index.for_relationships,
+            building=index.id,
+        )
         with suppress(NotFound):
             await self._change(change, deadline)
 
@@ -231,18 +283,21 @@ class IndexTable:
         replica, evaluation = self._meta.leading()
         if evaluation.mode.name != "open":
             raise evaluation.mode.refusal()
-        before = _declared(evaluation, change)
+        version, model = self._router.cluster_version(), change.definition()
+        before = _declared(evaluation, model)
+        if before is None and not change.unique and (not change.kind or version < INDEX_KINDS):
+            twin = msgspec.structs.replace(model, for_relationships=not model.for_relationships)
+            before = _declared(evaluation, twin)
         if before is not None and change.building is not None:
             is_meant = before.id == change.building and before.state is IndexState.BUILDING
             before = before if is_meant else None
         if change.drop and before is None:
             await confirm(replica)
             kind = "unique index" if change.unique else "index"
-            raise NotFound(f"there is no {kind} on {path_of(change)}")
+            raise NotFound(f"there is no {kind} on {path_of(model)}")
         if before is not None and not change.drop:
             await confirm(replica)
             return _encode(_Changed(before, False))
-        version = self._router.cluster_version()
         if before is None:
             try:
                 require_room_for(len(evaluation.definitions) + 1, self._config.limits, version)
@@ -252,15 +307,11 @@ class IndexTable:
         draft = self._meta.draft(replica)
         if before is None:
             index = _next_id(draft, evaluation)
-            definition = IndexDefinition(
-                index,
-                change.label,
-                change.property,
-                IndexState.BUILDING,
-                draft.timestamp,
-                change.unique,
-                change.name,
-                change.for_relationships,
+            definition = msgspec.structs.replace(
+                model,
+                id=index,
+                since=draft.timestamp,
+                name=change.name or _distinct_name(evaluation, model, index),
                 bulk_claims=bool(change.unique) and version >= BULK_KEY_CLAIMS,
             )
         else:
@@ -332,12 +383,18 @@ def require_room_for(count: int, limits: LimitConfig, cluster_version: int) -> N
         )
 
 
+def require_kinds(indexes: Iterable[IndexDefinition], cluster_version: int) -> None:
+    """Raise InvalidRequest if an older server, which would misread an index, may be a member."""
+    if not all(map(is_plain, indexes)):
+        require_version(cluster_version, INDEX_KINDS, "a composite, text, point or lookup index")
+
+
 def declare_in(
     draft: Draft, evaluation: Evaluation, *models: IndexDefinition
 ) -> tuple[IndexDefinition, ...]:
     """Declare indexes like ``models`` as part of a meta group draft, and return the new ones."""
-    targets = {_Change(one.label, one.property, unique=one.unique): one for one in models}
-    new = [one for target, one in targets.items() if _declared(evaluation, target) is None]
+    targets = {target_of(one): one for one in models}
+    new = [one for one in targets.values() if _equivalent(evaluation, one) is None]
     if not new:
         return ()
     declared = tuple(
@@ -370,25 +427,28 @@ def _unique_among(
     return next((one for one in alive if (one.label, one.unique) == wanted), None)
 
 
-def _named(label: str, names: Collection[str], unique: bool) -> _Change:
+def _named(label: str, names: Collection[str], unique: bool, kind: str) -> _Change:
     """Build the change for an index on ``names``. Raises InvalidRequest."""
-    ordered = tuple(sorted(set(names)))
-    if not ordered or len(ordered) < len(names):
+    if kind == "lookup":
+        return _Change("", "", kind=kind)
+    if not names or len(set(names)) < len(names):
         raise invalid([{"where": "properties", "why": "must be distinct and not empty"}])
-    if len(ordered) > 1 and not unique:
-        why = "an index is on one property, unless it is unique"
+    if len(names) > 1 and not (unique or kind):
+        why = "an index is on one property, unless it is unique or created in Cypher"
         raise invalid([{"where": "properties", "why": why}])
-    return _Change(label, ordered[0], unique=ordered if unique else ())
+    ordered = tuple(sorted(names) if unique else names)
+    composite = tuple(names) if kind and len(names) > 1 else ()
+    return _Change(
+        label, ordered[0], unique=ordered if unique else (), kind=kind, composite=composite
+    )
 
 
-def path_of(index: _Change | IndexDefinition) -> str:
+def path_of(index: IndexDefinition) -> str:
     """Return the display name, such as Person.email or Person.(country, number)."""
-    several = len(index.unique) > 1
-    return f"{index.label}.({', '.join(index.unique)})" if several else _path(index)
-
-
-def _path(index: _Change | IndexDefinition) -> str:
-    return f"{index.label}.{index.property}"
+    if index.kind == "lookup":
+        return "types" if index.for_relationships else "labels"
+    names = ", ".join(properties_of(index))
+    return f"{index.label}.{names if names == index.property else f'({names})'}"
 
 
 def _check_names(label: str, names: Collection[str], limits: LimitConfig) -> None:
@@ -404,16 +464,25 @@ def _check_names(label: str, names: Collection[str], limits: LimitConfig) -> Non
         raise invalid(problems) from None
 
 
-def _declared(evaluation: Evaluation, change: _Change) -> IndexDefinition | None:
-    """Return the index with this label and property, or this name, unless it is being dropped."""
-    ids = [
-        one.id
-        for one in evaluation.maintained_on(change.label)
-        if (one.property, one.unique) == (change.property, change.unique)
-    ]
-    if change.name in evaluation.index_names:
-        ids.append(evaluation.index_names[change.name])
-    return evaluation.definitions[min(ids)] if ids else None
+def _equivalent(evaluation: Evaluation, model: IndexDefinition) -> IndexDefinition | None:
+    """Return the index that is equivalent to ``model``, unless it is being dropped."""
+    target = target_of(model)
+    return next(
+        (it for it in evaluation.maintained_on(model.label) if target_of(it) == target), None
+    )
+
+
+def _declared(evaluation: Evaluation, model: IndexDefinition) -> IndexDefinition | None:
+    """Return the equivalent index, or else the one with the same name."""
+    named = evaluation.definitions.get(evaluation.index_names.get(model.name, 0))
+    return _equivalent(evaluation, model) or named
+
+
+def _distinct_name(evaluation: Evaluation, model: IndexDefinition, index: int) -> str:
+    """Return a name for an unnamed index if its default name is in use, and otherwise none."""
+    name = name_of(model)
+    in_use = name in map(name_of, evaluation.maintained_on(model.label))
+    return f"{name}_{index}" if in_use or name in evaluation.index_names else ""
 
 
 def _moved(definition: IndexDefinition, state: IndexState, since: Timestamp) -> IndexDefinition:

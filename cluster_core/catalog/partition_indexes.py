@@ -30,7 +30,8 @@ from cluster_core.graph.indexes import (
     PRESENT,
     IndexDefinition,
     IndexState,
-    value_key,
+    entry_value,
+    indexed_by,
 )
 from cluster_core.graph.parts import LockKind
 from cluster_core.graph.records import (
@@ -317,7 +318,7 @@ def missing_entry(
     record = found[1]
     if record_kind(record) != kind or definition.label not in record_labels(record):
         return None
-    value = value_key(record_properties(record).get(definition.property))
+    value = entry_value(indexed_by(definition), record_properties(record))
     key = keys.valued(evaluation.group, definition.id, kind, value, entity)
     entry = evaluation.newest(key)
     return key if entry is None or not entry[1] else None

@@ -407,7 +407,7 @@ class IndexStatus(msgspec.Struct, kw_only=True):
 
     label: str
     property: str
-    """For a composite unique index, the first of ``properties``."""
+    """For a composite index, the first of ``properties``."""
     state: Literal["building", "conflicted", "ready", "dropping", "gone"]
     """A conflicted index has duplicates (``twins``), and is not ready until they are resolved."""
     partitions_done: int
@@ -416,8 +416,12 @@ class IndexStatus(msgspec.Struct, kw_only=True):
     """Set when ready: queries at or after this timestamp may use the index."""
     unique: bool = False
     properties: Sequence[str] = ()
-    """All properties of a unique index."""
+    """All properties of a unique or composite index."""
     twins: Sequence[tuple[Digest, Digest]] = ()
     """Sample pairs of nodes with duplicate values in a unique index that is being built."""
     population_percent: float = 0.0
     """The estimated progress of the backfill. It is 100 only when the index is ready."""
+    name: str = ""
+    kind: str = "range"
+    """range, text, point or lookup. A lookup index has an empty label and property."""
+    for_relationships: bool = False

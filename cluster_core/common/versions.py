@@ -27,6 +27,9 @@ BULK_KEY_CLAIMS: Final = 8
 MANY_INDEXES: Final = 8
 """More than 64 indexes, and the requests that report on them and build them on a standby."""
 
+INDEX_KINDS: Final = 8
+"""Composite, text, point and lookup indexes; indexes on a label and on a type of one name."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

@@ -84,7 +84,8 @@ def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
     statement = parse(text, limits.cypher_tokens_max)
     if isinstance(statement.body, Query):
         return _QueryProgram(text, statement.body, statement.mode, limits)
-    return SchemaProgram(statement.body, statement.mode)
+    arguments = partial(_QueryProgram, text, mode="run", limits=limits)
+    return SchemaProgram(statement.body, statement.mode, arguments)
 
 
 async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:

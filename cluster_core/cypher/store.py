@@ -30,6 +30,7 @@ from cluster_core.common.activity import ClientInfo, RunningTransaction, Termina
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
+from cluster_core.graph.indexes import default_name
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
 
@@ -79,17 +80,32 @@ class Links(NamedTuple):
 
 
 class Index(NamedTuple):
-    """A declared index; ``unique`` makes it a constraint on nodes."""
+    """A declared index or constraint. A lookup index has no label and no properties."""
 
     label: str
     properties: tuple[str, ...]
     unique: bool = False
+    """True for the kinds unique and key."""
     name: str = ""
+    """A store reports :attr:`default_name` for one that was declared without a name."""
     state: str = "ready"
     """As in :class:`~cluster_core.common.status.IndexStatus`."""
     for_relationships: bool = False
-    """It was declared for a relationship type. It serves nodes and relationships either way."""
+    """``label`` is a relationship type."""
     population_percent: float = 100.0
+    kind: str = "range"
+    """range, text, point or lookup; for a constraint unique, key, exists or type."""
+    property_type: str = ""
+    """The normalized name of the type that a type constraint requires."""
+    id: int = 0
+
+    @property
+    def is_constraint(self) -> bool:
+        return self.unique or self.kind in ("exists", "type")
+
+    @property
+    def default_name(self) -> str:
+        return default_name(self.kind, self.label, self.properties, self.for_relationships)
 
 
 class Cardinality(Protocol):
@@ -148,6 +164,10 @@ class Store(Protocol):
 
         They are usually cached; sampling takes some milliseconds for each.
         """
+        ...
+
+    def discard_statistics(self, label: str | None) -> None:
+        """Make this server sample a label and type anew, or all of them."""
         ...
 
     def steady_s(self) -> float:
@@ -324,7 +344,7 @@ class Store(Protocol):
         ...
 
     async def create_index(self, index: Index) -> Index | None:
-        """Returns None if it was created, else the existing index with the same target or name.
+        """Returns None if it was created, else the existing one whose name or schema conflicts.
         Waits until a unique index is built, and creates none if nodes have duplicate values."""
         ...
 

@@ -2,8 +2,12 @@
 
 The *label index* always exists and has one LABEL entry for each label of an entity. A *property
 index* is declared on (label, property). It has exactly one PROPERTY entry for each vertex and edge
-with the label, under the property's value, or under null if the property is missing. Entries are
-versioned like entities, so an index can serve any snapshot at which it was complete.
+with the label, under the property's value, or under null if the property is missing. A *composite*
+index has several properties, whose keys are concatenated. Entries are versioned like entities, so
+an index can serve any snapshot at which it was complete.
+
+Range, text and point indexes have the same entries. A *lookup* index only names the label index: no
+entity has its empty label, so it has no entries of its own.
 
 A definition is stored in the meta group, which records the declaration, and in each partition's
 log, which records that partition's progress. There its state only moves forward::
@@ -40,10 +44,17 @@ __all__ = [
     "Indexes",
     "content_labels",
     "decode_definition",
+    "default_name",
     "encode_definition",
     "entry_changes",
     "entry_keys",
+    "entry_value",
+    "indexed_by",
+    "is_plain",
     "maintained",
+    "name_of",
+    "properties_of",
+    "target_of",
     "value_key",
 ]
 
@@ -55,8 +66,11 @@ VALUE_BYTES_MAX: Final = 512
 the record.
 """
 
-Indexes = Mapping[str, tuple[tuple[str, int], ...]]
-"""The property indexes that writes maintain: (property, index id) pairs for each label."""
+IndexedBy = str | tuple[str, ...]
+"""The property of an index, or the properties of a composite one."""
+
+Indexes = Mapping[str, tuple[tuple[IndexedBy, int], ...]]
+"""The property indexes that writes maintain: (properties, index id) pairs for each label."""
 
 NO_INDEXES: Final[Indexes] = MappingProxyType({})
 
@@ -86,11 +100,15 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     name: str = ""
     """The name given in Cypher, if any."""
     for_relationships: bool = False
-    """Declared in Cypher for a relationship type. Informational: it also indexes vertices."""
+    """Declared in Cypher for a relationship type. A non-unique index also has vertices."""
     bulk_claims: bool = False
     """A unique index that was declared when all servers kept the rules of bulk key claims
     (``catalog/key_claims.py``).
     """
+    kind: str = "range"
+    """range, text, point or lookup."""
+    composite: tuple[str, ...] = ()
+    """The properties in the declared order, if there are several."""
 
 
 encode_definition: Final = msgspec.msgpack.Encoder().encode
@@ -99,14 +117,47 @@ decode_definition: Final[Callable[[bytes], IndexDefinition]] = msgspec.msgpack.D
 ).decode
 
 
+def properties_of(index: IndexDefinition) -> tuple[str, ...]:
+    """Return the properties in the declared order."""
+    return index.composite or index.unique or ((index.property,) if index.property else ())
+
+
+def target_of(index: IndexDefinition) -> tuple[object, ...]:
+    """Return a key that is equal for equivalent indexes. Only one of them can be declared."""
+    return index.label, index.kind, index.for_relationships, index.unique, indexed_by(index)
+
+
+def indexed_by(index: IndexDefinition) -> IndexedBy:
+    return index.unique or index.composite or index.property
+
+
+def is_plain(index: IndexDefinition) -> bool:
+    """Return True if servers below ``versions.INDEX_KINDS`` understand the definition."""
+    return index.kind == "range" and bool(index.unique or not index.composite)
+
+
+def name_of(index: IndexDefinition) -> str:
+    kind = "unique" if index.unique and index.kind == "range" else index.kind
+    names = properties_of(index)
+    return index.name or default_name(kind, index.label, names, index.for_relationships)
+
+
+def default_name(kind: str, label: str, properties: Sequence[str], for_relationships: bool) -> str:
+    """Return the name of an index or constraint that was declared without one."""
+    if kind == "lookup":
+        return "lookup_types" if for_relationships else "lookup_labels"
+    names = sorted(properties) if kind in ("unique", "key") else properties
+    return "_".join(("index" if kind == "range" else kind, label, *names))
+
+
 def maintained(definitions: Iterable[IndexDefinition]) -> Indexes:
     """Return the property indexes that writes must maintain: those BUILDING or READY."""
-    by_label: dict[str, list[tuple[str, int]]] = {}
-    for definition in definitions:
+    by_label: dict[str, list[tuple[IndexedBy, int]]] = {}
+    for definition in sorted(definitions, key=lambda it: (it.property, it.id)):
         if not definition.unique and definition.state in (IndexState.BUILDING, IndexState.READY):
             found = by_label.setdefault(definition.label, [])
-            found.append((definition.property, definition.id))
-    return {label: tuple(sorted(found)) for label, found in by_label.items()}
+            found.append((indexed_by(definition), definition.id))
+    return {label: tuple(found) for label, found in by_label.items()}
 
 
 def value_key(value: Value) -> bytes:
@@ -115,6 +166,13 @@ def value_key(value: Value) -> bytes:
     Full keys are prefix-free, so truncated and full keys together are too.
     """
     return order_key(value)[:VALUE_BYTES_MAX]
+
+
+def entry_value(names: IndexedBy, properties: Mapping[str, Value]) -> bytes:
+    """Return the key under which an index on ``names`` lists an entity with ``properties``."""
+    if isinstance(names, str):
+        return order_key(properties.get(names))[:VALUE_BYTES_MAX]
+    return b"".join(order_key(properties.get(name)) for name in names)[:VALUE_BYTES_MAX]
 
 
 def entry_keys(
@@ -129,8 +187,8 @@ def entry_keys(
     found = [keys.labelled(group, kind, label, name) for label in labels]
     if indexes:
         for label in labels:
-            for property_name, index in indexes.get(label, ()):
-                value = value_key(properties.get(property_name))
+            for names, index in indexes.get(label, ()):
+                value = entry_value(names, properties)
                 found.append(keys.valued(group, index, kind, value, name))
     return found
 

@@ -5,8 +5,10 @@ understood without knowing the data. In order of preference:
 
 1. A **property index** on one of the query's labels whose property the condition bounds (through
    ``and``, and through ``or`` if every branch bounds it). The tightest bound wins: single values
-   (``eq``, ``in``), then closed ranges and ``starts_with``, then half-open ranges. Ties go to an
-   index that provides ``order_by``, then to the label named first, then by property name.
+   (``eq``, ``in``), then closed ranges and ``starts_with``, then half-open ranges, then
+   ``contains`` in a text index. A composite index counts by its first property. Ties go to the
+   index that bounds the most properties, then to one that provides ``order_by``, then to the label
+   named first, then by property name.
 2. A property index that provides a single-property ``order_by``, or that alone can answer a grouped
    count.
 3. The **label index** of the first label, so queries should name the rarest label first.
@@ -24,7 +26,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes import IndexDefinition, properties_of
 from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     Count,
@@ -33,15 +35,25 @@ from cluster_core.scan.plan import (
     Query,
     ShortestPath,
     Traverse,
+    Where,
 )
-from cluster_core.scan.ranges import EVERY_VALUE, Range, bounds_of, is_single_value
+from cluster_core.scan.ranges import (
+    EVERY_VALUE,
+    Range,
+    bounds_of,
+    composite_ranges,
+    is_single_value,
+    listed_keys,
+    required_substring,
+)
 from cluster_core.scan.tasks import Access
 
 __all__ = ["Explanation", "choose_access", "explain", "labels_of"]
 
-_HALF_OPEN: Final = 1
-_CLOSED: Final = 2
-_SINGLE_VALUES: Final = 3
+_SUBSTRING: Final = 1
+_HALF_OPEN: Final = 2
+_CLOSED: Final = 3
+_SINGLE_VALUES: Final = 4
 """Tightness of the bounds on a property; larger is tighter."""
 
 
@@ -53,11 +65,15 @@ class _Candidate(NamedTuple):
     ordered: bool
     place: int
     """Position of the label in the query."""
+    depth: int = 1
+    """The number of leading properties that ``ranges`` bound."""
+    substring: bytes = b""
 
     @property
-    def rank(self) -> tuple[int, bool, int, str]:
+    def rank(self) -> tuple[int, int, bool, int, tuple[str, ...]]:
         """Sort key: the smallest is the best candidate."""
-        return -self.tightness, not self.ordered, self.place, self.definition.property
+        names = properties_of(self.definition)
+        return -self.tightness, -self.depth, not self.ordered, self.place, names
 
 
 def choose_access(
@@ -79,14 +95,26 @@ def choose_access(
         exact = where is None and len(labels) == 1
         return Access(label=labels[0], exact=exact)
     best = min(found, key=lambda candidate: candidate.rank)
+    names = properties_of(best.definition)
     return Access(
         label=best.definition.label,
         index=best.definition.id,
-        property_name=best.definition.property,
+        property_name=names[0] if len(names) == 1 else f"({', '.join(names)})",
         ranges=best.ranges,
         ordered=best.ordered,
         exact=best.exact and len(labels) == 1,
+        spans_values=_spans_values(best, where),
+        substring=best.substring,
     )
+
+
+def _spans_values(candidate: _Candidate, where: Where | None) -> bool:
+    """A range between two values, or of a composite key's prefix, can look like one value."""
+    names = properties_of(candidate.definition)
+    if len(names) == 1 and all(len(begin) == 1 for begin, _ in candidate.ranges):
+        return False  # null, a bool or a whole family
+    listed = (listed_keys(where, name) for name in names)
+    return candidate.depth < len(names) or any(it is None or len(it) != 1 for it in listed)
 
 
 def labels_of(query: Query) -> tuple[str, ...]:
@@ -110,18 +138,25 @@ def _candidate(
 ) -> _Candidate | None:
     name = definition.property
     bounds = bounds_of(query.where, name)
+    tightness = 0 if bounds.ranges is None else _tightness(bounds.ranges)
+    place = labels.index(definition.label)
+    if definition.composite:
+        ranges, depth = composite_ranges(query.where, definition.composite)
+        found = _Candidate(definition, ranges, False, tightness, False, place, depth)
+        return found if tightness else None
+    substring = required_substring(query.where, name) if definition.kind == "text" else b""
+    if substring:
+        tightness = max(tightness, _SUBSTRING)
     if isinstance(query, Count):
         ordered = False
         grouped = query.group_by == name and bounds.exact and len(labels) == 1
     else:
         ordered = len(query.order_by) == 1 and query.order_by[0].property == name
         grouped = False
-    tightness = 0 if bounds.ranges is None else _tightness(bounds.ranges)
     if not (tightness or ordered or grouped):
         return None
     ranges = EVERY_VALUE if bounds.ranges is None else bounds.ranges
-    place = labels.index(definition.label)
-    return _Candidate(definition, ranges, bounds.exact, tightness, ordered, place)
+    return _Candidate(definition, ranges, bounds.exact, tightness, ordered, place, 1, substring)
 
 
 def _tightness(ranges: tuple[Range, ...]) -> int:

@@ -47,6 +47,8 @@ _SUFFIX: Final = ID_BYTES + 8
 """Length of the id and timestamp that follow the value in an entry's key."""
 _ID: Final = slice(-_SUFFIX, -8)
 _LABEL: Final = slice(len(keys.labels_prefix(0, EDGE)), -_SUFFIX - 1)
+_VALUE_AT: Final = len(keys.values_prefix(0, 0, EDGE))
+_STRING: Final = value_key("")[0]
 
 Row = tuple[bytes, bytes, bytes]
 """Sort position, key and record of an entity."""
@@ -99,9 +101,20 @@ def _entries(
             _require_usable(access, partition, work)
             is_checked = True
         work.note(read)
-        yield [key for key, _ in visible]
+        entries = [key for key, _ in visible]
+        yield _with_substring(entries, access.substring) if access.substring else entries
     if not is_checked:
         _require_usable(access, partition, work)
+
+
+def _with_substring(entries: list[bytes], substring: bytes) -> list[bytes]:
+    """Leave out the entries of the strings that cannot contain ``substring``."""
+    truncated = _VALUE_AT + VALUE_BYTES_MAX + _SUFFIX
+    return [
+        key
+        for key in entries
+        if substring in key or key[_VALUE_AT] != _STRING or len(key) >= truncated
+    ]
 
 
 def entry_id(entry: bytes) -> EntityId:
@@ -121,7 +134,8 @@ def ids_ascending(
     access: Access, kind: int, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[list[EntityId]]:
     """Yield the ids above ``after`` in ascending order."""
-    if access.index and not (len(access.ranges) == 1 and is_single_value(access.ranges[0])):
+    is_one_value = len(access.ranges) == 1 and is_single_value(access.ranges[0])
+    if access.index and (access.spans_values or not is_one_value):
         yield from _sorted(access, kind, partition, after, work)
         return
     # The entries of one label, or of one value, are already in id order.

@@ -8,7 +8,7 @@ other value they are *exact*, and no record has to be checked.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from cluster_core.graph.indexes import VALUE_BYTES_MAX, value_key
 from cluster_core.graph.ordering import family_range, order_key
@@ -22,8 +22,11 @@ __all__ = [
     "Bounds",
     "Range",
     "bounds_of",
+    "composite_ranges",
     "covering",
     "is_single_value",
+    "listed_keys",
+    "required_substring",
 ]
 
 Range = tuple[bytes, bytes]
@@ -55,6 +58,52 @@ def bounds_of(where: Where | None, name: str) -> Bounds:
     if found.ranges is not None and len(found.ranges) > RANGES_MAX:
         return Bounds(covering(list(found.ranges)), False)
     return found
+
+
+def listed_keys(where: Where | None, name: str) -> set[bytes] | None:
+    """Return the full keys of the values to which ``eq`` and ``in`` restrict a property, if any."""
+    if isinstance(where, Comparison) and where.property == name and where.op in ("eq", "in"):
+        is_list = where.op == "in" and isinstance(where.value, list)
+        return set(map(order_key, cast("list[Value]", where.value if is_list else [where.value])))
+    parts = where.conditions if isinstance(where, AllOf) else ()
+    listed = [found for part in parts if (found := listed_keys(part, name)) is not None]
+    return set.intersection(*listed) if listed else None
+
+
+def composite_ranges(where: Where | None, names: Sequence[str]) -> tuple[tuple[Range, ...], int]:
+    """Return the ranges of a composite index, and the number of properties that narrow them.
+
+    They combine the listed values of the leading properties with the bounds of the next one, as
+    far as :data:`RANGES_MAX` allows. They are never exact.
+    """
+    prefixes, ranges, depth = [b""], EVERY_VALUE, 0
+    for name in names:
+        bounds = bounds_of(where, name).ranges
+        if bounds is None or len(prefixes) * len(bounds) > RANGES_MAX:
+            break
+        ranges = _union(
+            [_truncated(it + low, it + high) for it in prefixes for low, high in bounds]
+        )
+        depth += 1
+        listed = listed_keys(where, name)
+        if listed is None or len(prefixes) * len(listed) > RANGES_MAX:
+            break
+        prefixes = [it + key[:VALUE_BYTES_MAX] for it in prefixes for key in listed]
+    return ranges, depth
+
+
+def _truncated(begin: bytes, end: bytes) -> Range:
+    """Widen a range of full keys to their truncated forms."""
+    is_long = len(end) > VALUE_BYTES_MAX
+    return begin[:VALUE_BYTES_MAX], keys.after(end[:VALUE_BYTES_MAX]) if is_long else end
+
+
+def required_substring(where: Where | None, name: str) -> bytes:
+    """Return bytes that the key of a string must contain to satisfy ``where``; empty if none."""
+    if isinstance(where, Comparison) and where.op == "contains" and where.property == name:
+        return order_key(where.value)[1:-2] if isinstance(where.value, str) else b""
+    parts = where.conditions if isinstance(where, AllOf) else ()
+    return max((required_substring(part, name) for part in parts), key=len, default=b"")
 
 
 def covering(ranges: list[Range]) -> tuple[Range, ...]:

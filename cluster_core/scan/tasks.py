@@ -97,6 +97,10 @@ class Access(msgspec.Struct, array_like=True, frozen=True):
     """True if every index entry matches, so that no record has to be checked."""
     every_label: bool = False
     """Scan the label index of all labels. Only for edges, which have exactly one label."""
+    spans_values: bool = False
+    """True if a range that looks like one value may cover several, so its ids are not in order."""
+    substring: bytes = b""
+    """Entries of strings whose keys lack these bytes need not be read."""
 
     @property
     def name(self) -> str | None:

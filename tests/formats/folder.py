@@ -201,8 +201,10 @@ async def read_all(node: KotobaCluster) -> dict[str, Any]:
 
 
 async def _indexes(node: KotobaCluster) -> list[Any]:
-    """Return the statuses without the progress, which is not stored and which old records lack."""
+    """Return the statuses without the fields that old records lack."""
     found = [msgspec.structs.asdict(one) for one in await node.indexes()]
+    assert all(one.pop("name") for one in found)
+    assert {(one.pop("kind"), one.pop("for_relationships")) for one in found} == {("range", False)}
     assert {one.pop("population_percent") for one in found} == {100}
     return found
 

@@ -231,7 +231,7 @@ def index_json(index: IndexStatus) -> dict[str, Any]:
     since = None if index.since is None else format_timestamp(index.since)
     twins = [list(map(cid_text, pair)) for pair in index.twins]
     document: dict[str, Any] = msgspec.structs.asdict(index)
-    properties = list(index.properties) or [index.property]
+    properties = [name for name in index.properties or [index.property] if name]
     return document | {"since": since, "properties": properties, "twins": twins}
 
 

@@ -401,9 +401,16 @@ class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """When ``ready``: queries ``as_of`` this time or later use it."""
     unique: bool
     properties: list[str]
-    """All indexed properties, sorted by name."""
+    """All indexed properties; sorted by name if ``unique``."""
     twins: list[list[str]]
     """A sample of the duplicate pairs that block a unique index."""
+    name: str | None = None
+    """The name in Cypher, as for ``DROP INDEX``."""
+    kind: str | None = None
+    """``range``, or for an index created in Cypher also ``text``, ``point`` or ``lookup``. A lookup
+    index has no label and no properties."""
+    for_relationships: bool | None = None
+    """It was created in Cypher for a relationship type."""
 
 
 class Leader(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -2416,7 +2416,7 @@ export interface components {
             unique: boolean;
             /**
              * Properties
-             * @description All indexed properties, sorted by name.
+             * @description All indexed properties; sorted by name if `unique`.
              */
             properties: string[];
             /**
@@ -2424,6 +2424,24 @@ export interface components {
              * @description A sample of the duplicate pairs that block a unique index.
              */
             twins: string[][];
+            /**
+             * Name
+             * @description The name in Cypher, as for `DROP INDEX`.
+             * @default
+             */
+            name?: string;
+            /**
+             * Kind
+             * @description `range`, or for an index created in Cypher also `text`, `point` or `lookup`. A lookup index has no label and no properties.
+             * @default range
+             */
+            kind?: string;
+            /**
+             * For Relationships
+             * @description It was created in Cypher for a relationship type.
+             * @default false
+             */
+            for_relationships?: boolean;
         };
         /**
          * IndexRequest

@@ -13,11 +13,10 @@ from cluster_core.common.deadlines import left_ms
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.cypher.errors import SchemaError
-from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.store import Index
-from cluster_core.errors import NotFound, OutcomeUnknown, Terminated
+from cluster_core.errors import InvalidRequest, NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.cid import cid_text
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition, IndexState, name_of, properties_of
 from cluster_core.graph.values import invalid
 
 __all__ = ["Schema", "build_progress"]
@@ -52,6 +51,10 @@ class Schema:
         """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
         if len(index.name) > NAME_MAX:
             raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
+        if index.kind in ("key", "exists", "type") or (index.unique and index.for_relationships):
+            raise InvalidRequest("constraints other than IS UNIQUE on nodes are not supported")
+        if index.unique and (blocking := await self._blocking_index(index, deadline)):
+            return blocking
         activity.builds_constraint = index.unique
         try:
             declared, is_new = await self._table.declare(
@@ -61,6 +64,7 @@ class Schema:
                 unique=index.unique,
                 name=index.name,
                 for_relationships=index.for_relationships,
+                kind=_stored_kind(index),
             )
             duplicate = None
             if declared.unique:
@@ -80,6 +84,20 @@ class Schema:
             names = " and ".join(declared.unique)
             raise _creation_failed(f"nodes {first} and {second} have the same {names}")
         return None if is_new else _as_index(declared)
+
+    async def _blocking_index(self, constraint: Index, deadline: float) -> Index | None:
+        """Return the range index on the schema of a constraint that does not exist yet."""
+        alike = [
+            _as_index(one)
+            for one in await self._table.newest(deadline, constraint.label)
+            if one.state < IndexState.DROPPING
+            and one.for_relationships == constraint.for_relationships
+            and sorted(properties_of(one)) == sorted(constraint.properties)
+        ]
+        if any(one.unique for one in alike):
+            return None
+        ranges = (one for one in alike if one.kind == "range")
+        return next((one for one in ranges if one.properties == constraint.properties), None)
 
     async def _await_build(
         self, declared: IndexDefinition, deadline: float, activity: Activity
@@ -118,7 +136,14 @@ class Schema:
 
     async def drop(self, index: Index, deadline: float) -> bool:
         with suppress(NotFound):
-            await self._table.drop(index.label, index.properties, deadline, unique=index.unique)
+            await self._table.drop(
+                index.label,
+                index.properties,
+                deadline,
+                unique=index.unique,
+                for_relationships=index.for_relationships,
+                kind=_stored_kind(index),
+            )
             return True
         return False
 
@@ -137,15 +162,19 @@ def _creation_failed(cause: str) -> SchemaError:
     return SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
 
 
+def _stored_kind(index: Index) -> str:
+    return "range" if index.unique else index.kind
+
+
 def _as_index(definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
-    names, unique = definition.unique or (definition.property,), bool(definition.unique)
-    index = Index(
+    return Index(
         definition.label,
-        names,
-        unique,
-        definition.name,
+        properties_of(definition),
+        bool(definition.unique),
+        name_of(definition),
         state,
         definition.for_relationships,
         percent,
+        "unique" if definition.unique else definition.kind,
+        id=definition.id,
     )
-    return index._replace(name=name_of(index))

@@ -104,6 +104,10 @@ class Sampler:
                 del self._known[next(iter(self._known))]
         return sample
 
+    def discard(self, label: str | None) -> None:
+        """Forget the samples of ``label``, or all."""
+        self._known = {key: it for key, it in self._known.items() if label not in (None, key[1])}
+
     async def _draw(self, kind: int, label: str | None) -> Sample:
         count, seen = 0.0, 0
         drawn: list[tuple[EntityId, GroupId]] = []

@@ -122,6 +122,9 @@ class SnapshotStore:
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
         return GraphStatistics(nodes, edges, self._schema.ready([*labels, *types]))
 
+    def discard_statistics(self, label: str | None) -> None:
+        self._context.sampler.discard(label)
+
     def steady_s(self) -> float:
         return self._context.reads.steady_s()
 
@@ -311,14 +314,14 @@ class SnapshotStore:
         assert self.activity is not None
         existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
         is_new = existing is None
-        self._effects.constraints_added += is_new and index.unique
-        self._effects.indexes_added += is_new and not index.unique
+        self._effects.constraints_added += is_new and index.is_constraint
+        self._effects.indexes_added += is_new and not index.is_constraint
         return existing
 
     async def drop_index(self, index: Index) -> bool:
         was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
-        self._effects.constraints_removed += was_there and index.unique
-        self._effects.indexes_removed += was_there and not index.unique
+        self._effects.constraints_removed += was_there and index.is_constraint
+        self._effects.indexes_removed += was_there and not index.is_constraint
         return was_there
 
     # The end of a statement.

@@ -6,7 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from cluster_core.cypher.parser.expressions import Expression, PathPattern, Placed, Variable
+from cluster_core.cypher.parser.expressions import (
+    Expression,
+    Parameter,
+    PathPattern,
+    Placed,
+    Variable,
+)
 
 
 @dataclass(slots=True)
@@ -194,20 +200,26 @@ class Command(Clause):
 
 @dataclass(slots=True)
 class CreateIndex(Placed):
-    """``CREATE INDEX``, or if it is ``unique``, ``CREATE CONSTRAINT``."""
+    """``CREATE INDEX`` or ``CREATE CONSTRAINT``. The fields are those of ``store.Index``."""
 
-    name: str | None
+    name: str | Parameter | None
+    kind: str
     label: str
-    properties: list[str]
-    unique: bool
-    if_not_exists: bool
     for_relationships: bool
+    if_not_exists: bool
+    properties: list[str] = field(default_factory=list)
+    property_type: str = ""
+    options: Expression | None = None
+
+    @property
+    def is_constraint(self) -> bool:
+        return self.kind in ("unique", "key", "exists", "type")
 
 
 @dataclass(slots=True)
 class DropIndex(Placed):
-    name: str
-    unique: bool
+    name: str | Parameter
+    is_constraint: bool
     if_exists: bool
 
 

@@ -29,7 +29,7 @@ from cluster_core.cypher.parser.expressions import (
 from cluster_core.cypher.parser.hint_parser import hints_of
 from cluster_core.cypher.parser.lexer import END, TOKENS_MAX
 from cluster_core.cypher.parser.preamble import preamble, use_clause
-from cluster_core.cypher.parser.schema_parser import schema_command, shown
+from cluster_core.cypher.parser.schema_parser import schema_command, shown, shown_schema
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 
 __all__ = ["ROWS_PER_TRANSACTION", "parse"]
@@ -261,6 +261,8 @@ class _Parser(ExpressionParser):
 
     def _show(self) -> Clause:
         self.take()
+        if listing := shown_schema(self):
+            return self._command(*listing)
         subject = shown(self)
         has_ids = subject == "transactions" and self.key not in (
             END,

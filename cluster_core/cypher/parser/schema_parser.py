@@ -4,22 +4,36 @@ from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex
-from cluster_core.cypher.parser.pattern_parser import PatternParser
+from cluster_core.cypher.parser.expression_parser import ExpressionParser
+from cluster_core.cypher.parser.expressions import Constant, Expression, Parameter
+from cluster_core.cypher.parser.lexer import PARAMETER
+from cluster_core.cypher.parser.types import type_spec
 
-__all__ = ["schema_command", "shown"]
+__all__ = ["schema_command", "shown", "shown_schema"]
 
-_OTHER_INDEXES: Final = ("TEXT", "POINT", "FULLTEXT", "VECTOR", "LOOKUP")
-_ONLY_KINDS: Final = (
-    ("RANGE", "INDEXES"),
-    ("UNIQUE", "CONSTRAINTS"),
-    ("UNIQUENESS", "CONSTRAINTS"),
+_INDEX_KINDS: Final = ("RANGE", "TEXT", "POINT", "LOOKUP")
+_UNSUPPORTED_KINDS: Final = ("FULLTEXT", "VECTOR", "BTREE")
+_ENTITIES: Final = {"NODE": "NODE", "REL": "RELATIONSHIP", "RELATIONSHIP": "RELATIONSHIP"}
+_CONSTRAINT_FILTERS: Final = {
+    ("UNIQUE",): "unique",
+    ("UNIQUENESS",): "unique",
+    ("PROPERTY", "UNIQUE"): "unique",
+    ("PROPERTY", "UNIQUENESS"): "unique",
+    ("KEY",): "key",
+    ("EXIST",): "exists",
+    ("EXISTENCE",): "exists",
+    ("PROPERTY", "EXIST"): "exists",
+    ("PROPERTY", "EXISTENCE"): "exists",
+    ("PROPERTY", "TYPE"): "type",
+}
+_SCALAR_TYPES: Final = (
+    *("BOOLEAN", "STRING", "INTEGER", "FLOAT", "DATE", "LOCAL TIME", "ZONED TIME"),
+    *("LOCAL DATETIME", "ZONED DATETIME", "DURATION", "POINT"),
 )
+_PROPERTY_TYPES: Final = {*_SCALAR_TYPES, *(f"LIST<{it} NOT NULL>" for it in _SCALAR_TYPES)}
 _SHOWN: Final = {
-    "INDEX": "indexes",
-    "INDEXES": "indexes",
-    "CONSTRAINT": "constraints",
-    "CONSTRAINTS": "constraints",
     "PROCEDURE": "procedures",
     "PROCEDURES": "procedures",
     "FUNCTION": "functions",
@@ -29,72 +43,167 @@ _SHOWN: Final = {
 }
 
 
-def schema_command(parser: PatternParser) -> CreateIndex | DropIndex | None:
+def schema_command(parser: ExpressionParser) -> CreateIndex | DropIndex | None:
     """Parse a schema command, or return None without consuming a token."""
     start = parser.token.start
     if parser.accept("DROP"):
         return parser.placed(_drop(parser), start)
     if parser.key != "CREATE" or parser.keys[parser.position + 2] == "=":
         return None
-    if parser.accept("CREATE", "INDEX") or parser.accept("CREATE", "RANGE", "INDEX"):
-        return parser.placed(_create(parser, unique=False), start)
+    if parser.accept("CREATE", "INDEX"):
+        return parser.placed(_create_index(parser, "range"), start)
     if parser.accept("CREATE", "CONSTRAINT"):
-        return parser.placed(_create(parser, unique=True), start)
-    if (kind := parser.keys[parser.position + 1]) in _OTHER_INDEXES:
-        advice = ": a plain CREATE INDEX serves = and STARTS WITH" if kind == "TEXT" else ""
-        raise parser.unsupported(f"{kind} indexes are not supported{advice}")
-    return None
+        return parser.placed(_create_constraint(parser), start)
+    kind = parser.keys[parser.position + 1]
+    if kind in _UNSUPPORTED_KINDS:
+        raise parser.unsupported(f"{kind} indexes are not supported")
+    if kind not in _INDEX_KINDS:
+        return None
+    parser.expect("CREATE", kind, "INDEX")
+    return parser.placed(_create_index(parser, kind.lower()), start)
 
 
-def shown(parser: PatternParser) -> str:
+def shown(parser: ExpressionParser) -> str:
     """Parse the subject of ``SHOW``."""
-    if parser.key == "ALL" or any(parser.sees(*kind) for kind in _ONLY_KINDS):
-        parser.take()
+    parser.accept("ALL")
     if parser.key not in _SHOWN:
         raise parser.unexpected("INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS or TRANSACTIONS")
     return _SHOWN[parser.take().key]
 
 
-def _drop(parser: PatternParser) -> DropIndex:
+def shown_schema(parser: ExpressionParser) -> tuple[str, list[Expression]] | None:
+    """Parse the subject of ``SHOW INDEXES`` or ``SHOW CONSTRAINTS``, or consume no token.
+
+    Returns the subject and its filters: a kind and an entity type, each empty for all.
+    """
+    start, kind, entity = parser.position, "", ""
+    nouns: tuple[str, ...] = ("INDEX", "INDEXES", "CONSTRAINT", "CONSTRAINTS")
+    if parser.key in (*_INDEX_KINDS, "FULLTEXT", "VECTOR"):
+        kind, nouns = parser.take().key.lower(), nouns[:2]
+    elif not parser.accept("ALL"):
+        entity = _ENTITIES[parser.take().key] if parser.key in _ENTITIES else ""
+        kind = next((it for words, it in _CONSTRAINT_FILTERS.items() if parser.accept(*words)), "")
+        if entity and not kind:
+            raise parser.unexpected("UNIQUENESS, KEY, EXISTENCE or PROPERTY TYPE")
+        nouns = nouns[2:] if kind else nouns
+    if parser.key in nouns:
+        subject = "indexes" if parser.take().key.startswith("INDEX") else "constraints"
+        return subject, [Constant(kind), Constant(entity)]
+    if kind:
+        raise parser.unexpected(f"`{nouns[-1]}`")
+    parser.position = start
+    return None
+
+
+def _drop(parser: ExpressionParser) -> DropIndex:
     if parser.key not in ("INDEX", "CONSTRAINT"):
         raise parser.unexpected("`INDEX` or `CONSTRAINT`")
-    unique = parser.take().key == "CONSTRAINT"
-    return DropIndex(parser.name(), unique, parser.accept("IF", "EXISTS"))
+    is_constraint = parser.take().key == "CONSTRAINT"
+    return DropIndex(_name(parser), is_constraint, parser.accept("IF", "EXISTS"))
 
 
-def _create(parser: PatternParser, *, unique: bool) -> CreateIndex:
-    name = None if parser.sees("FOR", "(") or parser.sees("IF", "NOT") else parser.name()
+def _name(parser: ExpressionParser) -> str | Parameter:
+    if parser.key != PARAMETER:
+        return parser.name()
+    token = parser.take()
+    return Parameter(token.text, start=token.start, end=token.end)
+
+
+def _head(parser: ExpressionParser, kind: str) -> tuple[CreateIndex, str]:
+    """Parse from the name to the end of the ``FOR`` pattern, whose variable is also returned."""
+    name = None if parser.sees("FOR", "(") or parser.sees("IF", "NOT") else _name(parser)
     if_not_exists = parser.accept("IF", "NOT", "EXISTS")
-    parser.expect("FOR")
-    variable, label, for_relationships = _subject(parser, unique=unique)
-    parser.expect("REQUIRE" if unique else "ON")
-    if parser.accept("("):
-        properties = parser.separated(lambda: _property(parser, variable))
-        parser.expect(")")
+    parser.expect("FOR", "(")
+    for_relationships = parser.accept(")")
+    if for_relationships:
+        parser.accept("<")
+        parser.expect("-", "[")
+    variable, label = parser.variable().name, ""
+    if kind != "lookup":
+        parser.expect(":")
+        label = parser.name("a relationship type" if for_relationships else "a label")
+    if for_relationships:
+        parser.expect("]", "-")
+        parser.accept(">")
+        parser.expect("(")
+    parser.expect(")")
+    return CreateIndex(name, kind, label, for_relationships, if_not_exists), variable
+
+
+def _create_index(parser: ExpressionParser, kind: str) -> CreateIndex:
+    command, variable = _head(parser, kind)
+    parser.expect("ON")
+    if kind != "lookup":
+        command.properties = _properties(parser, variable)
     else:
-        properties = [_property(parser, variable)]
-    if unique and not (parser.accept("IS", "UNIQUE") or parser.accept("IS", "NODE", "UNIQUE")):
-        raise parser.unsupported("only IS UNIQUE constraints are supported")
-    if not unique and len(properties) > 1:
-        raise parser.unsupported("an index is on one property: choose the most selective one")
-    return CreateIndex(name, label, properties, unique, if_not_exists, for_relationships)
+        if command.for_relationships:
+            parser.accept("EACH")
+            parser.expect("TYPE", "(")
+        else:
+            parser.expect("EACH", "LABELS", "(")
+        _expect_variable(parser, variable)
+        parser.expect(")")
+    return _finish(parser, command)
 
 
-def _subject(parser: PatternParser, *, unique: bool) -> tuple[str, str, bool]:
-    """Parse ``(n:Label)`` or ``()-[r:TYPE]-()``: variable, label, and True for the latter."""
-    path = parser.path()
-    if path.relationships and unique:
-        raise parser.unsupported("constraints on relationships are not supported")
-    element = path.relationships[0] if path.relationships else path.nodes[0]
-    labels = element.labels.names("all") if element.labels else None
-    if element.variable is None or not labels or len(labels) > 1 or len(path.nodes) > 2:
-        raise parser.refusal("expected FOR (n:Label) or FOR ()-[r:TYPE]-() before this")
-    return element.variable.name, labels[0], bool(path.relationships)
+def _create_constraint(parser: ExpressionParser) -> CreateIndex:
+    command, variable = _head(parser, "unique")
+    parser.expect("REQUIRE")
+    command.properties = _properties(parser, variable)
+    if any(parser.accept(*it) for it in ((":", ":"), ("IS", ":", ":"), ("IS", "TYPED"))):
+        command.kind, command.property_type = "type", _property_type(parser)
+    elif parser.accept("IS", "NOT", "NULL"):
+        command.kind = "exists"
+    else:
+        parser.expect("IS")
+        entity = "RELATIONSHIP" if command.for_relationships else "NODE"
+        if _ENTITIES.get(parser.key) == entity:
+            parser.take()
+        if parser.key not in ("UNIQUE", "KEY"):
+            raise parser.unexpected(f"UNIQUE, {entity} KEY, NOT NULL or `::` and a type")
+        command.kind = parser.take().key.lower()
+    return _finish(parser, command)
 
 
-def _property(parser: PatternParser, variable: str) -> str:
-    if parser.token.text != variable:
+def _finish(parser: ExpressionParser, command: CreateIndex) -> CreateIndex:
+    """Check the number of properties, and parse ``OPTIONS``."""
+    if len(command.properties) > 1 and command.kind not in ("range", "unique", "key"):
+        noun = {"exists": "an existence constraint", "type": "a type constraint"}
+        what = noun.get(command.kind, f"a {command.kind} index")
+        raise parser.refusal(f"{what} has exactly one property")
+    if parser.accept("OPTIONS"):
+        if parser.key not in ("{", PARAMETER):
+            raise parser.unexpected("a map or a parameter")
+        command.options = parser.postfixed()
+    return command
+
+
+def _property_type(parser: ExpressionParser) -> str:
+    start = parser.token.start
+    name = str(type_spec(parser))
+    if not _PROPERTY_TYPES.issuperset(name.split(" | ")):
+        message = (
+            f"Invalid property type `{name}`. A constraint takes {', '.join(_SCALAR_TYPES)}, "
+            "a list such as LIST<STRING NOT NULL>, or a union of these"
+        )
+        raise syntax_error("InvalidArgumentType", message, start)
+    return name
+
+
+def _properties(parser: ExpressionParser, variable: str) -> list[str]:
+    def one() -> str:
+        _expect_variable(parser, variable)
+        parser.expect(".")
+        return parser.name("the name of a property")
+
+    if not parser.accept("("):
+        return [one()]
+    properties = parser.separated(one)
+    parser.expect(")")
+    return properties
+
+
+def _expect_variable(parser: ExpressionParser, variable: str) -> None:
+    if not parser.token.is_name or parser.token.text != variable:
         raise parser.unexpected(f"`{variable}`")
     parser.take()
-    parser.expect(".")
-    return parser.name("the name of a property")

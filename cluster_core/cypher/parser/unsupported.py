@@ -19,7 +19,6 @@ _BEGINNING: Final = ""
 _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "write CREATE INDEX FOR (n:Label) ON (n.key), or CREATE CONSTRAINT FOR (n:Label) REQUIRE n.key"
     " IS UNIQUE, and DROP them by their names": (("ON", "("), ("ON", ":")),
-    "an index or a constraint has no options": (("OPTIONS", "{"),),
     "commands that start with a colon belong to Neo4j's shells": ((_BEGINNING, ":"),),
     "each statement is a transaction; use a driver for a transaction of several statements": (
         *product((_BEGINNING,), ("BEGIN", "COMMIT", "ROLLBACK")),

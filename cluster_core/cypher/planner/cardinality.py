@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from itertools import takewhile
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Link
@@ -69,12 +70,20 @@ class Estimates:
         equal = {it.property for it in compared if it.operator == "eq"}
         listed = {it.property for it in compared if it.operator in ("eq", "in") and of == "nodes"}
         ranged = {it.property for it in compared if it.operator not in ("contains", "exists")}
-        fitting = [
-            index
-            for index in self._graph_stats.indexes
-            if index.label in labels and (listed if index.unique else ranged) >= {*index.properties}
-        ]
-        return max(fitting, key=lambda it: (it.unique, equal >= {*it.properties}), default=None)
+        sought = {it.property for it in compared if it.operator == "contains"}
+
+        def applies(index: Index) -> bool:
+            if index.unique:
+                return listed >= {*index.properties}
+            is_sought = index.kind == "text" and index.properties[0] in sought
+            return index.properties[0] in ranged or (is_sought and not self.is_cached)
+
+        def merit(index: Index) -> tuple[bool, bool, int]:
+            bounded = len(list(takewhile(ranged.__contains__, index.properties)))
+            return index.unique, equal >= {*index.properties}, 1 if index.unique else bounded
+
+        fitting = (it for it in self._graph_stats.indexes if it.label in labels and applies(it))
+        return max(fitting, key=merit, default=None)
 
     def is_indexed(self, labels: Iterable[str], name: str) -> bool:
         """Return True if an index of the store can deliver the property in order."""

@@ -25,6 +25,7 @@ _OPERATORS: Final[dict[str, Operator]] = {
     "IN": "in",
     "STARTS WITH": "starts_with",
     "CONTAINS": "contains",
+    "ENDS WITH": "contains",  # a superset: the store's `contains` is always checked again
 }
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _JOINED_LISTS_MAX: Final = 16
@@ -65,7 +66,7 @@ class Condition:
 
 def _is_infallible(part: Expression) -> bool:
     if isinstance(part, expressions.Binary):
-        return part.operator in _OPERATORS or part.operator in ("<>", "ENDS WITH")
+        return part.operator in _OPERATORS or part.operator == "<>"
     return isinstance(part, _INFALLIBLE)
 
 

@@ -47,6 +47,8 @@ _CACHE_COSTS: Final = Costs(
 )
 
 _FIRST_MOVES_MAX: Final = 4
+_ENTRIES_PER_RECORD: Final = 8
+"""So many index entries are read in the time of one record."""
 
 
 class Find(NamedTuple):
@@ -212,6 +214,8 @@ class _Optimizer:
         else:
             is_keyed = index is not None or (self.estimates.is_cached and link is None and equal)
             read = count if not is_keyed else min(count, each * (rows if seeks else 1))
+            if index is not None and all(it.operator == "contains" for it in compared):
+                read += count / _ENTRIES_PER_RECORD  # a text index is read in full
             cost = (1 + rows // BATCH) * (self.costs.scan + read * self.costs.record)
         if self.estimates.is_cached:  # the first comparison chooses the value index
             compared = sorted(compared, key=lambda it: self.selectivities[it.condition])

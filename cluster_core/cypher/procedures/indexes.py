@@ -3,69 +3,183 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from operator import attrgetter
 from typing import Final
 
-from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.index_options import PROVIDERS
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Index, Store
-from cluster_core.cypher.values import Kind
+from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["SHOWN", "TABLE", "name_of"]
 
 _AWAIT_POLL_S: Final = 0.05
+_STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
+_CONSTRAINT_TYPES: Final = {
+    "unique": "UNIQUENESS",
+    "key": "KEY",
+    "exists": "PROPERTY_EXISTENCE",
+    "type": "PROPERTY_TYPE",
+}
 
 
 def name_of(index: Index) -> str:
     """Return the index's name. An unnamed index is named after its label and properties."""
-    kind = "unique" if index.unique else "index"
-    return index.name or "_".join((kind, index.label, *sorted(index.properties)))
+    return index.name or index.default_name
+
+
+def _entity(index: Index) -> str:
+    return "RELATIONSHIP" if index.for_relationships else "NODE"
+
+
+def _index_kind(index: Index) -> str:
+    """Return the kind of the index, or of the one that a constraint owns, or none."""
+    return "range" if index.unique else "" if index.is_constraint else index.kind
+
+
+def _constraint_kind(index: Index) -> str:
+    return index.kind if index.is_constraint else ""
+
+
+def _constraint_type(index: Index) -> str:
+    name = f"{_entity(index)}_{_CONSTRAINT_TYPES[index.kind]}"
+    return "UNIQUENESS" if name == "NODE_UNIQUENESS" else name
+
+
+def _options(index: Index) -> Datum:
+    providers = PROVIDERS.get(index.kind)
+    return providers and {"indexConfig": {}, "indexProvider": providers[0]}
+
+
+def _failure(index: Index) -> str:
+    is_conflicted = index.state == "conflicted"
+    return f"{_entity(index).lower()}s have duplicate values" if is_conflicted else ""
+
+
+def _quoted(name: str) -> str:
+    return f"`{name.replace('`', '``')}`"
+
+
+def _create_statement(index: Index) -> str:
+    variable = "r" if index.for_relationships else "n"
+    element = f"{variable}:{_quoted(index.label)}" if index.label else variable
+    pattern = f"()-[{element}]-()" if index.for_relationships else f"({element})"
+    head = f"{_quoted(index.name)} FOR {pattern}"
+    properties = f"({', '.join(f'{variable}.{_quoted(it)}' for it in index.properties)})"
+    if index.kind == "lookup":
+        properties = "EACH type(r)" if index.for_relationships else "EACH labels(n)"
+    if not index.is_constraint:
+        return f"CREATE {index.kind.upper()} INDEX {head} ON {properties}"
+    requirements = {
+        "unique": "UNIQUE",
+        "key": f"{_entity(index)} KEY",
+        "exists": "NOT NULL",
+        "type": f":: {index.property_type}",
+    }
+    return f"CREATE CONSTRAINT {head} REQUIRE {properties} IS {requirements[index.kind]}"
+
+
+_Columns = dict[str, tuple[Kind, Callable[[Index], Datum]]]
+
+_NAMED: Final[_Columns] = {
+    "id": (Kind.INTEGER, attrgetter("id")),
+    "name": (Kind.STRING, attrgetter("name")),
+}
+_SCHEMA: Final[_Columns] = {
+    "entityType": (Kind.STRING, _entity),
+    "labelsOrTypes": (Kind.LIST, lambda it: [it.label] if it.label else None),
+    "properties": (Kind.LIST, lambda it: list(it.properties) or None),
+}
+_INDEX_COLUMNS: Final[_Columns] = {
+    **_NAMED,
+    "state": (Kind.STRING, lambda it: _STATES.get(it.state, it.state.upper())),
+    "populationPercent": (Kind.FLOAT, attrgetter("population_percent")),
+    "type": (Kind.STRING, lambda it: _index_kind(it).upper()),
+    **_SCHEMA,
+    "indexProvider": (Kind.STRING, lambda it: PROVIDERS[it.kind][0]),
+    "owningConstraint": (Kind.STRING, lambda it: it.name if it.unique else None),
+    # Reads are not tracked.
+    "lastRead": (Kind.DATETIME, lambda it: None),
+    "readCount": (Kind.INTEGER, lambda it: None),
+    "trackedSince": (Kind.DATETIME, lambda it: None),
+    "options": (Kind.MAP, _options),
+    "failureMessage": (Kind.STRING, _failure),
+    "createStatement": (Kind.STRING, _create_statement),
+}
+_CONSTRAINT_COLUMNS: Final[_Columns] = {
+    **_NAMED,
+    "type": (Kind.STRING, _constraint_type),
+    **_SCHEMA,
+    "ownedIndex": (Kind.STRING, lambda it: it.name if it.unique else None),
+    "propertyType": (Kind.STRING, lambda it: it.property_type or None),
+    "options": (Kind.MAP, _options),
+    "createStatement": (Kind.STRING, _create_statement),
+}
+
+
+async def _listing(
+    columns: _Columns, kind_of: Callable[[Index], str], store: Store, kind: str, entity: str
+) -> Records:
+    """List what has a kind. The filters ``kind`` and ``entity`` are empty for all."""
+    return (
+        [value_of(index) for _, value_of in columns.values()]
+        for index in sorted(await store.indexes(), key=attrgetter("name"))
+        if kind_of(index) and kind in ("", kind_of(index)) and entity in ("", _entity(index))
+    )
+
+
+def _show(subject: str, columns: _Columns, kind_of: Callable[[Index], str], end: str) -> Procedure:
+    """Declare a ``SHOW`` command whose default columns are those before ``end``."""
+    names = list(columns)
+    return Procedure(
+        f"SHOW {subject}",
+        {"kind": Kind.STRING, "entityType": Kind.STRING},
+        {name: kind for name, (kind, _) in columns.items()},
+        partial(_listing, columns, kind_of),
+        brief=names[: names.index(end)],
+    )
+
+
+def _is_built(indexes: Sequence[Index]) -> bool:
+    """Fails for a unique index with duplicates, which does not become ready by waiting."""
+    for index in indexes:
+        if failure := _failure(index):
+            message = f"the index {index.name} is not ready: {failure}"
+            raise CypherError("ConstraintVerificationFailed", "NotUnique", message)
+    return not any(index.state == "building" for index in indexes)
+
+
+async def _named(store: Store, name: str) -> Index:
+    for index in await store.indexes():
+        if index.name == name and _index_kind(index):
+            return index
+    raise argument_error(f"No such index `{name!s:.256}`. SHOW INDEXES lists them.")
 
 
 async def _await_indexes(store: Store, _seconds: int | None = None) -> Records:
-    """Fails for a unique index with duplicates, which does not become ready by waiting."""
-    while True:
-        indexes = await store.indexes()
-        for index in indexes:
-            if index.state == "conflicted":
-                message = f"the index {name_of(index)} is not ready: nodes have duplicate values"
-                raise CypherError("ConstraintVerificationFailed", "NotUnique", message)
-        if not any(index.state == "building" for index in indexes):
-            return []
+    while not _is_built(await store.indexes()):  # noqa: ASYNC110
         await asyncio.sleep(_AWAIT_POLL_S)
+    return []
 
 
-async def _indexes(store: Store) -> Records:
-    states = {"ready": "ONLINE", "building": "POPULATING"}
-    return [
-        [
-            name_of(index),
-            states.get(index.state, index.state.upper()),
-            "RANGE",
-            "RELATIONSHIP" if index.for_relationships else "NODE",
-            [index.label],
-            list(index.properties),
-            name_of(index) if index.unique else None,
-            index.population_percent,
-        ]
-        for index in sorted(await store.indexes(), key=name_of)
-    ]
+async def _await_index(store: Store, name: str, _seconds: int | None = None) -> Records:
+    while not _is_built([await _named(store, name)]):  # noqa: ASYNC110
+        await asyncio.sleep(_AWAIT_POLL_S)
+    return []
 
 
-async def _constraints(store: Store) -> Records:
-    return [
-        [name_of(index), "UNIQUENESS", "NODE", [index.label], list(index.properties)]
-        for index in sorted(await store.indexes(), key=name_of)
-        if index.unique
-    ]
+async def _resample_index(store: Store, name: str) -> Records:
+    store.discard_statistics((await _named(store, name)).label or None)
+    return []
 
 
-_TEXT: Final = Kind.STRING
-_ON: Final = {
-    "type": _TEXT,
-    "entityType": _TEXT,
-    "labelsOrTypes": Kind.LIST,
-    "properties": Kind.LIST,
-}
+async def _resample_all(store: Store) -> Records:
+    store.discard_statistics(None)
+    return []
+
 
 TABLE: Final = (
     Procedure(
@@ -76,22 +190,31 @@ TABLE: Final = (
         "Waits until all indexes are built, up to the statement's timeout.",
         optional=1,
     ),
+    Procedure(
+        "db.awaitIndex",
+        {"indexName": Kind.STRING, "timeOutSeconds": Kind.INTEGER},
+        {},
+        _await_index,
+        "Waits until an index is built, up to the statement's timeout.",
+        optional=1,
+    ),
+    Procedure(
+        "db.resampleIndex",
+        {"indexName": Kind.STRING},
+        {},
+        _resample_index,
+        "Makes this server renew the planner's statistics for the label of an index.",
+    ),
+    Procedure(
+        "db.resampleOutdatedIndexes",
+        {},
+        {},
+        _resample_all,
+        "Makes this server renew all of the planner's statistics.",
+    ),
 )
 
 SHOWN: Final = {
-    name: Procedure(f"SHOW {name.upper()}", {}, gives, body)
-    for name, gives, body in (
-        (
-            "indexes",
-            {
-                "name": _TEXT,
-                "state": _TEXT,
-                **_ON,
-                "owningConstraint": _TEXT,
-                "populationPercent": Kind.FLOAT,
-            },
-            _indexes,
-        ),
-        ("constraints", {"name": _TEXT, **_ON}, _constraints),
-    )
+    "indexes": _show("INDEXES", _INDEX_COLUMNS, _index_kind, "trackedSince"),
+    "constraints": _show("CONSTRAINTS", _CONSTRAINT_COLUMNS, _constraint_kind, "options"),
 }

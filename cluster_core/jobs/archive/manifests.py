@@ -42,6 +42,7 @@ CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
 _T = TypeVar("_T")
 _Hex = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 _Name = Annotated[str, Meta(pattern=r"^[^\x00]+\Z", max_length=4096)]
+_OptionalName = Annotated[str, Meta(pattern=r"^[^\x00]*\Z", max_length=4096)]
 _Count = Annotated[int, Meta(ge=0)]
 
 
@@ -65,11 +66,17 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
 class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
     """An index definition. For a unique index, ``unique`` lists all its properties."""
 
-    label: _Name
-    property: _Name
+    label: _OptionalName
+    property: _OptionalName
     unique: tuple[_Name, ...] = ()
     name: Annotated[str, Meta(max_length=4096)] = ""
     for_relationships: bool = False
+    kind: _Name = "range"
+    composite: tuple[_Name, ...] = ()
+
+    def __post_init__(self) -> None:
+        if {bool(self.label), bool(self.property)} != {self.kind != "lookup"}:
+            raise ValueError("an index has a label and a property, unless it is a lookup index")
 
 
 class ArchivedKey(msgspec.Struct, frozen=True):
@@ -183,9 +190,12 @@ def _times(span: Span) -> tuple[str | None, str]:
 
 
 def _seal(backup: _ManifestFile) -> str:
-    """Omits ``for_relationships``: releases without that field must compute the same hash."""
+    """Omits the fields that earlier releases can ignore, since they must compute the same hash."""
     replace = msgspec.structs.replace
-    indexes = tuple(replace(one, for_relationships=False) for one in backup.indexes)
+    indexes = tuple(
+        replace(one, for_relationships=False, composite=() if one.unique else one.composite)
+        for one in backup.indexes
+    )
     return digest_of(msgspec.json.encode(replace(backup, indexes=indexes, sha256=""))).hex()
 
 

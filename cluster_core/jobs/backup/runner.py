@@ -251,7 +251,15 @@ def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
 
     found = filter(counts, meta.definitions.values())
     return tuple(
-        ArchivedIndex(one.label, one.property, one.unique, one.name, one.for_relationships)
+        ArchivedIndex(
+            one.label,
+            one.property,
+            one.unique,
+            one.name,
+            one.for_relationships,
+            one.kind,
+            one.composite,
+        )
         for one in found
     )
 

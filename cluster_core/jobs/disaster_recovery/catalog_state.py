@@ -20,6 +20,7 @@ from cluster_core.graph.indexes import (
     IndexState,
     decode_definition,
     encode_definition,
+    target_of,
 )
 from cluster_core.replication.replica import APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE
 from cluster_core.storage import keys
@@ -72,11 +73,10 @@ def _indexes(
     known = {one.id: one for one in built} | {one.id: one for one in declared}
     dropped = {one.id for one in (*declared, *built) if one.state >= IndexState.DROPPING}
     left = {one.id for one in declared} | {one.id for one in built if one.state < IndexState.GONE}
-    newest = {(one.label, one.property, one.unique): one.id for _, one in sorted(known.items())}
+    newest = {target_of(one): one.id for _, one in sorted(known.items())}
     for index in sorted(left):
         one = known[index]
-        named = (one.label, one.property, one.unique)
-        is_wanted = index not in dropped and newest[named] == index
+        is_wanted = index not in dropped and newest[target_of(one)] == index
         if is_wanted and one.unique:
             highest += 1
             yield msgspec.structs.replace(one, id=highest, state=IndexState.BUILDING)

@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, id_of
-from cluster_core.catalog.indexes import require_room_for
+from cluster_core.catalog.indexes import require_kinds, require_room_for
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
@@ -29,7 +29,7 @@ from cluster_core.errors import (
     NotFound,
     Unavailable,
 )
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition, IndexState, target_of
 from cluster_core.graph.values import invalid
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import ArchivedKey
@@ -139,6 +139,8 @@ class Restores:
                     one.unique,
                     one.name,
                     one.for_relationships,
+                    kind=one.kind,
+                    composite=one.composite,
                 )
                 for one in last.indexes
             ),
@@ -184,7 +186,8 @@ class Restores:
         asked = decode_job(body)
         if asked.indexes:
             indexes = (*self._meta.leading()[1].definitions.values(), *asked.indexes)
-            count = len({(one.label, one.property, one.unique) for one in indexes})
+            count = len(set(map(target_of, indexes)))
+            require_kinds(asked.indexes, self._cluster_version())
             require_room_for(count, self._config.limits, self._cluster_version())
         before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:

@@ -129,6 +129,7 @@ class StandbyPartitions:
         self, partitions: IngestPartitions, router: Router, engine: Engine, clock: HybridClock
     ) -> None:
         self.count = partitions.count
+        self.cluster_version = router.cluster_version
         self._groups = [group_of(partition) for partition in range(self.count)]
         self._partitions = partitions
         self._router = router

@@ -19,7 +19,7 @@ from cluster_core.common.ports import OtherCluster
 from cluster_core.common.types import Timestamp
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Unavailable
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes import IndexDefinition, target_of
 from cluster_core.jobs.archive.manifests import CLUSTER_PATTERN
 from cluster_core.jobs.archive.rows import is_label
 from cluster_core.jobs.standby.state import StandbyState
@@ -101,7 +101,7 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
             and len(standby_state.refusal) <= _TEXT_MAX
             and all(map(_is_key, self.api_keys))
             and all(map(_is_index, indexes))
-            and len({(one.label, one.property, one.unique) for one in indexes}) == len(indexes)
+            and len(set(map(target_of, indexes))) == len(indexes)
             and len(set(names)) == len(names)
         )
 
@@ -116,7 +116,9 @@ def _is_key(key: ApiKey) -> bool:
 
 
 def _is_index(index: IndexDefinition) -> bool:
-    names = (index.label, index.property, *index.unique)
+    names = (index.label, index.property, index.kind, *index.unique, *index.composite)
+    if names == ("", "", "lookup"):
+        names = names[2:]
     is_short = max(len(names), *map(len, (*names, index.name))) <= _TEXT_MAX
     return is_short and all(map(is_label, names)) and index.unique[:1] in ((), (index.property,))
 

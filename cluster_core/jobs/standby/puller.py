@@ -12,13 +12,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.api_keys import ApiKeys
-from cluster_core.catalog.indexes import declare_in, drop_in
+from cluster_core.catalog.indexes import declare_in, drop_in, require_kinds
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.errors import Unavailable
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition, IndexState, target_of
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
 from cluster_core.jobs.standby.partitions import StandbyPartitions
@@ -173,6 +173,7 @@ class WindowPuller:
             return True
         wanted, self._matched = answer.indexes, b""
         _, evaluation = self._meta.leading()
+        require_kinds(wanted, self._partitions.cluster_version())
         own = _alive(evaluation)
         if set(map(_meaning, own)) != set(map(_meaning, wanted)):
             await self._standby_states.go_on(
@@ -202,9 +203,9 @@ def _alive(evaluation: Evaluation) -> list[IndexDefinition]:
     return [one for one in evaluation.definitions.values() if one.state < IndexState.DROPPING]
 
 
-def _meaning(index: IndexDefinition) -> tuple[str, str, tuple[str, ...], str]:
+def _meaning(index: IndexDefinition) -> tuple[object, ...]:
     """Identify an index without its id, since each cluster assigns its own."""
-    return index.label, index.property, index.unique, index.name
+    return *target_of(index), index.name
 
 
 def _with_indexes(

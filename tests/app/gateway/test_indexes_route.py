@@ -29,6 +29,9 @@ async def test_a_new_index_is_201_and_a_known_one_200(client: httpx.AsyncClient)
         "unique": False,
         "properties": ["name"],
         "twins": [],
+        "name": "",
+        "kind": "range",
+        "for_relationships": False,
     }
     assert Index.model_validate(document).model_dump(mode="json") == document
     assert (await client.post("/v1/indexes", json=BY_NAME)).status_code == 200

@@ -71,7 +71,6 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("CREATE CONSTRAINT ON (n:A) ASSERT n.a IS UNIQUE", "REQUIRE n.key IS UNIQUE"),
         ("CREATE INDEX ON :A(a)", "CREATE INDEX FOR"),
         ("DROP INDEX ON :A(a)", "by their names"),
-        ("CREATE INDEX FOR (n:A) ON (n.a) OPTIONS {}", "no options"),
         ("CREATE DATABASE movies", "one graph"),
         ("SHOW USERS", "API keys"),
         (":schema", "shells"),

@@ -55,13 +55,28 @@ def test_true_one_and_one_point_zero_are_distinct_literals() -> None:
 
 def test_schema_commands_are_parsed() -> None:
     assert parse("create index for ()-[r:T]-() on (r.a)").body == CreateIndex(
-        None, "T", ["a"], False, False, True
+        None, "range", "T", True, False, ["a"]
     )
     assert parse(
         "CREATE CONSTRAINT c IF NOT EXISTS FOR (n:L) REQUIRE (n.a, n.b) IS UNIQUE;"
-    ).body == (CreateIndex("c", "L", ["a", "b"], True, True, False))
+    ).body == (CreateIndex("c", "unique", "L", False, True, ["a", "b"]))
     assert parse("DROP INDEX i IF EXISTS").body == DropIndex("i", False, True)
     assert isinstance(parse("CREATE index = ()").body, Query)
+
+
+@pytest.mark.parametrize(
+    ("requirement", "kind", "property_type"),
+    [
+        ("IS REL UNIQUE OPTIONS {}", "unique", ""),
+        ("IS RELATIONSHIP KEY", "key", ""),
+        ("IS NOT NULL", "exists", ""),
+        (":: int", "type", "INTEGER"),
+        ("IS TYPED LIST<BOOL!> | STRING", "type", "STRING | LIST<BOOLEAN NOT NULL>"),
+    ],
+)
+def test_the_requirement_gives_the_kind_of_a_constraint(requirement, kind, property_type):
+    body = parse(f"CREATE CONSTRAINT FOR ()-[r:T]-() REQUIRE r.a {requirement}").body
+    assert (body.kind, body.property_type, body.for_relationships) == (kind, property_type, True)
 
 
 @pytest.mark.parametrize(
@@ -82,7 +97,7 @@ def test_schema_commands_are_parsed() -> None:
         ("MATCH ()-[*»$n]->() RETURN 1", "integer literal"),
         ("MATCH (a) »(b) RETURN 1", "a relationship or a comma"),
         ("»LOAD CSV FROM 'x' AS r RETURN r", "kotoba import"),
-        ("CREATE CONSTRAINT FOR (n:L) REQUIRE n.a »IS NOT NULL", "only IS UNIQUE"),
+        ("CREATE CONSTRAINT FOR (n:L) REQUIRE n.a IS :: »MAP", "Invalid property type"),
     ],
     ids=lambda text: text[:30],
 )

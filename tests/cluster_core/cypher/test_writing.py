@@ -123,7 +123,7 @@ async def test_an_index_and_a_constraint_are_created_and_dropped(node: KotobaClu
         ["index_X_a", "ONLINE"],
         ["one", "ONLINE"],
     ]
-    assert await rows_of(node, "SHOW CONSTRAINTS") == [["one", "UNIQUENESS", "NODE", ["X"], ["b"]]]
+    assert await rows_of(node, "SHOW CONSTRAINTS YIELD name, properties") == [["one", ["b"]]]
 
     await node.execute_cypher("DROP CONSTRAINT one")
     await node.execute_cypher("DROP INDEX other IF EXISTS")

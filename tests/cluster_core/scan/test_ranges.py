@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster_core.graph.indexes import VALUE_BYTES_MAX, value_key
+from cluster_core.graph.indexes import VALUE_BYTES_MAX, entry_value, value_key
 from cluster_core.graph.values import Link, Value
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Operator, Where
 from cluster_core.scan.predicates import compile_where
-from cluster_core.scan.ranges import RANGES_MAX, bounds_of, is_single_value
+from cluster_core.scan.ranges import RANGES_MAX, bounds_of, composite_ranges, is_single_value
 
 LONG = "x" * (VALUE_BYTES_MAX - 3)
 """Its whole key just fits; a longer one is cut."""
@@ -57,6 +57,19 @@ def joined(inner: st.SearchStrategy[Where]) -> st.SearchStrategy[Where]:
 
 
 conditions = st.recursive(comparisons(), joined, max_leaves=5)
+
+
+@pytest.mark.slow
+@settings(max_examples=200)
+@given(conditions, values, values, st.lists(values, max_size=2))
+def test_every_match_lies_in_the_composite_ranges(where, first, second, others):
+    present = {name: it for name, it in (("q", first), ("p", second)) if it is not None}
+    listed = Comparison("q", "in", [first, *others])
+    for condition in (where, Comparison("p", "eq", second)):
+        ranges, depth = composite_ranges(AllOf((listed, condition)), ("q", "p"))
+        entry = entry_value(("q", "p"), present) + b"an id"
+        assert depth > 0
+        assert not compile_where(condition)(present) or any(a <= entry < b for a, b in ranges)
 
 
 @pytest.mark.slow

@@ -9,13 +9,14 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.graph.operations import CreateNode
 from cluster_core.jobs.standby import partitions
+from cluster_core.scan.plan import AllOf, Comparison, FindNodes
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import World, play
 from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules import index_builds, restoring
-from tests.simulation.schedules.standby import Run, caught_up
+from tests.simulation.schedules.standby import Run, caught_up, insist
 from tests.simulation.schedules.steps import at_rest, execute, leading, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
@@ -76,6 +77,71 @@ def test_many_indexes_are_backed_up_and_restored() -> None:
         await restoring.come_to(other, "done")
         assert await ready_indexes(other) == await ready_indexes(world)
         assert len(await ready_indexes(other)) == MANY
+        await at_rest(other, watch, History())
+
+    play(1, scenario, nodes=1)
+
+
+KINDS = (
+    "CREATE INDEX FOR (n:K) ON (n.b, n.a)",
+    "CREATE INDEX FOR (n:K) ON (n.b)",
+    "CREATE INDEX FOR ()-[r:K]-() ON (r.b)",
+    "CREATE TEXT INDEX FOR (n:K) ON (n.b)",
+    "CREATE POINT INDEX FOR (n:K) ON (n.b)",
+    "CREATE LOOKUP INDEX FOR (n) ON EACH labels(n)",
+    "CREATE CONSTRAINT FOR (n:K) REQUIRE (n.c, n.a) IS UNIQUE",
+)
+
+
+async def cypher(world: World, statement: str) -> list:
+    return (await insist(world, lambda cluster: cluster.execute_cypher(statement))).rows
+
+
+async def declare_kinds(world: World) -> None:
+    await cypher(world, "UNWIND range(0, 19) AS i CREATE (n:K {a: i, b: i % 2})-[:K {b: i}]->(n)")
+    for statement in (*KINDS, "CALL db.awaitIndexes()"):
+        await cypher(world, statement)
+
+
+async def require_kinds(world: World, other: World) -> None:
+    show = "SHOW INDEXES YIELD createStatement, state WHERE createStatement =~ '.*(`K`|LOOKUP).*'"
+    listed = await cypher(other, show)
+    assert listed == await cypher(world, show)
+    assert [state for _, state in listed] == ["ONLINE"] * len(KINDS)
+    where = AllOf((Comparison("b", "eq", 1), Comparison("a", "gt", 15)))
+    query = FindNodes(labels=("K",), where=where)
+    found = await insist(other, lambda cluster: cluster.execute_query(query))
+    assert sorted(row.properties["a"] for row in found.rows) == [17, 19]
+    assert found.statistics.index == "K.(b, a)"
+
+
+def test_a_standby_builds_every_kind_of_index() -> None:
+    async def scenario(world: World) -> None:
+        pair = Pair(world)
+        run = await Run.following(pair)
+        await declare_kinds(world)
+        await run.require_alike(await caught_up(world, pair.second))
+        await require_kinds(world, pair.second)
+
+    play(1, scenario, nodes=1)
+
+
+def test_every_kind_of_index_survives_a_restart_and_a_restore() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        await declare_kinds(world)
+        await world.nodes[0].crash()
+        world.nodes[0].start()
+        await settle(world)
+        await world.nodes[0].ask(lambda cluster: cluster.back_up(world.target.url))
+        await asyncio.sleep(5)
+        other = Pair(world).second
+        other.target, watch = world.target, Watch(other, beside=True)
+        await settle(other)
+        await restoring.begin(other.nodes[0])
+        await restoring.come_to(other, "done")
+        await require_kinds(world, other)
+        await require_kinds(other, world)
         await at_rest(other, watch, History())
 
     play(1, scenario, nodes=1)

@@ -34,7 +34,7 @@ def show(url: str, *, as_json: bool) -> None:
     table.add_column("built", justify="right")
     for index in answer["indexes"]:
         done = f"{index['partitions_done']} of {index['partition_count']}"
-        kind = "unique" if index["unique"] else ""
+        kind = "unique" if index["unique"] else _kind(index).removeprefix("range")
         table.add_row(
             index["label"],
             ", ".join(index["properties"]),
@@ -48,6 +48,11 @@ def show(url: str, *, as_json: bool) -> None:
         for one, other in index["twins"]:
             same = " and ".join(index["properties"])
             console().print(f"{one} and {other} have the same {same}")
+
+
+def _kind(index: dict[str, Any]) -> str:
+    """An older server has only range indexes, and reports no kind."""
+    return str(index.get("kind", "range"))
 
 
 def _percent(index: dict[str, Any]) -> str:
@@ -75,7 +80,7 @@ def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: flo
 def _find(url: str, label: str, names: Sequence[str], *, unique: bool) -> dict[str, Any]:
     for index in request(url, "GET", "/v1/indexes")["indexes"]:
         same = (index["label"], index["properties"], index["unique"])
-        if same == (label, sorted(names), unique):
+        if same == (label, sorted(names), unique) and (unique or _kind(index) == "range"):
             found: dict[str, Any] = index
             return found
     raise CommandFailed(f"{label}.{','.join(names)} was dropped meanwhile")

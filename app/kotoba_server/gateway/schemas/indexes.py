@@ -83,11 +83,24 @@ class Index(ResponseModel):
         Field(description="When `ready`: queries `as_of` this time or later use it."),
     ]
     unique: bool
-    properties: Annotated[list[str], Field(description="All indexed properties, sorted by name.")]
+    properties: Annotated[
+        list[str], Field(description="All indexed properties; sorted by name if `unique`.")
+    ]
     twins: Annotated[
         list[Annotated[list[CidText], Field(min_length=2, max_length=2)]],
         Field(description="A sample of the duplicate pairs that block a unique index."),
     ]
+    name: Annotated[str, Field(description="The name in Cypher, as for `DROP INDEX`.")] = ""
+    kind: Annotated[
+        str,
+        Field(
+            description="`range`, or for an index created in Cypher also `text`, `point` or "
+            "`lookup`. A lookup index has no label and no properties."
+        ),
+    ] = "range"
+    for_relationships: Annotated[
+        bool, Field(description="It was created in Cypher for a relationship type.")
+    ] = False
 
 
 class IndexesAnswer(ResponseModel):

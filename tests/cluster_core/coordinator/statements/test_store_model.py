@@ -87,7 +87,7 @@ async def change(store: Store, random: Random, number: int) -> None:
 async def test_uncommitted_changes_read_the_same_as_committed_ones(indexed: bool) -> None:
     async def declare(store: Store) -> None:
         await store.create_index(Index("A", ("v",)))
-        await store.create_index(Index("A", ("n",), unique=True))
+        await store.create_index(Index("A", ("n",), unique=True, kind="unique"))
 
     async def elements(store: Store) -> list[Any]:
         all_ = await found(store, Search("nodes")) + await found(store, Search("edges"))

@@ -10,12 +10,14 @@ Checked on each replica at quiescence:
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.indexes import (
+    VALUE_BYTES_MAX,
     IndexDefinition,
     IndexState,
     content_labels,
@@ -23,6 +25,7 @@ from cluster_core.graph.indexes import (
     value_key,
 )
 from cluster_core.graph.records import record_block, record_kind
+from cluster_core.graph.values import Value
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 
@@ -112,8 +115,12 @@ def _values(view: ReplicaView, definition: IndexDefinition, at: Timestamp) -> se
 
 
 def _values_wanted(content: Content, definition: IndexDefinition) -> set[bytes]:
+    def key_of(properties: Mapping[str, Value]) -> bytes:
+        names = definition.composite or (definition.property,)
+        return b"".join(value_key(properties.get(name)) for name in names)[:VALUE_BYTES_MAX]
+
     return {
-        bytes((kind,)) + value_key(each["properties"].get(definition.property)) + digest
+        bytes((kind,)) + key_of(each["properties"]) + digest
         for digest, (kind, each) in content.items()
         if definition.label in content_labels(each)
     }
