@@ -15,6 +15,7 @@ from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
 from cluster_core.cypher.sizes import bounded, character_bytes, require_room
 from cluster_core.cypher.temporal.arithmetic import negated, scaled, shifted
 from cluster_core.cypher.values import Datum, kind_of
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Duration, Temporal
 from cluster_core.graph.values import INT_MAX, INT_MIN
 
@@ -158,11 +159,13 @@ def _no_result(symbol: str, *operands: Datum) -> Datum:
 
 
 def text_of(value: Datum) -> str:
-    """Format a string, boolean, number, link or temporal value as ``toString`` does."""
+    """Format a string, boolean, number, link, temporal value or point as ``toString`` does."""
     if type(value) is bool:
         return "true" if value else "false"
     if isinstance(value, Temporal):
         return _TIME_OF_DAY.sub(_time_text, str(value), count=1)
+    if type(value) is Point:
+        return value.text(_float_text)
     return _float_text(value) if type(value) is float else str(value)
 
 

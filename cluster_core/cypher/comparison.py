@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.values import Datum, Node, Path, Relationship, kind_of
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime, Time
 from cluster_core.graph.values import Link
 
@@ -159,23 +160,24 @@ def equivalence_key(value: Datum) -> Hashable:
 
 # Orderability
 
-_END, _MAP, _LIST, _NUMBER, _NAN_RANK = -1, 0, 3, 15, 16
+_END, _MAP, _LIST, _NUMBER, _NAN_RANK = -1, 0, 3, 16, 17
 
 _SORTED_BY: Final[dict[type, tuple[int, Callable[[Any], Any]]]] = {
     Node: (1, lambda node: node.id),
     Relationship: (2, lambda relationship: (relationship.id, relationship.source.id)),
     Path: (4, lambda path: (path.nodes[0].id, *(each.id for each in path.relationships))),
-    DateTime: (5, DateTime.order),
-    LocalDateTime: (6, LocalDateTime.order),
-    Date: (7, Date.order),
-    Time: (8, Time.order),
-    LocalTime: (9, LocalTime.order),
-    Duration: (10, Duration.order),
-    Link: (11, bytes),
-    bytes: (12, bytes),
-    str: (13, str),
-    bool: (14, bool),
-    NoneType: (17, bool),
+    Point: (5, Point.order),
+    DateTime: (6, DateTime.order),
+    LocalDateTime: (7, LocalDateTime.order),
+    Date: (8, Date.order),
+    Time: (9, Time.order),
+    LocalTime: (10, LocalTime.order),
+    Duration: (11, Duration.order),
+    Link: (12, bytes),
+    bytes: (13, bytes),
+    str: (14, str),
+    bool: (15, bool),
+    NoneType: (18, bool),
 }
 
 

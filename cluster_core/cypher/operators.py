@@ -20,6 +20,7 @@ from cluster_core.cypher.arithmetic import (
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.temporal.components import component
 from cluster_core.cypher.values import Datum, Element, kind_of
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Temporal
 from cluster_core.graph.values import Value, problem_of
 
@@ -84,10 +85,10 @@ def property_of(value: Datum, key: str) -> Datum:
         return value.get(key)
     if value is None:
         return None
-    if not isinstance(value, Temporal):
+    if not isinstance(value, Temporal | Point):
         raise type_error(f"{kind_of(value)} has no properties")
     try:
-        found = component(value, key)
+        found = value.component(key) if isinstance(value, Point) else component(value, key)
     except ValueError as error:
         raise argument_error(str(error)) from None
     return integer(found) if isinstance(found, int) else found
@@ -101,7 +102,7 @@ def item_of(value: Datum, index: Datum) -> Datum:
         if type(index) is not int:
             raise type_error(f"a list index must be an integer, not {kind_of(index)}")
         return value[index] if -len(value) <= index < len(value) else None
-    if not isinstance(value, dict | Element | Temporal):
+    if not isinstance(value, dict | Element | Temporal | Point):
         raise type_error(f"{kind_of(value)} has no items")
     if type(index) is not str:
         message = f"a key must be a string, not {kind_of(index)}"

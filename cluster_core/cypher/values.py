@@ -1,8 +1,8 @@
 """Cypher values and types: nodes, relationships, paths, and their Python representation.
 
 Null, booleans, numbers, strings, bytes, lists and maps are exactly Python's built-in types, and are
-never mutated. Links and temporal values use the classes of stored properties. Python's ``==`` is
-not Cypher's ``=``: see :mod:`cluster_core.cypher.comparison`.
+never mutated. Links, temporal values and points use the classes of stored properties. Python's
+``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.comparison`.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Any, Final, TypeAlias
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime, Time
 from cluster_core.graph.values import Link, Value
 
@@ -207,12 +208,13 @@ class Kind(Flag):
     LOCAL_DATETIME = auto()
     DATETIME = auto()
     DURATION = auto()
+    POINT = auto()
 
     NUMBER = INTEGER | FLOAT
     ELEMENT = NODE | RELATIONSHIP
     INSTANT = DATE | LOCAL_TIME | TIME | LOCAL_DATETIME | DATETIME
     TEMPORAL = INSTANT | DURATION
-    ANY = BOOLEAN | NUMBER | STRING | BYTES | LINK | LIST | MAP | ELEMENT | PATH | TEMPORAL
+    ANY = BOOLEAN | NUMBER | STRING | BYTES | LINK | LIST | MAP | ELEMENT | PATH | TEMPORAL | POINT
 
     def __str__(self) -> str:
         """Format for a message: ``an integer or a float``."""
@@ -243,6 +245,7 @@ KINDS: Final[dict[type, Kind]] = {
     LocalDateTime: Kind.LOCAL_DATETIME,
     DateTime: Kind.DATETIME,
     Duration: Kind.DURATION,
+    Point: Kind.POINT,
 }
 
 

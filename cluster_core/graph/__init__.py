@@ -1,7 +1,9 @@
 """The property-graph data model and the pure logic of writes. Nothing here does I/O.
 
-- Values and encodings: ``values``, ``ordering``, ``cid``, ``blocks``, ``records``, ``car``.
-- Requests: ``operations``, ``keyed_operations``, ``validation``, ``fingerprints``, ``nonces``.
+- Values and encodings: ``values``, ``temporal``, ``spatial``, ``ordering``, ``cid``, ``blocks``,
+  ``records``, ``car``.
+- Requests: ``operations``, ``keyed_operations``, ``validation``, ``point_gate``, ``fingerprints``,
+  ``nonces``.
 - Writes: ``decompose`` splits an operation into ``parts`` by partition, and ``evaluate`` turns a
   part into key-value writes. ``update_folding``, ``decompose_transaction`` and
   ``evaluate_transaction`` extend this to multi-operation transactions.

@@ -14,7 +14,8 @@ cbor2 encodes and decodes a block in 3 to 5 µs. Its numbers, strings and lists 
 except that -0.0 must become 0.0 so that equal numbers have equal bytes. This module also orders map
 keys and encodes links. Links are a distinct type: user bytes that happen to parse as a CID stay
 bytes, so a link cannot be forged. A temporal value is a map from its type to its text, ``{"date":
-"1984-10-11"}``; no other value is a map.
+"1984-10-11"}``, and a point is ``{"point": [SRID, x, y]}``, with ``z`` in three dimensions. No
+other value is a map.
 
 Every creation needs a first block, so these are concatenated from constant pieces. If the
 properties are only strings, numbers, booleans and lists of floats, libipld produces the same bytes
@@ -40,6 +41,7 @@ from libipld import decode_dag_cbor, encode_dag_cbor
 from cluster_core.common.types import Digest
 from cluster_core.graph.cid import PREFIX
 from cluster_core.graph.float_lists import is_float_list
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import TEMPORAL_TYPES, Temporal, from_stored_text
 from cluster_core.graph.values import Link, Value
 
@@ -59,6 +61,7 @@ __all__ = [
     "first_node_block",
     "link_of",
     "linked_digest",
+    "may_hold_point",
     "next_block",
     "next_edge_block",
     "next_node_block",
@@ -296,10 +299,12 @@ def _ordered(content: Any) -> Any:
         return content + 0.0  # turns -0.0 into 0.0 and changes nothing else
     if type(content) is Link:
         return CBORTag(LINK_TAG, b"\0" + content.cid)
+    if type(content) is Point:
+        return {"point": list(content.order())}
     return {content.name: str(content)} if isinstance(content, Temporal) else content
 
 
-_NESTED: Final = frozenset((dict, list, Link, *TEMPORAL_TYPES.values()))
+_NESTED: Final = frozenset((dict, list, Link, Point, *TEMPORAL_TYPES.values()))
 _CHANGED: Final = _NESTED | {float}
 
 
@@ -310,8 +315,8 @@ def _byte_length(name: str) -> int:
 def decode_block(block: bytes) -> dict[str, Any]:
     """Decode a block written by this module. Links become :class:`Link` objects."""
     content: Any = loads(block, tag_hook=_read_link)
-    if _ONE_KEY in block and _may_be_temporal(block):
-        _read_temporals(content.get("properties", {}))
+    if _ONE_KEY in block and _may_be_typed(block):
+        _read_typed(content.get("properties", {}))
     return content  # type: ignore[no-any-return]  # every block is a map with text keys
 
 
@@ -329,15 +334,15 @@ def decode_properties(encoded: bytes) -> dict[str, Value]:
             properties = decode_dag_cbor(encoded)
         except ValueError:
             properties = loads(encoded, tag_hook=_read_link)
-    if _ONE_KEY in encoded and _may_be_temporal(encoded):
-        _read_temporals(properties)
+    if _ONE_KEY in encoded and _may_be_typed(encoded):
+        _read_typed(properties)
     return properties
 
 
 def decode_all_properties(encoded: list[bytes]) -> list[dict[str, Value]]:
     """Like :func:`decode_properties` for each item. They are decoded as one CBOR array."""
     joined = b"".join(encoded)
-    if len(encoded) > 1 and joined.find(_LINK_START) < 0 and not _may_be_temporal(joined):
+    if len(encoded) > 1 and joined.find(_LINK_START) < 0 and not _may_be_typed(joined):
         count = dumps(len(encoded))  # an array's head differs from it only in the major type
         with suppress(ValueError):
             decoded: Any = decode_dag_cbor(bytes((count[0] | _ARRAY,)) + count[1:] + joined)
@@ -348,21 +353,32 @@ def decode_all_properties(encoded: list[bytes]) -> list[dict[str, Value]]:
 _ARRAY: Final = 0x80
 _LINK_START: Final = bytes((0xD8, LINK_TAG))
 _ONE_KEY: Final = 0xA1
-_may_be_temporal: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration)").search
+_may_be_typed: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration|point)").search
 """Searching the bytes takes under a microsecond, far less than inspecting every list item."""
 
 
-def _read_temporals(properties: dict[str, Any]) -> None:
+def may_hold_point(block: bytes) -> bool:
+    """Return False if ``block`` has no point. Only decoding shows that it has one."""
+    return b"\xa1\x65point" in block
+
+
+def _read_typed(properties: dict[str, Any]) -> None:
+    """Replace the maps among ``properties`` by temporal values and points."""
     for name, value in properties.items():
         if type(value) is dict:
-            properties[name] = _temporal(value)
+            properties[name] = _typed(value)
         elif type(value) is list and not is_float_list(value):
-            properties[name] = [_temporal(item) if type(item) is dict else item for item in value]
+            properties[name] = [_typed(item) if type(item) is dict else item for item in value]
 
 
-def _temporal(written: dict[str, str]) -> Temporal:
-    name, text = next(iter(written.items()))
-    return from_stored_text(name, text)
+def _typed(written: dict[str, Any]) -> Temporal | Point:
+    name, content = next(iter(written.items()))
+    if name != "point":
+        return from_stored_text(name, content)
+    point = Point(*content)
+    if written != _ordered(point):
+        raise ValueError("a stored point is not normalized")
+    return point
 
 
 def _read_link(tag: CBORTag, _: bool) -> Link:

@@ -1,8 +1,9 @@
 """Order-preserving (memcomparable) encoding: one total order over all values, as byte keys.
 
 null < bool < number < string < bytes < link < list < datetime < localdatetime < date < time <
-localtime < duration. Keys are prefix-free, so they can be concatenated, and the complement of a key
-sorts in reverse. Equal keys mean equal values in the sense of ``eq``: 1 equals 1.0 but not true.
+localtime < duration < point. Keys are prefix-free, so they can be concatenated, and the complement
+of a key sorts in reverse. Equal keys mean equal values in the sense of ``eq``: 1 equals 1.0 but not
+true.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import Final
 
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Temporal
 from cluster_core.graph.values import Link, Value
 
@@ -39,6 +41,7 @@ _TEMPORAL: Final = {
     "localtime": b"\x0d",
     "duration": b"\x0e",
 }
+_POINT: Final = b"\x0f"
 
 
 def order_key(value: Value) -> bytes:
@@ -59,6 +62,8 @@ def order_key(value: Value) -> bytes:
         return _BYTES + _terminated(value)
     if isinstance(value, Temporal):
         return _TEMPORAL[value.name] + b"".join(map(_temporal_part, value.order()))
+    if isinstance(value, Point):  # the SRID determines the number of coordinates
+        return _POINT + _U16(value.srid) + b"".join(map(_number, value.coordinates))
     return _LIST + b"".join(map(order_key, value)) + _END
 
 

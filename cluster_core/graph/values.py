@@ -1,14 +1,15 @@
 """Property values: their types, validation, JSON form and wire encoding.
 
 A value is null, a bool, a 64-bit signed int, a finite float, a string, bytes, a link, a temporal
-value, or a list of these. Lists do not nest. In JSON, bytes and links follow DAG-JSON, and temporal
-values use the same style::
+value, a point, or a list of these. Lists do not nest. In JSON, bytes and links follow DAG-JSON, and
+temporal values and points use the same style::
 
     {"/": {"bytes": "<base64, no padding>"}}      {"/": "<cid>"}      {"/": {"date": "1984-10-11"}}
+    {"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}
 
-Servers exchange values as msgpack. Links and temporal values are extension types, so they are never
-confused with bytes. Python treats ``1``, ``1.0`` and ``True`` as equal, so compare content by its
-encoded blocks.
+Servers exchange values as msgpack. Links, temporal values and points are extension types, so they
+are never confused with bytes. Python treats ``1``, ``1.0`` and ``True`` as equal, so compare
+content by its encoded blocks.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ import msgspec
 
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import any_cid_text, is_cid, parse_any_cid
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import TEMPORAL_TYPES, Temporal, from_stored_text, from_text
 
 __all__ = [
@@ -55,6 +57,8 @@ _LINK_CODE: Final = 42
 """The msgpack extension type of a link. It equals the CBOR tag of links in blocks."""
 _TEMPORAL_CODE: Final = 43
 """The extension type of a temporal value. The payload is its type name, a space and its text."""
+_POINT_CODE: Final = 44
+"""The extension type of a point. The payload is the msgpack array of its SRID and coordinates."""
 
 T = TypeVar("T")
 
@@ -95,7 +99,7 @@ class Problem(TypedDict):
 
 
 if TYPE_CHECKING:
-    Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | None
+    Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Point | None
     Value: TypeAlias = Scalar | list[Scalar]
 else:
     # msgspec rejects a union of str and bytes, although msgpack distinguishes them.
@@ -228,6 +232,7 @@ _CHECKS: Final[dict[type, Callable[[Any], str | None]]] = {
     float: _problem_of_float,
     str: problem_of_text,
     Link: _problem_of_link,
+    Point: _no_problem,
     **dict.fromkeys(TEMPORAL_TYPES.values(), _no_problem),
 }
 
@@ -279,7 +284,7 @@ def properties_from_json(document: object, where: str = "properties") -> dict[st
     return properties
 
 
-def _from_object(document: dict[str, Any], where: str) -> bytes | Link | Temporal:
+def _from_object(document: dict[str, Any], where: str) -> bytes | Link | Temporal | Point:
     inner = document.get("/")
     if len(document) == 1 and isinstance(inner, str):
         return Link(parse_any_cid(inner, where))
@@ -289,9 +294,12 @@ def _from_object(document: dict[str, Any], where: str) -> bytes | Link | Tempora
             return _bytes_from_text(text, where)
         if name in TEMPORAL_TYPES and isinstance(text, str):
             return _temporal_from_text(name, text, where)
+        if name == "point":
+            return _point_from_json(text, where)
     why = (
         'an object must be {"/": {"bytes": "<base64>"}}, {"/": "<cid>"}, '
-        'or a temporal value like {"/": {"date": "1984-10-11"}}'
+        'a temporal value like {"/": {"date": "1984-10-11"}}, '
+        'or a point like {"/": {"point": {"srid": 7203, "x": 1, "y": 2}}}'
     )
     raise invalid([{"where": where, "why": why}])
 
@@ -301,6 +309,16 @@ def _temporal_from_text(name: str, text: str, where: str) -> Temporal:
         return from_text(name, text)
     except ValueError as error:
         raise invalid([{"where": where, "why": f"invalid temporal value: {error}"}]) from None
+
+
+def _point_from_json(fields: object, where: str) -> Point:
+    why = "it must be an object with srid, x, y and, in three dimensions, z"
+    if isinstance(fields, dict) and fields.keys() - {"z"} == {"srid", "x", "y"}:
+        try:
+            return Point(fields["srid"], *(fields[axis] for axis in "xyz" if axis in fields))
+        except ValueError as error:
+            why = str(error)
+    raise invalid([{"where": where, "why": f"invalid point: {why}"}])
 
 
 def _bytes_from_text(text: str, where: str) -> bytes:
@@ -322,12 +340,14 @@ def value_to_json(value: Value) -> Any:
         return {"/": str(value)}
     if isinstance(value, Temporal):
         return {"/": {value.name: str(value)}}
+    if isinstance(value, Point):
+        return {"/": {"point": value.to_map()}}
     if isinstance(value, list) and not _SPELLED.isdisjoint(map(type, value)):
         return [value_to_json(item) for item in value]
     return value
 
 
-_SPELLED: Final = frozenset((bytes, Link, *TEMPORAL_TYPES.values()))
+_SPELLED: Final = frozenset((bytes, Link, Point, *TEMPORAL_TYPES.values()))
 
 
 def properties_to_json(properties: dict[str, Value]) -> dict[str, Any]:
@@ -346,10 +366,12 @@ def _encode_extension(value: Any) -> msgspec.msgpack.Ext:
         return msgspec.msgpack.Ext(_LINK_CODE, value.cid)
     if isinstance(value, Temporal):
         return msgspec.msgpack.Ext(_TEMPORAL_CODE, f"{value.name} {value}".encode())
+    if type(value) is Point:
+        return msgspec.msgpack.Ext(_POINT_CODE, msgspec.msgpack.encode(value.order()))
     raise NotImplementedError(f"{type(value).__name__} cannot be sent between servers")
 
 
-def _decode_extension(code: int, data: memoryview) -> Link | Temporal:
+def _decode_extension(code: int, data: memoryview) -> Link | Temporal | Point:
     if code == _LINK_CODE:
         return Link(bytes(data))
     if code == _TEMPORAL_CODE:
@@ -357,6 +379,11 @@ def _decode_extension(code: int, data: memoryview) -> Link | Temporal:
             name, _, text = str(data, "ascii").partition(" ")
             return from_stored_text(name, text)
         except ValueError as error:
+            raise msgspec.ValidationError(str(error)) from None
+    if code == _POINT_CODE:
+        try:
+            return Point(*msgspec.msgpack.decode(data))
+        except (TypeError, ValueError) as error:
             raise msgspec.ValidationError(str(error)) from None
     raise msgspec.ValidationError(f"unknown extension type {code}")
 

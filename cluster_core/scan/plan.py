@@ -1,7 +1,7 @@
 """Logical plans of the JSON query language, and their validation against the limits.
 
 In ``where`` conditions, a type *family* is one of null, bool, number (int and float), string,
-bytes, link, list, and each of the six temporal types:
+bytes, link, list, point, and each of the six temporal types:
 
 - A missing property counts as null. A stored property is never null.
 - ``eq`` and ``in`` compare within a family; values of different families are never equal.
@@ -12,7 +12,7 @@ bytes, link, list, and each of the six temporal types:
 - ``exists`` takes true (the default) or false.
 
 ``order_by`` uses one total order over all families: null < bool < number < string < bytes < link <
-list < temporal values. Ties are broken by digest.
+list < temporal values < point. Ties are broken by digest.
 """
 
 from __future__ import annotations

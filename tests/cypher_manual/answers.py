@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Node, Path, Relationship
+from cluster_core.graph.spatial import Point
 from tests.cypher_manual.pages import Example
 
 __all__ = ["difference"]
@@ -69,6 +70,8 @@ def _text(value: Any, *, labels: bool = True) -> str:
         return f"({':'.join(names) if labels else ''} {text(dict(value.record.properties))})"
     if isinstance(value, Path):
         return text([*value.nodes, *value.relationships])
+    if isinstance(value, Point):
+        return f"point({text(value.to_map())})"
     if isinstance(value, dict):
         return "{" + ", ".join(f"{key}: {text(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):

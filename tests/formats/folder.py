@@ -39,6 +39,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import Link, Value
 from cluster_core.query.by_key import KeyedQuery
@@ -118,6 +119,8 @@ async def write_all(node: KotobaCluster) -> None:
         "seal": b"\0\xff",
         "nothing": [None],
         "times": [from_text(name, text) for name, text in TIMES.items()],
+        "home": Point(4326, -0.1, 51.5),
+        "places": [Point(4979, 1, 2, 3), Point(7203, 1, 2), Point(9157, 1, 2, 3)],
     }
     links: dict[str, Value] = {"block": Link(b"\x01\x71\x12\x20" + ada)}
     await node.execute_operation(UpdateNode(ada, values | links, ("Countess", "Person")))

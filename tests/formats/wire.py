@@ -23,8 +23,11 @@ from cluster_core.graph.blocks import (
     first_node_block,
     next_block,
 )
+from cluster_core.graph.ordering import order_key
 from cluster_core.graph.parts import Change, LockKind, PutEdge, encode_change
 from cluster_core.graph.records import EDGE, VERTEX, first_record, next_record
+from cluster_core.graph.spatial import Point
+from cluster_core.graph.values import Value, encode_message
 from cluster_core.raft.messages import CONFIGURATION, Append, Entry, Heartbeat, SnapshotOffer, Vote
 from cluster_core.replication import rpc
 from cluster_core.replication.command import Command, encode_command
@@ -58,6 +61,7 @@ ADA: Final = digest_of(NODE)
 BOB: Final = bytes(range(32))
 LINK: Final = first_edge_block("knows", ADA, BOB, {"since": 1.5}, NONCE)
 KNOWS: Final = digest_of(LINK)
+POINTS: Final[Value] = [Point(4326, -0.1, 51.5), Point(9157, 1, 2, 3)]
 T: Final = 117964800000000001
 
 INTENT: Final = Intent(
@@ -98,6 +102,8 @@ def _rest() -> Iterator[tuple[str, bytes]]:
     for kind, name, digest, first in ((VERTEX, "vertex", ADA, NODE), (EDGE, "edge", KNOWS, LINK)):
         block = _later(first, digest)
         yield f"later {name}", next_record(kind, digest, digest_of(block), T, block)
+    yield "block with points", first_node_block([], {"at": POINTS}, NONCE)
+    yield "order key of points", order_key(POINTS)
     yield "change", encode_change(Change("update_node", ADA, BOB, ("Person",), ("Guest",)))
     yield "command", encode_command(COMMAND)
     yield "intent", encode_intent(INTENT)
@@ -130,6 +136,7 @@ def _travel() -> Iterator[tuple[str, bytes]]:
     prepare = encode(PrepareRequest([PrepareItem(b"transaction", T, 1, 2, [put], [0])], 7, 5_000))
     request = encode(rpc.Request("txn.prepare", prepare))
     yield "frame of a request", encode(rpc.Frame(rpc.REQUEST, 9, T, msgspec.Raw(request)))
+    yield "points", encode_message(POINTS)
     claim = Claim("node3", 2, "suspected", ("node1", "node2"))
     yield "gossip", encode(Message((claim,), ("node3",), {"node4": 1_500}))
     yield "snapshot", encode(Begin(Header("cluster", "node1", T, b"transfer", OFFER), b"of whom"))

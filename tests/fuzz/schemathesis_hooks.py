@@ -67,6 +67,7 @@ BEYOND_SCHEMAS: Final = (
     "must be the absolute path of a folder",
     "must have a path of letters",
     "invalid temporal value: ",
+    "invalid point: ",  # the SRID determines the dimensions and the range of y
     "an int outside of 64 bits",  # in a parameter, which may be any JSON; so are the next two
     "an object must be ",
     "half a surrogate pair",

@@ -23,6 +23,7 @@ _LITERALS: Final = {
     Kind.DATE: ("date()", "date('+999999999-12-31')"),
     Kind.DATETIME: ("datetime('2024-03-31T02:30[Europe/Rome]')",),
     Kind.DURATION: ("duration('P1M-1D')",),
+    Kind.POINT: ("point({x: 1e308, y: 0})", "point({longitude: 180, latitude: -90, height: 1})"),
 }
 _AMOUNTS: Final = (*"0011223", "$n", "$z", "9223372036854775807")
 _COMPARISONS: Final = ("=", "<>", "<", ">=", "STARTS WITH", "CONTAINS", "=~")

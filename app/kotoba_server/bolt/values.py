@@ -13,6 +13,7 @@ from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.ids import integer_id, integer_id_of
 from cluster_core.cypher.values import Datum, Node, Path, Relationship
 from cluster_core.graph.cid import cid_text
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import (
     Date,
     DateTime,
@@ -98,6 +99,7 @@ _STRUCTURES: Final[dict[type, Callable[[Any], object]]] = {
     LocalDateTime: _local_datetime,
     DateTime: _datetime,
     Duration: lambda value: _structure("E", value.months, value.days, value.seconds, value.nanos),
+    Point: lambda value: _structure("X" if len(value.coordinates) == 2 else "Y", *value.order()),
 }
 
 
@@ -117,14 +119,14 @@ _VALUES: Final[dict[str, tuple[Callable[..., Datum], tuple[type, ...]]]] = {
     "I": (_in_zone, (int, int, int)),
     "i": (_in_zone, (int, int, str)),
     "E": (Duration, (int, int, int, int)),
+    "X": (Point, (int, float, float)),
+    "Y": (Point, (int, float, float, float)),
 }
 
 
 def revive(structure: Structure) -> Datum:
     """Convert a structure from a client to a Cypher value. Raises CypherError or Violation."""
     tag = chr(structure.tag)
-    if tag in "XY":
-        raise type_error("points are not supported; pass a list or a map of the coordinates")
     if tag in "NRrP":
         raise type_error("nodes, relationships and paths cannot be parameters; pass an element id")
     make, kinds = _VALUES.get(tag, (None, ()))

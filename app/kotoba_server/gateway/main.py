@@ -87,8 +87,9 @@ Errors are problem documents (RFC 9457) with a `code`. After 307 or 503 the requ
 executed. Unknown fields and parameters are errors, and types are strict.
 
 Values: null, bool, int (64 bits), float (finite), string, lists of these, bytes as
-`{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, and dates, times and
-durations as `{"/": {"date": "1984-10-11"}}`.
+`{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, dates, times and
+durations as `{"/": {"date": "1984-10-11"}}`, and points as
+`{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`.
 
 `WS /v1/events` sends events as JSON text (`EventMessage`): cluster events, and every change to
 the graph. Its AsyncAPI document is at `/asyncapi.json`.

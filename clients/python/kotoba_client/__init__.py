@@ -84,6 +84,7 @@ from kotoba_client.operations import (
 )
 from kotoba_client.pages import Page
 from kotoba_client.routing import Request
+from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
 from kotoba_client.values import Link, Value
 
@@ -138,6 +139,7 @@ __all__ = [
     "Path",
     "PathRow",
     "PlanStep",
+    "Point",
     "PreconditionFailed",
     "Problem",
     "ProblemError",

@@ -1,8 +1,8 @@
 """JSON encoding and decoding of property values.
 
 A value is None, a bool, a 64-bit int, a finite float, a str, bytes, a :class:`Link`, a
-:class:`Temporal`, or a list of these. Types that JSON lacks are encoded as objects with the key
-``/``.
+:class:`Temporal`, a :class:`Point`, or a list of these. Types that JSON lacks are encoded as
+objects with the key ``/``.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from kotoba_client.spatial import Point
 from kotoba_client.temporal import KINDS, Native, Temporal
 
 __all__ = ["Link", "Scalar", "Value", "properties_from_json", "to_json", "value_from_json"]
@@ -28,11 +29,11 @@ class Link(msgspec.Struct, frozen=True):
     cid: str = msgspec.field(name="/")
 
 
-Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Native | None
+Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Native | Point | None
 Value: TypeAlias = Scalar | Sequence[Scalar]
 
 _LEFT_ALONE: Final = (
-    *(Temporal, bytes, bytearray, decimal.Decimal, uuid.UUID),
+    *(Temporal, Point, bytes, bytearray, decimal.Decimal, uuid.UUID),
     *(datetime.datetime, datetime.date, datetime.time, datetime.timedelta),
 )
 """Types that msgspec would encode as strings, which would lose their type."""
@@ -68,6 +69,8 @@ def value_from_json(value: Any) -> Any:
             return Link(cid)
         case {"/": {"bytes": str(text)}}:
             return b64decode(text + "=" * (-len(text) % 4))
+        case {"/": {"point": dict(fields)}}:
+            return Point(**fields)
         case {"/": dict(inner)} if len(inner) == 1 and next(iter(inner)) in KINDS:
             return Temporal(*next(iter(inner.items())))
     return value
@@ -89,6 +92,8 @@ def _spelled(value: object) -> object:
     if isinstance(value, Temporal | Native):
         temporal = value if isinstance(value, Temporal) else Temporal.of(value)
         return {"/": {temporal.kind: temporal.text}}
+    if isinstance(value, Point):
+        return {"/": {"point": value.to_dict()}}
     raise _impossible(value)
 
 

@@ -1708,6 +1708,35 @@ export interface components {
         /** @enum {string} */
         Consistency: "strong" | "read_your_writes" | "eventual";
         /**
+         * Coordinates
+         * @description A position. In WGS 84, `x` is the longitude, `y` the latitude and `z` the height.
+         */
+        Coordinates: {
+            /**
+             * Srid
+             * Format: int64
+             * @description 4326: WGS 84; 4979: WGS 84 3D; 7203: Cartesian; 9157: Cartesian 3D
+             * @enum {integer}
+             */
+            srid: 4326 | 4979 | 7203 | 9157;
+            /**
+             * X
+             * Format: double
+             */
+            x: number;
+            /**
+             * Y
+             * Format: double
+             */
+            y: number;
+            /**
+             * Z
+             * Format: double
+             * @description Present exactly in a 3D system.
+             */
+            z?: number;
+        };
+        /**
          * CountQuery
          * @description Count the nodes or edges that satisfy the condition.
          */
@@ -2545,7 +2574,7 @@ export interface components {
             issues: components["schemas"]["Issue"][];
         };
         /**
-         * @description null, bool, 64-bit int, finite float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value `{"/": {"date": "1984-10-11"}}`, or a list of these.
+         * @description null, bool, 64-bit int, finite float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value `{"/": {"date": "1984-10-11"}}`, point `{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, or a list of these.
          * @example Alice
          */
         JsonValue: components["schemas"]["Scalar"] | components["schemas"]["Scalar"][];
@@ -3364,6 +3393,17 @@ export interface components {
             children: components["schemas"]["PlanStep"][];
         };
         /**
+         * Point
+         * @description A point in a geographic or Cartesian coordinate reference system.
+         */
+        Point: {
+            "/": components["schemas"]["PointContent"];
+        };
+        /** PointContent */
+        PointContent: {
+            point: components["schemas"]["Coordinates"];
+        };
+        /**
          * Problem
          * @description An error response (RFC 9457). The optional fields depend on `code`; others may be present.
          */
@@ -3867,7 +3907,7 @@ export interface components {
              */
             unreachable: string[];
         };
-        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | null;
+        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | components["schemas"]["Point"] | null;
         /**
          * ScrapeTargets
          * @description A target group for Prometheus HTTP service discovery.
@@ -4419,6 +4459,7 @@ export type Cleared = components['schemas']['Cleared'];
 export type ClusterStatus = components['schemas']['ClusterStatus'];
 export type Comparison = components['schemas']['Comparison'];
 export type Consistency = components['schemas']['Consistency'];
+export type Coordinates = components['schemas']['Coordinates'];
 export type CountQuery = components['schemas']['CountQuery'];
 export type Counted = components['schemas']['Counted'];
 export type CreateEdge = components['schemas']['CreateEdge'];
@@ -4495,6 +4536,8 @@ export type Plan = components['schemas']['Plan'];
 export type PlanAnswer = components['schemas']['PlanAnswer'];
 export type PlanOrder = components['schemas']['PlanOrder'];
 export type PlanStep = components['schemas']['PlanStep'];
+export type Point = components['schemas']['Point'];
+export type PointContent = components['schemas']['PointContent'];
 export type Problem = components['schemas']['Problem'];
 export type ProblemCode = components['schemas']['ProblemCode'];
 export type Properties = components['schemas']['Properties'];

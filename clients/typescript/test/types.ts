@@ -24,6 +24,7 @@ export async function objectsArePlain(client: Client, person: Person): Promise<v
     photo: new Uint8Array(),
     tags: ["a", 2.5],
     of: { "/": "bafy" },
+    home: { "/": { point: { srid: 4326, x: 13.4, y: 52.5 } } },
   });
   // @ts-expect-error: values do not nest
   await client.createNode("Person", { address: { city: "Bern" } });

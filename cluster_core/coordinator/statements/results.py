@@ -13,6 +13,7 @@ from cluster_core.common.types import Timestamp, id_of
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.entities import Edge, Entity, Vertex
+from cluster_core.graph.point_gate import are_points_allowed
 from cluster_core.graph.values import encode_message, message_decoder
 
 __all__ = [
@@ -134,10 +135,17 @@ def _plain(element: Element) -> Datum:
     return {_NODE if type(element) is Node else _RELATIONSHIP: astuple(element.record)}
 
 
-def encode_stored_result(result: CypherResult, read_at: Timestamp = 0) -> bytes:
-    """Encode ``result`` for an idempotency record, without its rows if they are too large."""
-    without_rows = _StoredResult([], [], result.effects, "remembered", read_at)
-    return encode_observed(result, read_at) or encode_message(without_rows)
+def encode_stored_result(
+    result: CypherResult, cluster_version: int, read_at: Timestamp = 0
+) -> bytes:
+    """Encode ``result`` for an idempotency record.
+
+    The rows are left out if they are too large, or if an older server could not decode them.
+    """
+    encoded = encode_observed(result, read_at)
+    if encoded is not None and are_points_allowed(result.rows, cluster_version):
+        return encoded
+    return encode_message(_StoredResult([], [], result.effects, "remembered", read_at))
 
 
 def decode_stored_result(answer: bytes, timestamp: Timestamp) -> CypherResult:

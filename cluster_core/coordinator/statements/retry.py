@@ -158,6 +158,7 @@ class RetryLoop:
 
     def __init__(self, context: StatementContext, deadline: float, activity: Activity) -> None:
         self._context = context
+        self.cluster_version = context.router.cluster_version
         self.activity: Final = activity
         self.deadline = deadline
         self._pause_s = PAUSE_S
@@ -310,7 +311,9 @@ async def committed(
 ) -> CypherResult:
     """Commit and return ``result``, or the response stored earlier under the same key."""
     if keyed is not None:
-        keyed = replace(keyed, answer=encode_stored_result(result, 0 if item else result.timestamp))
+        read_at = 0 if item else result.timestamp
+        answer = encode_stored_result(result, attempts.cluster_version(), read_at)
+        keyed = replace(keyed, answer=answer)
     elif item is None:
         return result
     done = await attempts.commit(store, item, keyed)

@@ -27,6 +27,7 @@ from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.point_gate import are_points_allowed, check_points
 from cluster_core.graph.records import EDGE, VERTEX, record_entity, record_kind
 from cluster_core.graph.unique import UniqueKey, unique_key
 from cluster_core.graph.values import Value
@@ -34,6 +35,7 @@ from cluster_core.scan import scans
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.pairs import Pair, edges_between
 from cluster_core.scan.plan import Count, FindEdges, FindNodes, OrderBy
+from cluster_core.scan.predicates import compile_where
 from cluster_core.scan.results import CountRow, ServedConsistency
 from cluster_core.scan.scatter_gather import (
     CHUNK,
@@ -220,21 +222,23 @@ class SnapshotReader:
         gather = await self._searching(search)
         order_by = () if order is None else (order,)
         limit = max(1, min(first, PAGE_MAX))
+        where, holds = search.where, None
+        if where is not None and not are_points_allowed(where, self._reads.cluster_version()):
+            holds, where = compile_where(where), None  # an older server cannot decode it
         query: FindNodes | FindEdges
         if search.of == "nodes":
-            query = FindNodes(
-                labels=search.labels, where=search.where, order_by=order_by, limit=limit
-            )
+            query = FindNodes(labels=search.labels, where=where, order_by=order_by, limit=limit)
         else:
             label = next(iter(search.labels), None)
-            query = FindEdges(label=label, where=search.where, order_by=order_by, limit=limit)
+            query = FindEdges(label=label, where=where, order_by=order_by, limit=limit)
         async for page in scans.stream(query, gather, PAGE_MAX):
             self._require_whole(gather)
-            yield page
+            yield page if holds is None else [one for one in page if holds(one.properties)]
         if gather.bound is not None:
             self._require_whole(gather)
 
     async def counts(self, search: Search, group_by: str | None = None) -> list[CountRow]:
+        check_points(search.where, self._reads.cluster_version())
         gather = await self._searching(search)
         if search.of == "nodes":
             query = Count(labels=search.labels, where=search.where, group_by=group_by)

@@ -254,8 +254,9 @@ class Statements:
         except RetryError as error:
             raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
         deadline = in_ms(self._context.limits.timeout_ms)
+        answer = encode_stored_result(result, attempts.cluster_version())
         try:
-            await deliver(replace(ending, answer=encode_stored_result(result)), deadline)
+            await deliver(replace(ending, answer=answer), deadline)
         except KotobaError:
             return result  # the statement has committed regardless
         return result

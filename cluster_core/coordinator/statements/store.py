@@ -104,7 +104,9 @@ class SnapshotStore:
         self.snapshot_reader = snapshot_reader
         self.account = MemoryAccount(self._context.accounts, limits.transaction_memory_bytes_max)
         self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
-        self.changes = WriteBuffer(self._elements, limits, allowed=writes)
+        self.changes = WriteBuffer(
+            self._elements, limits, self._context.router.cluster_version, allowed=writes
+        )
         self.cids = CidAssigner(
             self.changes, self._origin, limits, self._context.reads.partition_count
         )

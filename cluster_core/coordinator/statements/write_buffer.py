@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from cluster_core.common.config import LimitConfig
@@ -24,6 +24,7 @@ from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.blocks import encode_content, present
 from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.point_gate import check_points
 from cluster_core.graph.validation import check_operation
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction
@@ -68,7 +69,14 @@ def _state_of(element: Element) -> _State:
 class WriteBuffer:
     """The uncommitted changes of one transaction. Without ``allowed`` it rejects every change."""
 
-    def __init__(self, elements: Elements, limits: LimitConfig, *, allowed: bool) -> None:
+    def __init__(
+        self,
+        elements: Elements,
+        limits: LimitConfig,
+        cluster_version: Callable[[], int],
+        *,
+        allowed: bool,
+    ) -> None:
         self.touched: Final[dict[bytes, Element]] = {}
         """Created, changed and deleted elements by identity, in order of their first change."""
         self.detached: Final[dict[bytes, Relationship]] = {}
@@ -79,6 +87,7 @@ class WriteBuffer:
         self.deleted_hubs: Final = elements.deleted_hubs
         self._elements = elements
         self._limits = limits
+        self._cluster_version = cluster_version
         self._is_allowed = allowed
         self._before: dict[bytes, _State | None] = {}
         """The state of each element before the current statement changed it, or None if it is
@@ -170,6 +179,7 @@ class WriteBuffer:
                 self._elements.weigh(weight)
             return admitted
         check_operation(CreateNode((), admitted), self._limits)
+        check_points(admitted, self._cluster_version())
         if len(self._valid_names) < _VALIDATED_MAX:
             self._valid_names.update(admitted)
         self._elements.weigh_properties(admitted)

@@ -76,6 +76,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     resolve_refs,
 )
+from cluster_core.graph.point_gate import check_points
 from cluster_core.graph.validation import check_batch, check_operation, check_size, work_of
 from cluster_core.replication.router import Router
 from cluster_core.txn.items import Item, TransactionItem
@@ -162,6 +163,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
+        check_points(operation, self._router.cluster_version())
         self._enter(1)
         try:
             item: Item | None
@@ -200,6 +202,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one keyed operation. It is always forwarded, never redirected."""
         check_keyed_operation(asked, self._limits)
+        check_points(asked, self._router.cluster_version())
         if idempotency_key is not None:
             try:
                 done = await self.transaction(
@@ -306,6 +309,7 @@ class Writes:
 
         Raises the error of the first failed operation, with its ``index``.
         """
+        check_points(operations, self._router.cluster_version())
         self._enter(len(operations))
         try:
             result = await self._transact(operations, idempotency_key, principal, deadline)
@@ -475,6 +479,7 @@ class Writes:
             one = operations[position]
             await time_slice.spend(work_of(one.operation))
             try:
+                check_points(one, self._router.cluster_version())
                 if isinstance(one, FindingOperation):
                     check_keyed_operation(one, self._limits)
                     finding.append((position, with_refs(one, known)))

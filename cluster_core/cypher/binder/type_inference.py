@@ -21,7 +21,7 @@ from cluster_core.cypher.values import Kind, kind_of
 __all__ = ["check_operands", "item_kind", "kind", "require"]
 
 _SCALABLE: Final = Kind.NUMBER | Kind.DURATION
-_WITH_KEYS: Final = Kind.MAP | Kind.ELEMENT | Kind.TEMPORAL
+_WITH_KEYS: Final = Kind.MAP | Kind.ELEMENT | Kind.TEMPORAL | Kind.POINT
 _JOINABLE: Final = Kind.STRING | Kind.LIST
 _OPERANDS: Final = {
     "-": (Kind.NUMBER | Kind.TEMPORAL, _SCALABLE),

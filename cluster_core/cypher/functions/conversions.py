@@ -81,7 +81,7 @@ TABLE: Final = (
     *_three("toBoolean", Kind.STRING | Kind.BOOLEAN | Kind.INTEGER, Kind.BOOLEAN, _to_boolean),
     *_three("toInteger", _PLAIN, Kind.INTEGER, _to_integer),
     *_three("toFloat", Kind.STRING | Kind.NUMBER, Kind.FLOAT, _to_float),
-    *_three("toString", _PLAIN | Kind.TEMPORAL | Kind.LINK, Kind.STRING, text_of),
+    *_three("toString", _PLAIN | Kind.TEMPORAL | Kind.POINT | Kind.LINK, Kind.STRING, text_of),
     Function(
         "valueType",
         (Kind.ANY,),

@@ -42,7 +42,6 @@ _NAMES: Final = {
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",
     "db.index.": "there are no indexes for text or vectors",
-    "point": "there are no points; keep the coordinates as numbers",
 }
 
 

@@ -113,6 +113,7 @@ class IngestPartitions:
 
     def __init__(self, router: Router, clock: HybridClock, partition_count: int) -> None:
         self.count = partition_count
+        self.cluster_version = router.cluster_version
         self._router = router
         self._clock = clock
         self._groups = [group_of(partition) for partition in range(partition_count)]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -21,6 +22,7 @@ from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
+from cluster_core.graph.point_gate import check_blocks_for_points
 from cluster_core.graph.validation import check_size
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -206,4 +208,6 @@ class SegmentLoader:
             pairs += pairs_of(row, self._partitions.count, self._limits)
             if not are_ours:
                 require_dag_cbor(row)
+        blocks = chain(firsts.blocks, (row.block for row in others))
+        check_blocks_for_points(blocks, self._partitions.cluster_version())
         return [*packing.pairs, PairBatch.of(pairs)]

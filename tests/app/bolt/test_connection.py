@@ -204,7 +204,7 @@ async def test_drivers_are_told_to_retry_only_what_is_certainly_not_committed(
         ((BEGIN, {"db": "system"}), "Database.DatabaseNotFound"),
         ((BEGIN, {"imp_user": "admin"}), "Security.Forbidden"),
         ((BEGIN, {"bookmarks": ["FB:kcwQ"]}), "Transaction.InvalidBookmark"),
-        (run("RETURN", a=Structure(ord("X"), (1, 1.0, 2.0))), "Statement.TypeError"),
+        (run("RETURN", a=Structure(ord("X"), (1, 1.0, 2.0))), "Statement.ArgumentError"),
         (run("RETURN", a=Structure(ord("t"), (-1,))), "Statement.ArgumentError"),
         (run("RETURN", a=Structure(ord("i"), (0, 0, "../x"))), "Statement.ArgumentError"),
     ],

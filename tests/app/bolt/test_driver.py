@@ -16,6 +16,7 @@ from neo4j.exceptions import (
     CypherSyntaxError,
     TransientError,
 )
+from neo4j.spatial import CartesianPoint, WGS84Point
 from neo4j.time import Date, DateTime, Duration, Time
 
 from cluster_core.cypher import procedures
@@ -72,6 +73,13 @@ async def test_values_round_trip_unchanged(driver: AsyncDriver) -> None:
         "2026-10-25T02:30:00+01:00[Europe/Berlin]",
         "P1M-2DT3.000000004S",
     ]
+
+
+async def test_points_round_trip_as_properties(driver: AsyncDriver) -> None:
+    points = [kind(at) for kind in (CartesianPoint, WGS84Point) for at in ((1, 2), (1, 2, 3))]
+    node = await value_of(driver, "CREATE (n:Route {stops: $stops}) RETURN n", stops=points)
+    assert node["stops"] == points
+    assert [one.srid for one in node["stops"]] == [7203, 9157, 4326, 4979]
 
 
 async def test_nodes_relationships_and_paths_decode_to_driver_types(driver: AsyncDriver) -> None:

@@ -37,7 +37,7 @@ def test_a_header_defines_each_column(text: str, column: Column) -> None:
     ("text", "said"),
     [
         ("", "no name"),
-        ("home:point", "'point' is not a type"),
+        ("home:polygon", "'polygon' is not a type"),
         (":int", "no name"),
         (":LABEL(x)", "have a space"),
         ("x:ID[]", "is not a type"),
@@ -103,3 +103,38 @@ def test_fields_are_parsed_into_typed_values(column: str, field: Any, value: Any
 def test_a_field_of_another_type_is_refused(column: str, field: Any) -> None:
     with pytest.raises(BadValue):
         value_of(parse_column(column), field, ";")
+
+
+@pytest.mark.parametrize(
+    ("column", "field", "srid"),
+    [
+        ("a:point", "{x:1, y:2}", 7203),
+        ("a:Point", " point({'latitude': 2, \"Longitude\": 1e0}) ", 4326),
+        ("a:point{crs:WGS-84}", "{x:1,y:2}", 4326),
+        ("a:point{crs:'WGS-84'}", "{x:1, y:2, crs:'cartesian'}", 7203),
+        ("a:point{crs:WGS-84}", "{x:1, y:2, srid:7203}", 7203),
+    ],
+)
+def test_a_point_is_read_in_the_system_of_its_value_or_column(column, field, srid) -> None:
+    expected = {"/": {"point": {"srid": srid, "x": 1.0, "y": 2.0}}}
+    assert value_of(parse_column(column), field, ";") == expected
+
+
+@pytest.mark.parametrize("text", ["a:b:point[]{crs:WGS-84}", "a:b:point{crs:WGS-84}[]"])
+def test_a_list_of_points_can_name_its_system(text: str) -> None:
+    assert parse_column(text) == Column("property", "a:b", "point", is_list=True, crs="wgs-84")
+
+
+@pytest.mark.parametrize("text", ["a:point{crs:mars}", "a:point{x:1}", "a:point{}"])
+def test_invalid_options_of_a_point_column_are_refused(text: str) -> None:
+    with pytest.raises(BadColumn, match="a:point"):
+        parse_column(text)
+
+
+@pytest.mark.parametrize(
+    "field",
+    ["1,2", "{}", "{x:1}", "{x:1,y:NaN}", "{x:1,y:2,x:3}", "{x:1,y:2,w:3}", "{x:0,y:91,srid:4326}"],
+)
+def test_an_invalid_point_is_refused(field: str) -> None:
+    with pytest.raises(BadValue):
+        value_of(parse_column("a:point"), field, ";")

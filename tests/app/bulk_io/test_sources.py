@@ -173,7 +173,7 @@ def test_a_header_can_be_supplied_for_a_headerless_file(tmp_path: Path) -> None:
         (":ID\n", "edges", ":ID does not belong in a file of edges"),
         (":START_ID,:TYPE\n", "edges", "no :END_ID"),
         (":START_ID,:END_ID\n", "edges", "no :TYPE"),
-        ("a:point\n", "nodes", "is not a type"),
+        ("a:polygon\n", "nodes", "is not a type"),
     ],
 )
 def test_an_unusable_header_is_refused(tmp_path: Path, text: str, kind: str, said: str) -> None:

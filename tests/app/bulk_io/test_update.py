@@ -202,7 +202,7 @@ def test_duplicate_keys_are_reported_before_anything_is_written(
     assert not node.merged
 
 
-@pytest.mark.parametrize("key", ["Person", "=id", "Person=", "Person=:ID", "Person=id:point"])
+@pytest.mark.parametrize("key", ["Person", "=id", "Person=", "Person=:ID", "Person=id:polygon"])
 def test_an_invalid_key_is_refused(node: FakeNode, folder: Folder, key: str) -> None:
     with pytest.raises(CommandFailed, match="--node-key"):
         update(node, folder, node_keys=[key])

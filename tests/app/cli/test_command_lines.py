@@ -152,7 +152,7 @@ def test_the_client_help_explains_usage(command: str, capsys: pytest.CaptureFixt
         (["import", f"--nodes={__file__}"], "give --format"),
         (["import", "--edges=A:B=/nowhere.csv"], "an edge has one label"),
         (["import", "--nodes=x", "--map=a:int"], "--map: 'a:int' is not like"),
-        (["import", "--nodes=x", "--map=a=b:point"], "--map: 'b:point'"),
+        (["import", "--nodes=x", "--map=a=b:polygon"], "--map: 'b:polygon'"),
         (["import", "--format=xml"], "--format"),
         (["export"], "nothing to export"),
     ],

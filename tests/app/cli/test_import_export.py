@@ -108,9 +108,9 @@ def test_importing_corrected_rows_reports_on_those_rows(
 def test_an_invalid_header_is_exit_code_2(
     node: FakeNode, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    people.write_text("born:point\nx\n")
+    people.write_text("born:polygon\nx\n")
     assert kotoba(node, "import", f"--nodes={people}") == 2
-    assert "'point' is not a type" in capsys.readouterr().err
+    assert "'polygon' is not a type" in capsys.readouterr().err
     assert node.keys == []
 
 

@@ -80,7 +80,6 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("CALL apoc.periodic.iterate('a', 'b', {})", "IN TRANSACTIONS"),
         ("RETURN apoc.coll.sum([1])", "no APOC"),
         ("CALL db.indexes()", "SHOW INDEXES"),
-        ("RETURN point({x: 1, y: 2})", "no points"),
     ],
 )
 async def test_unsupported_neo4j_syntax_gets_a_hint(statement: str, advice: str) -> None:

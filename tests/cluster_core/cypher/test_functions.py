@@ -15,6 +15,7 @@ from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, FunctionContext
 from cluster_core.cypher.sizes import DEPTH_MAX, bounded
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.errors import TooLarge
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import INT_MAX, INT_MIN
 from tests.cluster_core.cypher.data import EDGES
@@ -41,6 +42,7 @@ FIELDS = [
 ]
 WORDS = ["week", "hour", "millisecond", "Asia/Tokyo", "HALF_EVEN", "1e999", "(", *FIELDS[:2]]
 VALUES = [*EDGES, *TIMES, *WORDS, 2, 12, b"", [], [1, 2], [1e308, math.inf], ["a", None], {}]
+VALUES += [Point(7203, 1e308, -1e308), Point(4979, 180, 90, 1e308), Point(4979, 0, -90, -1e308)]
 
 
 def call(name: str, *arguments: Datum) -> Datum:

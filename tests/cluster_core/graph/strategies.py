@@ -13,6 +13,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import (
     Date,
     Duration,
@@ -50,6 +51,14 @@ instants: st.SearchStrategy[Instant] = st.one_of(
 durations = st.builds(Duration, _amounts, _amounts, _amounts, _amounts)
 temporals = instants | durations
 
+_finite = st.floats(allow_nan=False, allow_infinity=False)
+points = st.one_of(
+    st.builds(Point, st.just(4326), _finite, st.floats(-90, 90)),
+    st.builds(Point, st.just(4979), _finite, st.floats(-90, 90), _finite),
+    st.builds(Point, st.just(7203), _finite, _finite),
+    st.builds(Point, st.just(9157), _finite, _finite, _finite),
+)
+
 texts = st.text(st.characters(codec="utf-8"), max_size=20)
 names = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=1, max_size=10)
 
@@ -63,6 +72,7 @@ scalars: st.SearchStrategy[Scalar] = st.one_of(
     links.map(bytes),  # bytes that parse as a CID, and must stay bytes
     links,
     temporals,
+    points,
 )
 
 values: st.SearchStrategy[Value] = st.one_of(scalars, st.lists(scalars, max_size=5))

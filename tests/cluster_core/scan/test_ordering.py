@@ -7,17 +7,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.graph.cid import cid_bytes
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Temporal
 from cluster_core.graph.values import Link, Value
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import OrderBy
-from tests.cluster_core.graph.strategies import temporals
+from tests.cluster_core.graph.strategies import points, temporals
 
 INTS = st.integers(-(1 << 63), (1 << 63) - 1)
 FLOATS = st.floats(allow_nan=False, allow_infinity=False)
 LINKS = st.binary(min_size=32, max_size=32).map(lambda digest: Link(cid_bytes(digest)))
 SCALARS = st.one_of(
-    st.none(), st.booleans(), INTS, FLOATS, st.text(), st.binary(), LINKS, temporals
+    st.none(), st.booleans(), INTS, FLOATS, st.text(), st.binary(), LINKS, temporals, points
 )
 VALUES = st.one_of(SCALARS, st.lists(SCALARS, max_size=4))
 
@@ -39,6 +40,8 @@ def rank(value: Value) -> tuple[int, object]:
     if isinstance(value, Temporal):
         names = ["datetime", "localdatetime", "date", "time", "localtime", "duration"]
         return 7 + names.index(value.name), value.order()
+    if isinstance(value, Point):
+        return 13, value.order()
     return 6, tuple(map(rank, value))
 
 

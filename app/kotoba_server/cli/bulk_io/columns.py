@@ -10,6 +10,8 @@ A header names each column ``name:type``, as users of graph databases know it::
 ``name:int``          also ``float bool string bytes link``; ``bytes`` are base64, a ``link`` is a
                       CID. ``long integer short byte``, ``double`` and ``boolean`` are known too
 ``name:date``         also ``time localtime datetime localdatetime duration``, as in ISO 8601
+``name:point``        like ``{latitude: 52.5, longitude: 13.4}``. ``name:point{crs:WGS-84}`` sets
+                      the system of values that state none
 ``name:int[]``        a list
 ``:ID``               what edges call this node; ``name:ID`` is a property as well
 ``:LABEL``            labels, several of them separated as lists are
@@ -28,16 +30,26 @@ import re
 from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, Literal
 
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import parse_any_cid
+from cluster_core.graph.spatial import Point, system_named
 from cluster_core.graph.temporal import TEMPORAL_TYPES, from_text
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.values import INT_MAX, INT_MIN, value_to_json
 
-__all__ = ["BadColumn", "BadValue", "Column", "Role", "parse_column", "value_of", "values_of"]
+__all__ = [
+    "BadColumn",
+    "BadValue",
+    "Column",
+    "Role",
+    "name_in",
+    "parse_column",
+    "value_of",
+    "values_of",
+]
 
 Role = Literal["property", "id", "label", "start", "end", "type", "ignore"]
 
@@ -63,6 +75,9 @@ _INT: Final = re.compile(r"[+-]?[0-9]{1,19}")
 _SAFE_DIGITS: Final = 18
 """Any number with this many digits fits in 64 bits."""
 _FIELD: Final = re.compile(r"(?P<kind>[A-Za-z_]+)(?:\((?P<space>[^()]*)\))?(?P<list>\[\])?")
+_POINT_OPTIONS: Final = re.compile(r"(?i)(:point(?:\[\])?)(\{[^{}]*\})(?=(?:\[\])?$)")
+_POINT_TEXT: Final = re.compile(r"(?i)\{([^{}]*)\}|point\(\s*\{([^{}]*)\}\s*\)")
+_POINT_KEYS: Final = frozenset({"x", "y", "z", "longitude", "latitude", "height", "crs", "srid"})
 
 
 class BadColumn(Exception):
@@ -83,10 +98,20 @@ class Column:
     """The type of each value. None means a string, or the JSON value's own type."""
     is_list: bool = False
     space: str = ""
+    crs: str = ""
+    """The coordinate reference system of points that state none."""
+
+
+def name_in(text: str) -> str:
+    """Return the part of a header field before its type, or "" if it has no type."""
+    return _POINT_OPTIONS.sub(r"\1", text.strip()).rpartition(":")[0]
 
 
 def parse_column(text: str) -> Column:
     """Parse one field of a header. Raises BadColumn."""
+    if options := _POINT_OPTIONS.search(text.strip()):
+        column = parse_column(_POINT_OPTIONS.sub(r"\1", text.strip()))
+        return replace(column, crs=_crs_in(text, options[2]))
     name, colon, rest = text.strip().rpartition(":")
     if not colon:
         if not rest:
@@ -107,6 +132,16 @@ def parse_column(text: str) -> Column:
     if not name:
         raise BadColumn(f"{text!r} has a type but no name")
     return Column("property", name, kind, is_list)
+
+
+def _crs_in(text: str, options: str) -> str:
+    try:
+        entries = _point_entries(options)
+        if entries.keys() != {"crs"}:
+            raise ValueError("the only option of a point column is crs")
+        return system_named(entries["crs"]).name
+    except (BadValue, ValueError) as error:
+        raise BadColumn(f"{text!r}: {error}") from None
 
 
 def _unknown(text: str, rest: str) -> BadColumn:
@@ -172,6 +207,30 @@ def _temporal(kind: str, text: str) -> dict[str, Any]:
         raise BadValue(str(error)) from None
 
 
+def _point(text: str, crs: str = "") -> Any:
+    entries = _point_entries(text)
+    if crs and "srid" not in entries:
+        entries.setdefault("crs", crs)
+    try:
+        return value_to_json(Point.from_map(entries))
+    except ValueError as error:
+        raise BadValue(f"{text[:80]!r}: {error}") from None
+
+
+def _point_entries(text: str) -> dict[str, Any]:
+    """Parse ``{key: value, …}``, alone or in ``point(…)``. Quotes are optional."""
+    found = _POINT_TEXT.fullmatch(text)
+    if found is None:
+        raise BadValue(f"{text[:80]!r} is not a point like {{x: 1, y: 2}}")
+    entries: dict[str, Any] = {}
+    for entry in (found[1] or found[2] or "").split(","):
+        key, _, value = (part.strip().strip("'\"") for part in entry.lower().partition(":"))
+        if key in entries or key not in _POINT_KEYS:
+            raise BadValue(f"{text[:80]!r} has an unknown or repeated key {key[:20]!r}")
+        entries[key] = value if key == "crs" else _int(value) if key == "srid" else _float(value)
+    return entries
+
+
 _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "int": _int,
     "float": _float,
@@ -180,8 +239,9 @@ _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "bytes": _bytes,
     "link": _link,
     **{kind: partial(_temporal, kind) for kind in TEMPORAL_TYPES},
+    "point": _point,
 }
-_TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", *TEMPORAL_TYPES})
+_TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", "point", *TEMPORAL_TYPES})
 
 
 def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
@@ -192,11 +252,11 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
     if field is None or (isinstance(field, str) and not field):
         return None if column.kind is not None or field is None else field
     if not column.is_list:
-        return _scalar(column.kind, field)
+        return _scalar(column, field)
     items: Sequence[Any] = field.split(list_delimiter) if isinstance(field, str) else field
     if not isinstance(items, list):
         raise BadValue(f"{field!r} is not a list")
-    return [_scalar(column.kind, item) for item in items]
+    return [_scalar(column, item) for item in items]
 
 
 def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequence[Any]:
@@ -210,7 +270,9 @@ def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequ
     return [value_of(column, text, list_delimiter) for text in texts]
 
 
-def _scalar(kind: str | None, field: Any) -> Any:
-    if kind is None or not isinstance(field, str):
+def _scalar(column: Column, field: Any) -> Any:
+    if (kind := column.kind) is None or not isinstance(field, str):
         return field
+    if column.crs:
+        return _point(field.strip(), column.crs)
     return _CONVERSIONS[kind](field.strip() if kind in _TRIMMED else field)

@@ -26,6 +26,7 @@ from kotoba_server.cli.bulk_io.columns import (
     BadValue,
     Column,
     Role,
+    name_in,
     parse_column,
     value_of,
     values_of,
@@ -323,7 +324,7 @@ def _column(source: Source, text: str) -> Column:
     """Parse a column from its ``--map`` entry, or else from the header."""
     mapped = source.columns.get(text.strip())
     if mapped is None:
-        name, _, _ = text.strip().rpartition(":")
+        name = name_in(text)
         mapped = source.columns.get(name) if name else None
     try:
         return parse_column(text if mapped is None else mapped)

@@ -227,6 +227,9 @@ def _text_of(value: Any) -> str:
     if isinstance(value, dict) and isinstance(typed := value.get("/"), dict):
         for name in typed.keys() & KINDS:
             return str(typed[name])
+        if "point" in typed:
+            fields = ", ".join(f"{name}: {number}" for name, number in typed["point"].items())
+            return f"point({{{fields}}})"
     return orjson.dumps(value).decode()
 
 

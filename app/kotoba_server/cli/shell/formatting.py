@@ -142,6 +142,7 @@ _TYPED: Final[dict[str, Any]] = {
     "edge": _edge,
     "path": _path,
     "map": _map,
+    "point": lambda fields: f"point({_map(fields)})",
     "bytes": lambda text: f"bytes({text})",
 }
 

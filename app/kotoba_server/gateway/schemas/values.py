@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from itertools import islice
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, TypeAdapter, WithJsonSchema
 from pydantic.json_schema import JsonSchemaValue
@@ -225,7 +225,29 @@ class Temporal(ResponseModel):
     content: Annotated[TemporalText, Field(alias="/")]
 
 
-Scalar = TypeAliasType("Scalar", bool | int | float | str | Bytes | Link | Temporal | None)
+class Coordinates(ResponseModel):
+    """A position. In WGS 84, `x` is the longitude, `y` the latitude and `z` the height."""
+
+    srid: Annotated[
+        Literal[4326, 4979, 7203, 9157],
+        Field(description="4326: WGS 84; 4979: WGS 84 3D; 7203: Cartesian; 9157: Cartesian 3D"),
+    ]
+    x: float
+    y: float
+    z: Annotated[Omissible[float], Field(description="Present exactly in a 3D system.")] = None
+
+
+class PointContent(ResponseModel):
+    point: Coordinates
+
+
+class Point(ResponseModel):
+    """A point in a geographic or Cartesian coordinate reference system."""
+
+    content: Annotated[PointContent, Field(alias="/")]
+
+
+Scalar = TypeAliasType("Scalar", bool | int | float | str | Bytes | Link | Temporal | Point | None)
 
 
 class _SchemaOf:
@@ -248,7 +270,8 @@ JsonValue = TypeAliasType(
         Field(
             description="null, bool, 64-bit int, finite float, string, bytes "
             '`{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value '
-            '`{"/": {"date": "1984-10-11"}}`, or a list of these.',
+            '`{"/": {"date": "1984-10-11"}}`, point '
+            '`{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, or a list of these.',
             examples=["Alice"],
         ),
     ],

@@ -7,7 +7,7 @@ import { useEffect } from "preact/hooks";
 import { number } from "../parts.js";
 import { quoted } from "./cypher.js";
 import { selected } from "./drawing.js";
-import { lineOf, temporalText } from "./json.js";
+import { lineOf, typedText } from "./json.js";
 import { EdgeSymbol } from "./looks.js";
 import { More, NodeButton, ROWS } from "./table.js";
 
@@ -72,7 +72,7 @@ function Shown({ value }: { value: unknown }) {
   return isMap ? (
     <Items entries={Object.entries(value)} within="{}" />
   ) : (
-    <>{temporalText(value) ?? lineOf(value)}</>
+    <>{typedText(value) ?? lineOf(value)}</>
   );
 }
 

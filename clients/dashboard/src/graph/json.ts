@@ -29,15 +29,19 @@ export function lineOf(value: unknown): string {
 
 const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
 
-/** Formats a temporal value or a list of them. Returns undefined for other values. */
-export function temporalText(value: unknown): string | undefined {
+/** Formats a temporal value, a point, or a list of them. Returns undefined for other values. */
+export function typedText(value: unknown): string | undefined {
   if (Array.isArray(value)) {
-    const texts = value.map(temporalText);
+    const texts = value.map(typedText);
     return texts.length && !texts.includes(undefined) ? `[${texts.join(", ")}]` : undefined;
   }
   if (!isOpen(value) || !("/" in value) || !isOpen(value["/"])) return undefined;
-  const [kind = "", text] = fieldsOf(value["/"])[0] ?? [];
-  return TEMPORAL.includes(kind) ? String(text) : undefined;
+  const [kind = "", content] = fieldsOf(value["/"])[0] ?? [];
+  if (kind === "point" && isOpen(content)) {
+    const fields = fieldsOf(content).map(([name, one]) => `${name}: ${lineOf(one)}`);
+    return `point({${fields.join(", ")}})`;
+  }
+  return TEMPORAL.includes(kind) ? String(content) : undefined;
 }
 
 function isOpen(value: unknown): value is object {

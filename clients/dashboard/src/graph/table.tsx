@@ -16,7 +16,7 @@ import { useEffect } from "preact/hooks";
 import { number } from "../parts.js";
 import { type Answer, answer, more } from "./asking.js";
 import { drawing, extend, selected } from "./drawing.js";
-import { lineOf, temporalText } from "./json.js";
+import { lineOf, typedText } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
 import { isEdge, nameOf, namingOf, shortCid } from "./names.js";
 
@@ -169,7 +169,7 @@ function columnsOf(entities: readonly Entity[]): string[] {
 
 export function valueText(value: unknown): string {
   if (value === undefined) return "";
-  return typeof value === "string" ? value : (temporalText(value) ?? lineOf(value));
+  return typeof value === "string" ? value : (typedText(value) ?? lineOf(value));
 }
 
 export function NodeButton({ node }: { node: Node }) {
