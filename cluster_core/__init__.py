@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
     from cluster_core.common.config import (
         ClusterConfig,
+        ImportConfig,
         KeyConfig,
         LimitConfig,
         MembershipConfig,
@@ -96,6 +97,7 @@ __all__ = [
     "HealthStatus",
     "History",
     "HostFacts",
+    "ImportConfig",
     "Issue",
     "KeyConfig",
     "KeyedOperation",

@@ -19,7 +19,16 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.ports import Clock, Engine, OtherCluster, Random, Target, Transport, Volume
+from cluster_core.common.ports import (
+    Clock,
+    Engine,
+    HttpGet,
+    OtherCluster,
+    Random,
+    Target,
+    Transport,
+    Volume,
+)
 from cluster_core.common.types import (
     NODE_ID_PATTERN,
     NodeName,
@@ -80,6 +89,7 @@ class KotobaCluster(
         open_target: Callable[[str], Target] | None = None,
         other_cluster: OtherCluster | None = None,
         surroundings: Callable[[], Surroundings] = Surroundings,
+        http_get: HttpGet | None = None,
     ) -> None:
         if not re.match(NODE_ID_PATTERN, node_id):
             raise InvalidRequest(f"{node_id!r} is not a valid server name")
@@ -102,6 +112,7 @@ class KotobaCluster(
             open_target=open_target,
             other_cluster=other_cluster,
             surroundings=surroundings,
+            http_get=http_get,
         )
 
     async def start(self, address: str) -> None:

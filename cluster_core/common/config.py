@@ -13,6 +13,7 @@ __all__ = [
     "INDEXES_CEILING",
     "BackupConfig",
     "ClusterConfig",
+    "ImportConfig",
     "KeyConfig",
     "LimitConfig",
     "MembershipConfig",
@@ -307,6 +308,20 @@ class BackupConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ImportConfig:
+    """The sources that ``LOAD CSV`` may read on this server. By default there are none."""
+
+    folder: str | None = None
+    """The root of ``file:///`` URLs."""
+    hosts: tuple[str, ...] = ()
+    """Each is ``host:port``, or ``host`` for the default ports of HTTP and HTTPS."""
+    mirrors: tuple[str, ...] = ()
+    """URL prefixes that stand for ``folder``."""
+    strict_quotes: bool = False
+    """A backslash inside quotes is never an escape, as in RFC 4180 but unlike in Neo4j."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterConfig:
     """The configuration of one server. ``partition_count`` and ``replication_factor`` are stored at
     bootstrap; a joining server takes them from the cluster.
@@ -328,6 +343,7 @@ class ClusterConfig:
     limits: LimitConfig = field(default_factory=LimitConfig)
     keys: KeyConfig = field(default_factory=KeyConfig)
     backup: BackupConfig = field(default_factory=BackupConfig)
+    imports: ImportConfig = field(default_factory=ImportConfig)
 
     def __post_init__(self) -> None:
         problems = [

@@ -7,8 +7,8 @@ same run.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Final, Literal, NamedTuple, Protocol
 
 import msgspec
@@ -246,6 +246,32 @@ class OtherCluster(Protocol):
     async def ask(self, address: str, question: bytes) -> bytes:
         """Call :meth:`KotobaCluster.answer_follower` there. Raises its error, or Unreachable."""
         ...
+
+
+class HttpRequest(NamedTuple):
+    scheme: str
+    host: str
+    port: int
+    target: str
+    """The path and the query, percent-encoded."""
+    headers: Mapping[str, str]
+
+
+class HttpResponse(NamedTuple):
+    status: int
+    location: str | None
+    body: AsyncIterator[bytes]
+    """The bytes as they were sent, without decompression."""
+
+
+class HttpGet(Protocol):
+    """HTTP client of ``LOAD CSV``. It sends one GET, follows no redirect and uses no proxy.
+
+    The block raises :class:`~cluster_core.errors.Unreachable` if the exchange fails, which includes
+    an incomplete body.
+    """
+
+    def __call__(self, request: HttpRequest, /) -> AbstractAsyncContextManager[HttpResponse]: ...
 
 
 class Target(Protocol):

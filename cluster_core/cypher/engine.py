@@ -106,6 +106,7 @@ class _QueryProgram:
         self._planned: dict[bool, tuple[GraphStatistics | None, Plan]] = {}
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
         self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
+        self.reads_files = self._info.reads_files and mode != "explain"
 
     @property
     def is_current(self) -> bool:

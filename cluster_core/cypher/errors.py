@@ -44,6 +44,7 @@ ErrorType = Literal[
     "TypeError",
     "ArgumentError",
     "ArithmeticError",
+    "ExternalResourceFailed",
 ]
 
 

@@ -21,6 +21,7 @@ class SchemaProgram:
     """A prepared schema command. ``prepare`` compiles the query for its name and options."""
 
     in_transactions = False
+    reads_files = False
 
     def __init__(
         self, command: CreateIndex | DropIndex, mode: str, prepare: Callable[[Query], Program]

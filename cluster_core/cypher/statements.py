@@ -73,6 +73,11 @@ class Program(Protocol):
         """True if it has ``CALL { … } IN TRANSACTIONS``, and so commits by itself."""
         ...
 
+    @property
+    def reads_files(self) -> bool:
+        """True if it has ``LOAD CSV``."""
+        ...
+
     async def run(
         self,
         store: Store,

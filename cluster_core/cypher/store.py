@@ -28,6 +28,7 @@ from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.types import Digest, EntityId
+from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes import default_name
@@ -172,6 +173,10 @@ class Store(Protocol):
 
     def steady_s(self) -> float:
         """Return monotonic seconds, for ``PROFILE``."""
+        ...
+
+    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+        """Yield the rows of a file for ``LOAD CSV``. Raises Unreadable and Overloaded."""
         ...
 
     # The column cache. ``cost`` is the estimated time without it, in microseconds.

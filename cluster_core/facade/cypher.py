@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.deadlines import in_ms
@@ -26,15 +26,17 @@ __all__ = ["CypherApi"]
 class CypherApi(FacadeBase):
     """Runs Cypher statements."""
 
-    async def cypher_access(self, statement: str) -> Access:
+    async def cypher_access(self, statement: str) -> Access | Literal["load"]:
         """Return the access that ``statement`` needs, without running it.
 
+        "load" is a read that uses ``LOAD CSV``.
         Raises the statement's syntax or semantic error, if it has one.
         """
         prepared = await self.lifecycle.retry_read(
             self._deadline(None), lambda node: node.statements.prepare(statement, None)
         )
-        return prepared.program.access
+        program = prepared.program
+        return "load" if program.access == "read" and program.reads_files else program.access
 
     async def execute_cypher(
         self,

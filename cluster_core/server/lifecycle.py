@@ -27,6 +27,7 @@ from cluster_core.common.ports import (
     Clock,
     Engine,
     Hello,
+    HttpGet,
     OtherCluster,
     Random,
     Target,
@@ -111,6 +112,7 @@ class Lifecycle:
         open_target: Callable[[str], Target] | None,
         other_cluster: OtherCluster | None,
         surroundings: Callable[[], Surroundings],
+        http_get: HttpGet | None = None,
     ) -> None:
         self.node_id = node_id
         self.config = config
@@ -137,6 +139,7 @@ class Lifecycle:
         self._random: Random = random or random_module.Random()
         self._targets = Targets(config.backup.targets, open_target or open_store)
         self._other_cluster: OtherCluster = other_cluster or NoOtherCluster()
+        self._http_get = http_get
         limits = self.config.limits
         self._bus = EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
         self._identity: Identity | None = None
@@ -439,6 +442,7 @@ class Lifecycle:
             storage_was_full=self._was_full,
             first_number=first_number,
             on_removed=self._leave,
+            http_get=self._http_get,
         )
         self._api_keys = self._node.api_keys
         self._diagnostics = Diagnostics(

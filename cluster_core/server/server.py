@@ -22,7 +22,15 @@ from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.common.ports import Engine, OtherCluster, Peer, Protocols, Random, Transport
+from cluster_core.common.ports import (
+    Engine,
+    HttpGet,
+    OtherCluster,
+    Peer,
+    Protocols,
+    Random,
+    Transport,
+)
 from cluster_core.common.supervision import Supervisor
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
@@ -124,6 +132,7 @@ class Server:
         on_removed: Callable[[], None],
         storage_was_full: bool = False,
         first_number: int = 0,
+        http_get: HttpGet | None = None,
     ) -> None:
         known = identity.known
         assert known is not None
@@ -141,6 +150,7 @@ class Server:
         self.tables = dict(founded)
         """The routing table of each group, kept current by ``placements`` and ``members``."""
         self._transport = transport
+        self._http_get = http_get
         self._random = random
         self._wall = wall
         self._on_storage_error = on_storage_error
@@ -563,6 +573,7 @@ class Server:
         from cluster_core.coordinator.statements.context import StatementContext
         from cluster_core.coordinator.statements.statements import Statements
         from cluster_core.coordinator.statements.statistics import Sampler
+        from cluster_core.csv_input.files import CsvFiles
 
         sampler = Sampler(self.host, self.engine, self.initial_cluster.partition_count)
         context = StatementContext(
@@ -583,6 +594,7 @@ class Server:
                 self.config.storage.column_cache_bytes_max,
             ),
             self.activity,
+            CsvFiles(self.config.imports, self._http_get),
         )
         return Statements(context)
 

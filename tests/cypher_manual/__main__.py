@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, ImportConfig
 from cluster_core.errors import KotobaError
 from tests.cypher_manual.answers import difference
 from tests.cypher_manual.pages import Example, examples_in, pages_in
@@ -58,7 +58,8 @@ async def _failure(server: KotobaCluster, example: Example) -> str | None:
 async def _run_page(name: str, examples: list[Example], counts: Counter[tuple[str, str]]) -> None:
     area = name.partition("/")[0]
     with TemporaryDirectory() as folder:
-        server = KotobaCluster("node1", ClusterConfig(partition_count=2))
+        config = ClusterConfig(partition_count=2, imports=ImportConfig(folder=folder))
+        server = KotobaCluster("node1", config)
         await server.start("node1:1")
         await server.ready()
         for example in examples:

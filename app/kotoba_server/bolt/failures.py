@@ -106,6 +106,7 @@ _OF_STATEMENTS: Final[dict[ErrorType, _Code]] = {
     "TypeError": _Code("ClientError.Statement.TypeError", _DATA),
     "ArgumentError": _Code("ClientError.Statement.ArgumentError", _DATA),
     "ArithmeticError": _Code("ClientError.Statement.ArithmeticError", _DATA),
+    "ExternalResourceFailed": _Code("ClientError.Statement.ExternalResourceFailed", _DATA),
 }
 
 _OF_CLASSES: Final[dict[type, _Code]] = {

@@ -254,8 +254,9 @@ class BoltHandler:
 
     async def _execute(self, run: messages.Run) -> CypherResult:
         kind = await self._database.cypher_access(run.statement)
+        writes = kind in ("write", "schema")
         with self._access.authorizing_statement(self._scope, kind):
-            if kind != "read" and self._only_reads:
+            if writes and self._only_reads:
                 raise WriteInReadMode(
                     "Writing in read access mode not allowed: use a write transaction"
                 )
@@ -264,7 +265,7 @@ class BoltHandler:
                 async with self._interruptible():
                     return await self._transaction.run(run.statement, run.parameters)
             session = session_in(run.options.bookmarks or ())
-            self._commits = kind != "read"
+            self._commits = writes
             async with self._interruptible():
                 return await self._database.execute_cypher(
                     run.statement,

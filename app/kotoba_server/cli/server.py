@@ -117,11 +117,25 @@ def _dev(
             min=1, max=65_000, help="First Bolt port. Default: 7687, or a free one if taken."
         ),
     ] = None,
+    import_dir: Annotated[Path, typer.Option(help="Folder of the files for LOAD CSV.")] = Path(
+        "import"
+    ),
+    import_hosts: Annotated[
+        str, typer.Option(help="Comma-separated hosts from which LOAD CSV may download.")
+    ] = "",
+    import_mirrors: Annotated[
+        str, typer.Option(help="Comma-separated URL prefixes that stand for --import-dir.")
+    ] = "",
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
 
-    dev(nodes, port, data_dir, bolt_port)
+    imports = {
+        "import_dir": import_dir.absolute(),
+        "import_hosts": import_hosts,
+        "import_mirrors": import_mirrors,
+    }
+    dev(nodes, port, data_dir, bolt_port, imports)
 
 
 @server_app.command("certs")

@@ -233,6 +233,7 @@ def _compose(
     from cluster_core.cluster import KotobaCluster
     from cluster_core.server.diagnostics import Certificate, Surroundings
     from kotoba_server.gateway.main import create_app
+    from kotoba_server.peers.http_get import http_get
     from kotoba_server.peers.standby_client import HttpPrimaryClient
 
     def surroundings() -> Surroundings:
@@ -254,6 +255,7 @@ def _compose(
             settings.primary_addresses, settings.primary_key, settings.primary_ca
         ),
         surroundings=surroundings,
+        http_get=http_get,
     )
 
     def keys_bypassed() -> list[str]:

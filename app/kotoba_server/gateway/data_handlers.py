@@ -234,7 +234,8 @@ class DataHandlers:
         times = times_of(request, headers, self._limits)
         idempotency_key, time_slice = idempotency_key_of(headers), self._bodies.time_slice()
         kind = await self._database.cypher_access(request.statement)
-        if kind == "read":  # clients cannot tell, so they send a key with every statement
+        only_reads = kind in ("read", "load")
+        if only_reads:  # clients cannot tell, so they send a key with every statement
             idempotency_key = None
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
@@ -254,9 +255,7 @@ class DataHandlers:
                 stream=as_lines,
                 client=client,
             )
-            result = await while_connected(
-                receive, running, None if kind == "read" else client.leave
-            )
+            result = await while_connected(receive, running, None if only_reads else client.leave)
         if is_explicitly_strong(request):
             try:
                 reject_standby(result.consistency)

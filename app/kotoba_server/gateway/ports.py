@@ -140,7 +140,7 @@ class Database(Protocol):
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
     ) -> Explanation: ...
 
-    async def cypher_access(self, statement: str) -> Access:
+    async def cypher_access(self, statement: str) -> Access | Literal["load"]:
         """Classify a statement as read, write or schema change without running it."""
         ...
 

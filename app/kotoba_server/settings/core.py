@@ -70,6 +70,30 @@ CORE_SETTINGS: Final = (
         name="backup_targets",
     ),
     CoreSetting(
+        "imports.folder",
+        "Folder from which LOAD CSV reads file:/// URLs. Every writer can read all files in it. "
+        "Default: none.",
+        name="import_dir",
+    ),
+    CoreSetting(
+        "imports.hosts",
+        "Comma-separated hosts from which LOAD CSV may download: host for the default ports of "
+        "HTTP and HTTPS, or host:port. Default: none.",
+        name="import_hosts",
+    ),
+    CoreSetting(
+        "imports.mirrors",
+        "Comma-separated URL prefixes, such as https://example.com/data/, whose files LOAD CSV "
+        "reads from --import-dir instead of the network.",
+        name="import_mirrors",
+    ),
+    CoreSetting(
+        "imports.strict_quotes",
+        "LOAD CSV reads a backslash inside quotes literally, as in RFC 4180. By default it escapes "
+        "a quote or a backslash, as in Neo4j.",
+        name="import_strict_quotes",
+    ),
+    CoreSetting(
         "replication_factor",
         "Replicas of each partition. Set when the cluster is created.",
         ge=1,
@@ -171,6 +195,8 @@ if TYPE_CHECKING:
         """The generated fields that code reads by name."""
 
         zone: str | None = None
+        import_dir: str | None = None
+        import_mirrors: tuple[str, ...] = ()
         suspect_after_ms: int = 0
         failure_timeout_ms: int = 0
         history_retention_ms: int = 0

@@ -24,6 +24,8 @@ from kotoba_server.settings.values import (
     check_api_key,
     check_backup_targets,
     check_hosts,
+    check_import_dir,
+    check_import_hosts,
     check_key_file,
     check_networks,
     check_node_id,
@@ -41,7 +43,15 @@ __all__ = ["NodeSettings"]
 _WILDCARD_HOSTS: Final = ("0.0.0.0", "::")
 _SECRETS: Final = ("cluster_secret", "accepted_secret")
 """Each may instead be read from the file that the setting ``<name>_file`` names."""
-_LISTS: Final = ("peers", "allowed_hosts", "trusted_proxies", "backup_targets", "primary_addresses")
+_LISTS: Final = (
+    "peers",
+    "allowed_hosts",
+    "trusted_proxies",
+    "backup_targets",
+    "primary_addresses",
+    "import_hosts",
+    "import_mirrors",
+)
 _ADDRESSES: Final = ("address", "advertise", "peer_address", "bolt_address", "bolt_advertise")
 
 TextList = Annotated[tuple[str, ...], NoDecode]
@@ -214,6 +224,9 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_primary = field_validator("primary_addresses")(check_urls)
     _check_zone = field_validator("zone")(check_zone)
     _check_targets = field_validator("backup_targets")(check_backup_targets)
+    _check_import_dir = field_validator("import_dir", mode="before")(check_import_dir)
+    _check_import_hosts = field_validator("import_hosts")(check_import_hosts)
+    _check_mirrors = field_validator("import_mirrors")(check_urls)
 
     @model_validator(mode="before")
     @classmethod
@@ -256,6 +269,8 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         has_peers = bool(self.peers or self.peer_address)
         if self.tls_cert is not None and has_peers and not (self.peer_address and self.tls_ca):
             raise ValueError("with --tls-cert, peers need --peer-address and --tls-ca")
+        if self.import_mirrors and self.import_dir is None:
+            raise ValueError("--import-mirrors needs --import-dir")
         if self.failure_timeout_ms < self.suspect_after_ms:
             raise ValueError("--failure-timeout-ms must not be below --suspect-after-ms")
         if self.timeout_ms > self.timeout_ms_max:

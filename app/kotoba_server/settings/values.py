@@ -20,6 +20,8 @@ __all__ = [
     "check_api_key",
     "check_backup_targets",
     "check_hosts",
+    "check_import_dir",
+    "check_import_hosts",
     "check_key_file",
     "check_networks",
     "check_node_id",
@@ -86,6 +88,18 @@ def check_backup_targets(value: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(canonical, value))
     except InvalidRequest as error:
         raise ValueError(f"a {error.detail}") from None
+
+
+def check_import_dir(value: object) -> object:
+    """Make the path absolute. The folder may be created later."""
+    return str(Path(value).absolute()) if isinstance(value, str | Path) and value else value or None
+
+
+def check_import_hosts(value: tuple[str, ...]) -> tuple[str, ...]:
+    for host in value:
+        if not re.fullmatch(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[1-9][0-9]{0,4})?", host):
+            raise ValueError("each must be a host like files.example.com or 10.0.0.5:8000")
+    return value
 
 
 def check_urls(value: tuple[str, ...]) -> tuple[str, ...]:

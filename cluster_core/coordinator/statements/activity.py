@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from hashlib import sha256
@@ -28,6 +29,7 @@ from cluster_core.common.activity import (
 from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.ports import Clock
 from cluster_core.common.types import NodeId
+from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
 from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated
 
 if TYPE_CHECKING:
@@ -42,6 +44,15 @@ STATEMENT_CHARACTERS_MAX: Final = 4_000
 VALUE_CHARACTERS_MAX: Final = 100
 VALUES_MAX: Final = 20
 """Reported entries of the parameters, and of the metadata."""
+_URL: Final = re.compile(r"""(?<=')\w{1,10}://(?:[^'\\]|\\.)*|(?<=")\w{1,10}://(?:[^"\\]|\\.)*""")
+
+
+def _without_url_secrets(text: str) -> str:
+    """Remove the credentials and the query from each string literal that is a URL, as far as the
+    text is reported."""
+    return _URL.sub(
+        lambda it: name_of(it[0]), text[: STATEMENT_CHARACTERS_MAX + URL_CHARACTERS_MAX]
+    )
 
 
 def timed_out(kind: type[OutcomeUnknown] = OutcomeUnknown) -> OutcomeUnknown:
@@ -127,7 +138,7 @@ class Activity:
                 self.id,
                 self.client.username,
                 *self._progress(),
-                _abridged(statement.text, STATEMENT_CHARACTERS_MAX),
+                _abridged(_without_url_secrets(statement.text), STATEMENT_CHARACTERS_MAX),
             )
         if self._statement is statement:
             self._statement, self.details = None, ""

@@ -22,6 +22,7 @@ from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
 from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.write.writes import Writes
+from cluster_core.csv_input.files import CsvFiles
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.replication.router import Router
 from cluster_core.scan.results import ServedConsistency
@@ -42,6 +43,7 @@ class StatementContext:
     limits: LimitConfig
     columns: ColumnCache
     activity: ClusterActivity
+    csv_files: CsvFiles
     governor: ResourceGovernor = field(default_factory=ResourceGovernor)
     accounts: WeakSet[MemoryAccount] = field(default_factory=WeakSet)
     """The memory accounts of the large write transactions."""

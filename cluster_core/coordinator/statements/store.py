@@ -39,6 +39,7 @@ from cluster_core.coordinator.statements.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
+from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import (
@@ -85,6 +86,7 @@ class SnapshotStore:
         eager_constraints: bool = False,
     ) -> None:
         self.activity: Activity | None = None
+        self.has_read_files = False
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
@@ -129,6 +131,10 @@ class SnapshotStore:
 
     def steady_s(self) -> float:
         return self._context.reads.steady_s()
+
+    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+        self.has_read_files = True
+        return self._context.csv_files.read(url, format)
 
     # The column cache.
 

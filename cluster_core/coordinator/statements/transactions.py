@@ -128,6 +128,8 @@ class OpenTransaction:
             raise
         if isinstance(result.rest, SuspendedStatement):
             self._adopt(result.rest)
+        if store.has_read_files:  # a replay could commit other content with the same result
+            self._history = None
         self._keep(prepared, result)
         return replace(result, asked_session=self._session)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
+from cluster_core.csv_input.files import CsvFormat
 from cluster_core.cypher.parser.clauses import Change, SortKey
 from cluster_core.cypher.parser.expressions import Call, Direction, Expression, Selector
 from cluster_core.cypher.procedures import Procedure
@@ -157,6 +158,15 @@ class Match(Clause):
 class Unwind(Clause):
     source: Expression
     slot: int
+
+
+@dataclass(slots=True)
+class LoadCsv(Clause):
+    url: Expression
+    format: CsvFormat
+    slot: int
+    number_slot: int
+    path_slot: int
 
 
 @dataclass(slots=True)

@@ -90,6 +90,9 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if call.distinct:
         message = f"DISTINCT needs an aggregate function, and {function.name}() is not one"
         raise syntax_error("InvalidAggregation", message, call.start)
+    if not call.arguments and (slot := scope.info.csv_slots.get(call.name)) is not None:
+        scope.info.uses.append(slot)
+        return Slot(slot, start=call.start, end=call.end)
     return _with_arguments(call, function, scope, lift)
 
 

@@ -12,6 +12,7 @@ from cluster_core.cypher.binder.commands import bind_command
 from cluster_core.cypher.binder.expressions import bind, is_aggregate
 from cluster_core.cypher.binder.hints import bind_hints
 from cluster_core.cypher.binder.labels import bind_label_values
+from cluster_core.cypher.binder.load_csv import bind_load_csv
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
 from cluster_core.cypher.binder.projections import bind_projection
 from cluster_core.cypher.binder.scopes import Scope, StatementInfo
@@ -89,6 +90,7 @@ class _Branch:
         self.columns: dict[str, int] = {}
         self.clauses: list[bound_tree.Clause] = []
         self._after_batching: LaterClauses | None = None
+        self._outer_csv_slots = self.info.csv_slots
         for clause in clauses:
             if _ends(clause) and clause is not clauses[-1]:
                 raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
@@ -97,6 +99,7 @@ class _Branch:
             elif not isinstance(clause, tree.Finish):
                 self.clauses.append(self._clause(clause))
         self._conclude(clauses)
+        self.info.csv_slots = self._outer_csv_slots
         if self._after_batching is not None:
             self._after_batching.conclude(self.clauses)
 
@@ -133,6 +136,8 @@ class _Branch:
                 source = bind(clause.source, scope)
                 slot = scope.declare(clause.variable, item_kind(source, self.info))
                 return bound_tree.Unwind(source, slot)
+            case tree.LoadCsv():
+                return bind_load_csv(clause, scope)
             case tree.Projection():
                 return self._projection(clause)
             case tree.CallSubquery():
@@ -143,6 +148,8 @@ class _Branch:
 
     def _projection(self, clause: tree.Projection) -> bound_tree.Clause:
         projection, self.scope = bind_projection(clause, self.scope)
+        if projection.aggregates or projection.distinct:  # a row no longer stems from one line
+            self.info.csv_slots = self._outer_csv_slots
         if clause.final:
             self.columns = self.scope.own
             for item in clause.items:

@@ -46,6 +46,9 @@ class StatementInfo:
     has_element_parameters: bool = False
     """Parameters may contain nodes and relationships, as those from a procedure do."""
     depth: int = 0
+    reads_files: bool = False
+    csv_slots: Mapping[str, int] = field(default_factory=dict)
+    """The slots of ``linenumber()`` and ``file()`` for the clause that is being bound."""
 
     def slot(self, kind: Kind = Kind.ANY, name: str = "") -> int:
         self.names.append(name)

@@ -13,6 +13,7 @@ from cluster_core.cypher.functions import (
     conversions,
     elements,
     lists,
+    load_csv,
     numbers,
     points,
     strings,
@@ -38,7 +39,7 @@ __all__ = [
 
 FUNCTIONS: Final[dict[str, Function]] = {
     function.name.lower(): function
-    for subject in (conversions, elements, lists, numbers, points, strings, times)
+    for subject in (conversions, elements, lists, load_csv, numbers, points, strings, times)
     for function in subject.TABLE
 }
 AGGREGATES: Final[dict[str, Aggregate]] = {each.name.lower(): each for each in aggregates.TABLE}

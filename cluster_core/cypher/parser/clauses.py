@@ -62,6 +62,14 @@ class Unwind(Clause):
 
 
 @dataclass(slots=True)
+class LoadCsv(Clause):
+    url: Expression
+    variable: Variable
+    has_headers: bool
+    delimiter: str
+
+
+@dataclass(slots=True)
 class Item(Placed):
     expression: Expression
     name: str

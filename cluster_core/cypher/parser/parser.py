@@ -28,6 +28,7 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.parser.hint_parser import hints_of
 from cluster_core.cypher.parser.lexer import END, TOKENS_MAX
+from cluster_core.cypher.parser.load_csv import load_csv
 from cluster_core.cypher.parser.preamble import preamble, use_clause
 from cluster_core.cypher.parser.schema_parser import schema_command, shown, shown_schema
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
@@ -36,10 +37,6 @@ __all__ = ["ROWS_PER_TRANSACTION", "parse"]
 
 ROWS_PER_TRANSACTION: Final = 1000
 """The default batch size of ``IN TRANSACTIONS``."""
-
-_UNSUPPORTED: Final = {
-    "LOAD": "LOAD CSV is not supported: use `kotoba import`, or UNWIND a parameter",
-}
 
 
 def parse(text: str, tokens_max: int = TOKENS_MAX) -> Statement:
@@ -79,8 +76,6 @@ class _Parser(ExpressionParser):
             clauses.append(self.placed(read(self), start))
             if len(clauses) == 1 and isinstance(clauses[0], tree.Projection):
                 use_clause(self)  # it may follow the importing WITH of a subquery
-        if self.key in _UNSUPPORTED:
-            raise self.unsupported(_UNSUPPORTED[self.key])
         if not clauses:
             raise self.unexpected("a clause, such as MATCH, CREATE or RETURN")
         return clauses
@@ -332,6 +327,7 @@ _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
     "MATCH": _Parser._match,
     "OPTIONAL": _Parser._optional,
     "UNWIND": _Parser._unwind,
+    "LOAD": load_csv,
     "WITH": _Parser._projection_clause,
     "RETURN": _Parser._projection_clause,
     **dict.fromkeys(("ORDER", "SKIP", "OFFSET", "LIMIT"), _Parser._ordering_clause),

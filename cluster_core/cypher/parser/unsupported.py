@@ -23,9 +23,7 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "each statement is a transaction; use a driver for a transaction of several statements": (
         *product((_BEGINNING,), ("BEGIN", "COMMIT", "ROLLBACK")),
     ),
-    "write CALL { … } IN TRANSACTIONS; files are loaded by `kotoba import`": (
-        ("USING", "PERIODIC"),
-    ),
+    "write CALL { … } IN TRANSACTIONS after LOAD CSV": (("USING", "PERIODIC"),),
     "a label or type from a parameter is written :$($name)": ((":", PARAMETER),),
     "GROUP BY is implicit: an aggregate groups by the other columns": (("GROUP", "BY"),),
     "write NOT x IN list": (("NOT", "IN"),),

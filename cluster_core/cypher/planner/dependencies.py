@@ -142,6 +142,9 @@ class Dependencies:
             match clause:
                 case bound_tree.Unwind():
                     self._assign(clause.slot, clause.source)
+                case bound_tree.LoadCsv():
+                    for slot in (clause.slot, clause.number_slot, clause.path_slot):
+                        self._is_data[slot] = True
                 case bound_tree.Foreach():
                     self._assign(clause.slot, clause.source)
                     self._trace(clause.clauses)

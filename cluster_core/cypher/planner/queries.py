@@ -31,6 +31,7 @@ from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
 from cluster_core.cypher.runtime.in_transactions import InTransactions
+from cluster_core.cypher.runtime.load_csv import LoadCsv
 from cluster_core.cypher.runtime.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.runtime.procedure_calls import CallInTransactions, ProcedureCall
@@ -41,10 +42,13 @@ from cluster_core.cypher.store import GraphStatistics
 __all__ = ["Plan", "plan_statement"]
 
 _SHORT_MAP_KEYS: Final = 64
+_FILE_ROWS: Final = 1_000
+"""The estimate for a CSV file, which planning does not open."""
 _UNBOUNDED: Final = (
     *(scans.Scan, var_length.Trails, var_length.Reach),
     *(CachedScan, CachedTrails, CachedReach),
     *(Repeat, SelectPaths),
+    LoadCsv,
 )
 """Stages that may produce far more than the one row that ``EXISTS`` needs."""
 
@@ -129,6 +133,8 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
     match clause:
         case bound_tree.Unwind():
             _unwind(clause.source, clause.slot, builder)
+        case bound_tree.LoadCsv():
+            _load_csv(clause, builder)
         case bound_tree.Create():
             made = [element.slot for element in clause.elements]
             stage = partial(updates.Write, _creation(clause, builder, merging=False))
@@ -163,6 +169,16 @@ def _unwind(source: Expression, slot: int, builder: PlanBuilder) -> None:
     builder.rows *= len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
     details = builder.statement.formatter.of(source)
     builder.add("Unwind", details, partial(rows.Unwind, evaluator, slot), binds=[slot])
+
+
+def _load_csv(clause: bound_tree.LoadCsv, builder: PlanBuilder) -> None:
+    """The plan omits the URL, which may contain credentials."""
+    builder.statement.has_order = True
+    stage = partial(LoadCsv, clause, evaluator_of(clause.url, builder))
+    builder.rows *= _FILE_ROWS
+    builder.add(
+        "LoadCSV", builder.statement.formatter.name(clause.slot), stage, binds=[clause.slot]
+    )
 
 
 def _apply(

@@ -11,6 +11,7 @@ from unittest.mock import patch
 
 import pytest
 
+from cluster_core.csv_input.lines import Lines
 from kotoba_server.cli.bulk_io import sources
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
 from kotoba_server.cli.bulk_io.sources import ROW_BYTES_MAX, BadSource, Source, guess_format
@@ -68,8 +69,8 @@ def test_the_row_fast_path_matches_field_by_field_parsing(
     text = "\n".join(lines).encode().replace(b"1;0,1;0,1;0", b"1,\xff,1")
     how: dict[str, Any] = {"kind": kind, "labels": ("L",), "empty_is_null": empty_is_null}
     monkeypatch.setattr(sources, "_AHEAD_BYTES", 32)
-    passed = sources._Lines.passed
-    with patch.object(sources._Lines, "passed", autospec=True, side_effect=passed) as spy:
+    passed = Lines.passed
+    with patch.object(Lines, "passed", autospec=True, side_effect=passed) as spy:
         quickly = rows(tmp_path, text, **how)
     assert spy.call_count > 50
     monkeypatch.setattr(sources._RowBuilder, "by_columns", lambda *_: None)

@@ -83,11 +83,15 @@ def heeded() -> Iterator[None]:
 def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) -> None:
     port = free_ports(1)[0]
     command = [*SERVER, "dev", "--nodes=1", f"--port={port}", f"--data-dir={tmp_path}"]
+    (tmp_path / "import").mkdir()
+    (tmp_path / "import" / "a.csv").write_text("a,b\n")
     with subprocess.Popen(
-        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=tmp_path
     ) as process:
         assert process.stdout is not None
         seen = _read_until(process.stdout, "Ctrl-C stops the cluster")
+        load = {"statement": "LOAD CSV FROM 'file:///a.csv' AS row RETURN row"}
+        loaded = httpx.post(f"http://127.0.0.1:{port}/v1/cypher", json=load, timeout=START_S)
         assert f"curl -L http://127.0.0.1:{port}/v1/operations" in seen
         assert f"--cluster-secret-file={tmp_path / 'cluster-secret'}" in seen
         process.send_signal(signal.SIGINT)
@@ -98,6 +102,7 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
     with contextlib.closing(httpx.Client()) as http, pytest.raises(httpx.ConnectError):
         http.get(f"http://127.0.0.1:{port}/livez")
     assert (tmp_path / "node1").exists()
+    assert loaded.json()["rows"] == [[["a", "b"]]]
 
 
 def _read_until(stream: Iterator[str], text: str) -> str:

@@ -127,9 +127,14 @@ def test_a_core_setting_reaches_its_configuration_field(setting) -> None:
         "role": "witness",
         "backup_targets": ("/backups",),
         "consistency_check_share": 0.5,
+        "import_dir": "/import",
+        "import_hosts": ("files.example.com", "[::1]:8000"),
+        "import_mirrors": ("https://example.com/data",),
+        "import_strict_quotes": True,
     }
+    needed = {"import_dir": "/import"} if setting.name == "import_mirrors" else {}
     value = others.get(setting.name) or NodeSettings.model_fields[setting.name].default - 1
-    config = load_settings(NodeSettings, {setting.name: value}).cluster_config()
+    config = load_settings(NodeSettings, {setting.name: value, **needed}).cluster_config()
     assert attrgetter(setting.path)(config) == value
 
 

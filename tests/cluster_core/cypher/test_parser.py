@@ -96,7 +96,6 @@ def test_the_requirement_gives_the_kind_of_a_constraint(requirement, kind, prope
         ("RETURN 1 < (1 < 2 < 3) »< 4", "use AND"),
         ("MATCH ()-[*»$n]->() RETURN 1", "integer literal"),
         ("MATCH (a) »(b) RETURN 1", "a relationship or a comma"),
-        ("»LOAD CSV FROM 'x' AS r RETURN r", "kotoba import"),
         ("CREATE CONSTRAINT FOR (n:L) REQUIRE n.a IS :: »MAP", "Invalid property type"),
     ],
     ids=lambda text: text[:30],

@@ -8,19 +8,21 @@ from __future__ import annotations
 
 import asyncio
 import csv
-import gzip
 import io
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
-from itertools import accumulate
 from pathlib import Path
 from typing import Any, Final, Literal
 
 import orjson
 
+from cluster_core.csv_input.errors import BadRecord, Unreadable
+from cluster_core.csv_input.lines import NO_UTF8, ROW_BYTES_MAX, Lines
+from cluster_core.csv_input.records import Records
+from cluster_core.csv_input.unpacking import unpacked
 from kotoba_server.cli.bulk_io.columns import (
     BadColumn,
     BadValue,
@@ -48,10 +50,6 @@ __all__ = ["ROW_BYTES_MAX", "BadSource", "Format", "Kind", "Reading", "Source", 
 Kind = Literal["nodes", "edges"]
 Format = Literal["csv", "ndjson"]
 
-ROW_BYTES_MAX: Final = 8 << 20
-"""Maximum size of a row. It exceeds the JSON of the largest entity, unless that consists only of
-control characters.
-"""
 _PIECE_BYTES: Final = 1 << 20
 """Bytes hashed at a time, about a millisecond of work."""
 _AHEAD_BYTES: Final = 16 << 10
@@ -147,8 +145,7 @@ class Reading:
     def __init__(self, source: Source) -> None:
         self._source = source
         self._raw = io.BufferedReader(io.FileIO(source.path), _AHEAD_BYTES)
-        self._lines = _Lines(self._raw)
-        self._batches = self._csv() if source.format == "csv" else self._ndjson()
+        self._batches = self._read()
 
     def __iter__(self) -> Iterator[Row]:
         return (row for rows, _ in self._batches for row in rows)
@@ -180,44 +177,50 @@ class Reading:
         """The approximate offset in the file, in compressed bytes if it is compressed."""
         return self._raw.tell()
 
+    def _read(self) -> Iterator[_Batch]:
+        try:
+            self._lines = Lines(unpacked(self._raw, refuse_bombs=False))
+            yield from self._csv() if self._source.format == "csv" else self._ndjson()
+        except Unreadable as error:
+            raise BadSource(f"{self._source.path}: {error}") from None
+
     def _one(self, row: Row) -> _Batch:
-        return [row], [self._lines.bytes]
+        return [row], [self._lines.offset]
 
     # CSV
 
     def _csv(self) -> Iterator[_Batch]:
         source = self._source
-        csv.field_size_limit(ROW_BYTES_MAX)
-        reader = csv.reader(self._lines, delimiter=source.delimiter, strict=True)
-        build = _RowBuilder(source, _csv_columns(source, self._csv_header(reader)))
+        records = Records(self._lines, source.delimiter)
+        build = _RowBuilder(source, _csv_columns(source, self._csv_header(records)))
         singly_until = 1  # the first line may begin with a byte order mark
         while True:
             line = self._lines.number + 1
-            if line > singly_until and (ahead := self._lines.ahead()):
+            if line > singly_until and (ahead := self._lines.ahead(_AHEAD_BYTES)):
                 if rows := build.by_columns(line, ahead):
                     yield rows, self._lines.passed(ahead)
                     continue
                 singly_until = line + len(ahead)
             try:
-                fields = next(reader, None)
-            except csv.Error as error:
-                self._lines.had_invalid_utf8()
-                yield self._one(BadRow(line, f"invalid CSV: {error}"))
+                fields = records.read()
+            except BadRecord as error:
+                yield self._one(BadRow(line, str(error)))
                 continue
             if fields is None:
                 return
-            if self._lines.had_invalid_utf8():
-                yield self._one(BadRow(line, _NO_UTF8))
-            elif fields:
+            if fields:
                 yield self._one(build.row(line, fields))
 
-    def _csv_header(self, reader: Iterator[list[str]]) -> list[str]:
+    def _csv_header(self, records: Records) -> list[str]:
         if self._source.header is not None:
             return next(csv.reader([self._source.header], delimiter=self._source.delimiter))
         try:
-            return next(reader)
-        except (StopIteration, csv.Error):
-            raise BadSource(f"{self._source.path} has no header") from None
+            header = records.read()
+        except BadRecord as error:
+            raise BadSource(f"{self._source.path} has no header: line 1: {error}") from None
+        if header is None:
+            raise BadSource(f"{self._source.path} has no header")
+        return header
 
     # NDJSON
 
@@ -226,7 +229,7 @@ class Reading:
         for text in self._lines:
             line = self._lines.number
             if self._lines.had_invalid_utf8():
-                yield self._one(BadRow(line, _NO_UTF8))
+                yield self._one(BadRow(line, NO_UTF8))
             elif text.strip():
                 try:
                     document = read_json(text)
@@ -241,61 +244,6 @@ def _extend(chunk: list[Rows], more: Rows) -> None:
         last += more
     else:
         chunk.append(more)
-
-
-_NO_UTF8: Final = "not UTF-8"
-
-
-class _Lines:
-    """Decoded lines of a plain or gzipped file. It counts them and notes invalid UTF-8."""
-
-    def __init__(self, raw: io.BufferedReader[io.FileIO]) -> None:
-        self.number = 0
-        self.bytes = 0
-        self._broken = False
-        is_packed = raw.peek(2)[:2] == b"\x1f\x8b"
-        self._stream = gzip.GzipFile(fileobj=raw) if is_packed else raw
-
-    def __iter__(self) -> _Lines:
-        return self
-
-    def __next__(self) -> str:
-        try:
-            raw = self._stream.readline(ROW_BYTES_MAX + 1)
-        except (OSError, EOFError) as error:
-            raise BadSource(f"cannot read on after line {self.number}: {error}") from None
-        if not raw:
-            raise StopIteration
-        if len(raw) > ROW_BYTES_MAX:
-            raise BadSource(f"line {self.number + 1} is longer than {ROW_BYTES_MAX >> 20} MiB")
-        self.number += 1
-        self.bytes += len(raw)
-        if self.number == 1:
-            raw = raw.removeprefix(b"\xef\xbb\xbf")
-        try:
-            return str(raw, "utf-8")
-        except UnicodeDecodeError:
-            self._broken = True
-            return str(raw, "utf-8", "replace")
-
-    def ahead(self) -> list[bytes]:
-        """Peek at the buffered complete lines, without their line ends."""
-        try:
-            return self._stream.peek(_AHEAD_BYTES).split(b"\n")[:-1]
-        except (OSError, EOFError):
-            return []  # the next real read reports the error
-
-    def passed(self, lines: list[bytes]) -> list[int]:
-        """Consume lines from :meth:`ahead`, and return the byte offset after each."""
-        ends = list(accumulate([len(line) + 1 for line in lines], initial=self.bytes))[1:]
-        self._stream.read(ends[-1] - self.bytes)
-        self.number, self.bytes = self.number + len(lines), ends[-1]
-        return ends
-
-    def had_invalid_utf8(self) -> bool:
-        """Return whether a line since the previous call was invalid UTF-8."""
-        broken, self._broken = self._broken, False
-        return broken
 
 
 def _csv_columns(source: Source, header: Sequence[str]) -> list[Column]:

@@ -8,6 +8,7 @@ import signal
 import socket
 import sys
 import threading
+from collections.abc import Mapping
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -31,8 +32,17 @@ _BOLT_PORT: Final = 7687
 """The default port of Neo4j's drivers."""
 
 
-def dev(nodes: int, port: int, data_dir: Path | None, bolt_port: int | None = None) -> None:
-    """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM."""
+def dev(
+    nodes: int,
+    port: int,
+    data_dir: Path | None,
+    bolt_port: int | None = None,
+    imports: Mapping[str, object] | None = None,
+) -> None:
+    """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM.
+
+    ``imports`` are the settings of ``LOAD CSV``.
+    """
     _check_ports(port, nodes)
     stopped = _stop_event()
     console = Console(highlight=False)
@@ -40,7 +50,9 @@ def dev(nodes: int, port: int, data_dir: Path | None, bolt_port: int | None = No
         console = Console(highlight=False, width=_PLAIN_WIDTH)
     try:
         bolt_port = bolt_port or (_BOLT_PORT if are_free(_BOLT_PORT, nodes) else free_run(nodes))
-        with LocalCluster(nodes, port=port, folder=data_dir, bolt_port=bolt_port) as cluster:
+        with LocalCluster(
+            nodes, port=port, folder=data_dir, options=imports, bolt_port=bolt_port
+        ) as cluster:
             console.print(f"starting {nodes} server{'s' * (nodes > 1)} …")
             seconds = _wait_ready(cluster, stopped)
             if not stopped.is_set():

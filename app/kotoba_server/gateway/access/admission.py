@@ -68,7 +68,7 @@ class Access:
 
     @contextmanager
     def authorizing_statement(
-        self, scope: Scope, kind: Literal["read", "write", "schema"]
+        self, scope: Scope, kind: Literal["read", "load", "write", "schema"]
     ) -> Iterator[None]:
         """Check the role that a Cypher statement requires, and audit it. Raises Forbidden."""
         need, identity = STATEMENTS[kind], identity_of(scope)

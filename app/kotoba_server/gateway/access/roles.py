@@ -136,7 +136,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("DELETE", "/v1/keys/{id}"): ADMIN,
 }
 
-STATEMENTS: Final = {"read": READ, "write": WRITE, "schema": ADMIN}
+STATEMENTS: Final = {"read": READ, "load": WRITE, "write": WRITE, "schema": ADMIN}
 
 ROLES: Final = {
     (method, re.sub(":[a-z]+}", "}", path)): need.role for (method, path), need in ROUTES.items()

@@ -26,6 +26,7 @@ class _Function:
     work: Work
     access: Access
     in_transactions: bool
+    reads_files: bool = False
 
     async def run(
         self,

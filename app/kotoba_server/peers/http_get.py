@@ -1,0 +1,60 @@
+"""HTTP client of ``LOAD CSV``. It implements ``ports.HttpGet``.
+
+It uses httpx's bare transport, which follows no redirect, takes no proxy or credentials from the
+environment, keeps no cookies and logs no URL.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from functools import cache
+from importlib import import_module
+from typing import Final
+
+from cluster_core.common.ports import HttpRequest, HttpResponse
+from cluster_core.errors import Unreachable
+
+__all__ = ["http_get"]
+
+CONNECT_S: Final = 10.0
+"""The statement's timeout bounds all other waits."""
+_HEADERS: Final = {
+    "accept": "*/*",
+    "accept-encoding": "identity",
+    "user-agent": "kotoba-db-cluster",
+}
+
+
+@asynccontextmanager
+async def http_get(request: HttpRequest) -> AsyncIterator[HttpResponse]:
+    trusted = await asyncio.to_thread(_prepare)
+    import httpx
+
+    try:
+        url = httpx.URL(
+            scheme=request.scheme,
+            host=request.host,
+            port=request.port,
+            raw_path=request.target.encode(),
+        )
+        headers, extensions = {**_HEADERS, **request.headers}, {"timeout": {"connect": CONNECT_S}}
+        sent = httpx.Request("GET", url, headers=headers, extensions=extensions)
+        async with (
+            httpx.AsyncHTTPTransport(verify=trusted, trust_env=False) as transport,
+            aclosing(await transport.handle_async_request(sent)) as response,
+        ):
+            location = response.headers.get("location")
+            yield HttpResponse(response.status_code, location, response.aiter_raw())
+    except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
+        raise Unreachable(f"the download failed: {str(error) or type(error).__name__}") from None
+
+
+@cache
+def _prepare() -> ssl.SSLContext:
+    """Import the client and load the system's authorities, which takes tenths of a second."""
+    import_module("httpx")
+    import_module("httpcore")
+    return ssl.create_default_context()

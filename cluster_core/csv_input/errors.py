@@ -1,0 +1,13 @@
+"""Errors of CSV input. Their messages give the cause; the caller adds the name of the file."""
+
+from __future__ import annotations
+
+__all__ = ["BadRecord", "Unreadable"]
+
+
+class Unreadable(Exception):
+    """A file cannot be opened, or cannot be read any further."""
+
+
+class BadRecord(Exception):
+    """One record is malformed. Reading can continue with the next line."""

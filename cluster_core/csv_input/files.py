@@ -1,0 +1,176 @@
+"""The files of ``LOAD CSV``: opens what the operator allows, and streams its rows in chunks.
+
+Each open file has a thread, so a slow disk or host delays neither the event loop nor another
+statement. The thread parses one chunk for each request, and never reads ahead of the statement.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+from collections.abc import AsyncGenerator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import chain, repeat
+from typing import Final, NamedTuple, TypeAlias
+
+from cluster_core.common.config import ImportConfig
+from cluster_core.common.ports import HttpGet
+from cluster_core.csv_input.downloads import Download
+from cluster_core.csv_input.errors import BadRecord, Unreadable
+from cluster_core.csv_input.lines import Lines
+from cluster_core.csv_input.locations import LocalFile, locate, name_of, open_local
+from cluster_core.csv_input.records import CypherRecords
+from cluster_core.csv_input.unpacking import BUFFER_BYTES, Stream, unpacked
+from cluster_core.errors import Overloaded
+
+__all__ = ["CsvChunk", "CsvFiles", "CsvFormat"]
+
+CsvRow: TypeAlias = list[str | None] | dict[str, str | None]
+
+OPEN_FILES_MAX: Final = 64
+"""Files that the statements of one server read at a time."""
+RECORD_BYTES_MAX: Final = 2 << 20
+"""Twice the largest entity. The parser holds the interpreter's lock for a whole line."""
+FIELDS_MAX: Final = 20_000
+"""More columns than a spreadsheet has."""
+_CHUNK_ROWS: Final = 1_000
+_CHUNK_BYTES: Final = 256 << 10
+"""A chunk ends at this estimated size in memory, after a few milliseconds of parsing."""
+_FIELD_BYTES: Final = 48
+
+
+class CsvFormat(NamedTuple):
+    delimiter: str
+    has_headers: bool
+
+
+class CsvChunk(NamedTuple):
+    """Consecutive rows of a file. There may be none."""
+
+    path: str
+    """The absolute path of the file, or its URL without credentials and query."""
+    first_number: int
+    """The position of the first row among the file's records, from 1 and counting the header."""
+    rows: list[CsvRow]
+    size_bytes: int
+
+
+class CsvFiles:
+    """The CSV sources of one server. Without ``get`` it cannot read URLs."""
+
+    def __init__(self, config: ImportConfig, get: HttpGet | None) -> None:
+        self._config = config
+        self._get = get
+        self._open = 0
+
+    async def read(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+        """Yield the rows of a file. The caller must close this.
+
+        Raises Overloaded, or Unreadable after all rows that precede the fault.
+        """
+        if self._open >= OPEN_FILES_MAX:
+            raise Overloaded(f"LOAD CSV is reading {OPEN_FILES_MAX} files on this server")
+        source, name = self._source(url), name_of(url)
+        reader = _ChunkReader(source, name, format, not self._config.strict_quotes)
+        loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1, "load-csv")
+        self._open += 1
+        try:
+            while not reader.has_ended:
+                yield await loop.run_in_executor(thread, reader.next_chunk)
+            if reader.failure is not None:
+                raise Unreadable(reader.failure)
+        finally:
+            self._open -= 1
+            if isinstance(source, Download):
+                source.stop()
+            thread.submit(reader.close)
+            thread.shutdown(wait=False)
+
+    def _source(self, url: str) -> LocalFile | Download:
+        file = locate(url, self._config)
+        if isinstance(file, LocalFile):
+            return file
+        if self._get is None:
+            raise Unreadable("this embedded server has no HTTP client: pass http_get")
+        return Download(file, self._config, self._get)
+
+
+class _ChunkReader:
+    """The blocking side of one open file. All its methods run in the file's thread."""
+
+    def __init__(
+        self, source: LocalFile | Download, name: str, format: CsvFormat, backslash_escapes: bool
+    ) -> None:
+        self.has_ended = False
+        self.failure: str | None = None
+        self._source = source
+        self._path = name
+        self._format = format
+        self._backslash_escapes = backslash_escapes
+        self._file: Stream | None = None
+        self._stamp = (0, 0)
+        self._opened: tuple[Lines, CypherRecords] | None = None
+        self._headers: list[str | None] | None = None
+        self._number = 0
+
+    def next_chunk(self) -> CsvChunk:
+        rows: list[CsvRow] = []
+        size = 0
+        try:
+            lines, records = self._opened = self._opened or self._open()
+            while len(rows) < _CHUNK_ROWS and size < _CHUNK_BYTES and not self.has_ended:
+                offset = lines.offset
+                fields = self._add_record(records, rows)
+                size += lines.offset - offset + _FIELD_BYTES * (1 + fields)
+        except Unreadable as error:
+            self.has_ended, self.failure = True, str(error)
+        return CsvChunk(self._path, self._number - len(rows) + 1, rows, size)
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+
+    def _open(self) -> tuple[Lines, CypherRecords]:
+        stream: Stream
+        if isinstance(self._source, LocalFile):
+            file, self._path = open_local(self._source)
+            stream = self._file = io.BufferedReader(file, BUFFER_BYTES)
+            self._stamp = _stamp_of(stream)
+        else:
+            stream = io.BufferedReader(self._source, BUFFER_BYTES)
+        content = unpacked(stream, refuse_bombs=True)
+        lines, delimiter = Lines(content, RECORD_BYTES_MAX), self._format.delimiter
+        return lines, CypherRecords(lines, delimiter, backslash_escapes=self._backslash_escapes)
+
+    def _add_record(self, records: CypherRecords, rows: list[CsvRow]) -> int:
+        """Add a record, unless it is blank or the header, and return its number of fields."""
+        try:
+            fields = records.values()
+        except BadRecord as error:
+            raise Unreadable(f"line {records.line}: {error}") from None
+        if not fields:
+            if fields is None:
+                self._end()
+            return 0
+        if len(fields) > FIELDS_MAX:
+            raise Unreadable(f"line {records.line} has more than {FIELDS_MAX:,} fields")
+        self._number += 1
+        if not self._format.has_headers:
+            rows.append(fields)
+        elif self._headers is None:
+            self._headers = fields
+        else:
+            pairs = zip(self._headers, chain(fields, repeat(None)), strict=False)
+            rows.append({name: value for name, value in pairs if name})
+        return len(self._headers or fields)
+
+    def _end(self) -> None:
+        if self._file is not None and _stamp_of(self._file) != self._stamp:
+            raise Unreadable("the file changed while it was read")
+        self.has_ended = True
+
+
+def _stamp_of(file: Stream) -> tuple[int, int]:
+    found = os.fstat(file.fileno())
+    return found.st_size, found.st_mtime_ns
