@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import unicodedata
-from typing import Final, Literal, TypeAlias, cast
+from typing import Final, Literal, TypeAlias, cast, get_args
 
+from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.sizes import bounded
 from cluster_core.errors import TooLarge
 
@@ -19,6 +20,8 @@ _MARKS_MAX: Final = 100
 
 
 def normalized(text: str, form: str = "NFC") -> str:
+    if form not in get_args(_Form):
+        raise argument_error("a normal form must be NFC, NFD, NFKC or NFKD")
     result: str = bounded(unicodedata.normalize(cast("_Form", form), _checked(text)))
     return result
 

@@ -30,7 +30,7 @@ def label_conditions(slot: int, labels: Labels, start: int, scope: Scope) -> lis
     if not (dynamic := labels.dynamic_terms()):
         return [HasLabels(Slot(slot), labels, start=start)]
     values = bind_label_values([term.value for term in dynamic], scope)
-    whole = HasDynamicLabels(Slot(slot), labels, values, start=start)
+    whole = HasDynamicLabels(Slot(slot), labels.blanked(), values, start=start)
     names: list[Labels | str] = [term for term in labels.terms if isinstance(term, str)]
     if not names or labels.operator != "all":
         return [whole]

@@ -149,6 +149,13 @@ class Labels:
             it for term in self.terms if isinstance(term, Labels) for it in term.dynamic_terms()
         ]
 
+    def blanked(self) -> Labels:
+        """Return a copy with null as each dynamic value. A tree that held the values twice would
+        double in size with each level of nesting."""
+        return Labels(
+            self.operator, [it if isinstance(it, str) else it.blanked() for it in self.terms]
+        )
+
     def listed(self) -> tuple[list[str], list[Expression]] | None:
         """Return the names and the dynamic values if this lists labels, as ``:A:$(x)`` does."""
         names, dynamic = [it for it in self.terms if isinstance(it, str)], self.dynamic_terms()
@@ -167,6 +174,9 @@ class DynamicLabels(Labels):
     def dynamic_terms(self) -> list[DynamicLabels]:
         return [self]
 
+    def blanked(self) -> Labels:
+        return DynamicLabels(self.operator, [], Constant(None))
+
 
 @dataclass(slots=True)
 class HasLabels(Expression):
@@ -177,18 +187,20 @@ class HasLabels(Expression):
 
 @dataclass(slots=True)
 class HasDynamicLabels(Expression):
-    """A label predicate with dynamic terms. Only ``values`` are bound, not the terms' own."""
+    """A label predicate with dynamic terms."""
 
     PARTS = ("subject", "values")
     subject: Expression
     labels: Labels
     values: list[Expression]
-    """The value of each of ``labels.dynamic_terms()``."""
+    """The value of each of ``labels.dynamic_terms()``, whose own values are blank."""
 
 
 def label_predicate(subject: Expression, labels: Labels) -> HasLabels | HasDynamicLabels:
     values = [term.value for term in labels.dynamic_terms()]
-    return HasDynamicLabels(subject, labels, values) if values else HasLabels(subject, labels)
+    if not values:
+        return HasLabels(subject, labels)
+    return HasDynamicLabels(subject, labels.blanked(), values)
 
 
 @dataclass(slots=True)

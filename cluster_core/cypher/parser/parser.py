@@ -310,8 +310,8 @@ def _name_map_projections(items: list[tree.Item], *, keeps_variables: bool) -> N
 def _labelling(target: HasLabels | HasDynamicLabels, *, present: bool) -> Change:
     if (listed := target.labels.listed()) is None:
         raise syntax_error("UnexpectedSyntax", "name the labels, as in n:A:B", target.start)
-    names, dynamic = listed
-    return tree.SetLabels(target.subject, names, present, dynamic)
+    dynamic = target.values if isinstance(target, HasDynamicLabels) else []
+    return tree.SetLabels(target.subject, listed[0], present, dynamic)
 
 
 def _assignment(target: Expression, value: Expression) -> Change:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.parser.parser import parse
 from cluster_core.errors import InvalidRequest
 from tests.cluster_core.cypher.town import STORAGES, TOWN, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -87,6 +88,15 @@ async def test_a_subquery_sees_the_dynamic_writes_of_earlier_rows(pattern, write
             CALL (hub, name) {{ OPTIONAL MATCH p = {pattern} {write} RETURN p IS NOT NULL AS seen }}
             RETURN collect(seen)"""
         assert await value_of(node, statement) == [False, True]
+
+
+def test_the_tree_has_a_nested_value_only_once():
+    assert (
+        repr(parse("RETURN n:A|$(toString(n:$(toString(n:!$(innermost)))))")).count(
+            "Variable(name='innermost')"
+        )
+        == 1
+    )
 
 
 async def test_an_invalid_name_fails_the_statement():
