@@ -39,6 +39,8 @@ VALUES = {
     "any(x IN {a: 'one'}.a WHERE x = 'one')": True,
     "datetime({year: 2020, timezone: 'America/New York'}).timezone": "America/New_York",
     "datetime('2020-01-01T00:00[America/New York]').offset": "-05:00",
+    "[point({x: 1, y: 2}) :: POINT!, [point({x: 1, y: 2})] :: PROPERTY VALUE]": [True, True],
+    "valueType([point({x: 1, y: 2}), null])": "LIST<POINT> NOT NULL",
     "db.nameFromElementId('any')": "neo4j",
 }
 

@@ -25,6 +25,9 @@ MATCHED = {
     "({name: 'Ada'})-[:$any(['KNOWS', 'LIVES_IN'])]->(n)": "Bob Cy Rome",
     "({name: 'Ada'})-[:$all(['KNOWS', 'LIVES_IN'])]->(n)": "",
     "({name: 'Bob'})-[:$('KNOWS')*2]->(n)": "Ada",
+    "({name: 'Bob'}) (()-[:$('KNOWS')]->(:!$('City'))){2} (n)": "Ada",
+    "SHORTEST 2 ({name: 'Bob'})-[:$any(['KNOWS', 'LIVES_IN'])]->+(n:$('City'))": "Rome Rome",
+    "(n IS $('Cook'))": "Cy",
     "(n) WHERE (n)-[:$('LIVES_IN')]->(:$any($places))": "Ada Cy",
     "(c:City), (n:$(COLLECT { MATCH (c)--(p:Cook) RETURN labels(p) }[0]))": "Cy",
 }
