@@ -3,7 +3,8 @@
 ``queries.plan_statement`` is the entry point, and plans clause by clause. For each pattern:
 
 1. ``match_fusion.py`` merges consecutive ``MATCH`` clauses into one query graph.
-2. ``conditions.py`` finds the predicates that an index or a scan can use.
+2. ``conditions.py`` finds the predicates that an index or a scan can use, and ``point_ranges.py``
+   the spatial ones among them.
 3. ``optimizer.py`` chooses access paths and a join order by cost, using the cardinality estimation
    in ``cardinality.py``.
 4. ``patterns.py`` emits the operators, with predicate pushdown: comparisons go into scans, and

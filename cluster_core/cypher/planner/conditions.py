@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
@@ -12,6 +12,8 @@ from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Call, Expression, Property, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
+from cluster_core.cypher.planner.point_ranges import regions_in
+from cluster_core.cypher.values import Datum
 from cluster_core.scan.plan import Operator
 
 __all__ = ["Compared", "Condition", "Facts", "Identified", "Pattern"]
@@ -79,6 +81,8 @@ class Compared(NamedTuple):
     needs: set[int]
     """The slots that the value reads."""
     condition: Condition
+    bound_of: Callable[[Datum], Datum] | None = None
+    """If set, the comparison is with this function of the value, in the order of the store."""
 
 
 class Identified(NamedTuple):
@@ -133,7 +137,18 @@ class Pattern:
             self._learn(condition)
         return condition
 
+    def _learn_regions(self, condition: Condition) -> None:
+        for region in regions_in(condition.expression):
+            needs = slots_of(region.arguments)
+            match region.subject:
+                case Property(Slot(slot), key) if slot not in needs:
+                    self.facts[slot].compared += (
+                        Compared(key, "ge", region.arguments, needs, condition, region.first),
+                        Compared(key, "le", region.arguments, needs, condition, region.last),
+                    )
+
     def _learn(self, condition: Condition) -> None:
+        self._learn_regions(condition)
         match condition.expression:
             case expressions.HasLabels(Slot(slot), labels):
                 for label in labels.names("all") or ():

@@ -311,7 +311,11 @@ class _GraphPlanner:
     def _scan_spec(self, find: Find) -> scans.ScanSpec:
         pushed = [
             scans.Pushed(
-                it.property, it.operator, optional_evaluator(it.value, self.builder), bool(it.needs)
+                it.property,
+                it.operator,
+                optional_evaluator(it.value, self.builder),
+                bool(it.needs),
+                it.bound_of,
             )
             for it in find.compared[:_PUSHED_MAX]
         ]
@@ -320,7 +324,7 @@ class _GraphPlanner:
     def _details(self, find: Find) -> str:
         details = ":".join((self.formatter.name(find.slot), *find.labels))
         conditions = self.formatter.all_of(
-            (it.condition.expression for it in find.compared), " AND "
+            (it.expression for it in dict.fromkeys(it.condition for it in find.compared)), " AND "
         )
         return f"{details} WHERE {conditions}" if conditions else details
 

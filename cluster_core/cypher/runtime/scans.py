@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from itertools import product
@@ -43,6 +43,8 @@ class Pushed(NamedTuple):
     operator: Operator
     value: Evaluator | None
     per_row: bool = False
+    bound_of: Callable[[Datum], Datum] | None = None
+    """Derives the value to compare with. If it returns None, nothing is pushed down."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,12 +61,14 @@ class ScanSpec:
         comparisons: list[Where] = []
         literals = pushed_bytes = 0
         await run.spend(READ_WORK * (1 if run.view else 10))  # the store asks every partition
-        for name, operator, evaluator, per_row in self.conditions:
+        for name, operator, evaluator, per_row, bound_of in self.conditions:
             if per_row and len(rows) > 1:
                 continue
             value = True if evaluator is None else (await evaluator.outcomes(run, rows[:1]))[0]
             if isinstance(value, CypherError):
                 continue  # the filter after the search raises it, if there is a match
+            if bound_of is not None and (value := bound_of(value)) is None:
+                continue
             if value is None:
                 return None, True
             if operator == "in" and type(value) is list and len(value) < LITERALS_MAX:
