@@ -22,6 +22,7 @@ nav:
       - use/import-export.md
       - use/cypher.md
       - use/cypher-functions.md
+      - use/procedures.md
       - use/drivers.md
       - use/clients.md
       - use/dashboard.md

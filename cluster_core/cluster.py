@@ -19,6 +19,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deployment import Setting
 from cluster_core.common.ports import (
     Clock,
     Engine,
@@ -63,6 +64,7 @@ class KotobaCluster(
       address. ``peer_address`` is a separate address for peers, and ``bolt_address`` the address
       for Bolt drivers, if your program serves them.
     - ``surroundings`` gives :meth:`issues` the host facts that only your program knows.
+    - ``settings`` gives ``SHOW SETTINGS`` your program's settings.
     - ``open_engine`` is called at startup, and again when a full disk has room; all Raft state is
       then rebuilt from disk. After any other disk failure the server has no replicas until the
       process restarts, and only forwards client requests.
@@ -90,6 +92,7 @@ class KotobaCluster(
         other_cluster: OtherCluster | None = None,
         surroundings: Callable[[], Surroundings] = Surroundings,
         http_get: HttpGet | None = None,
+        settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
         if not re.match(NODE_ID_PATTERN, node_id):
             raise InvalidRequest(f"{node_id!r} is not a valid server name")
@@ -113,6 +116,7 @@ class KotobaCluster(
             other_cluster=other_cluster,
             surroundings=surroundings,
             http_get=http_get,
+            settings=settings,
         )
 
     async def start(self, address: str) -> None:

@@ -1,4 +1,4 @@
-"""Tests that docs/use/cypher-functions.md lists every function, and that its examples hold."""
+"""Tests that the manual lists every function and procedure, and that its examples hold."""
 
 from __future__ import annotations
 
@@ -7,21 +7,33 @@ from typing import Final
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from cluster_core.cypher.procedures import PROCEDURES
 from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT
 from tests.tck.notation import canonical, read
 
 TEXT: Final = (ROOT / "docs/use/cypher-functions.md").read_text()
+PROCEDURES_TEXT: Final = (ROOT / "docs/use/procedures.md").read_text()
 
 
 def test_every_function_is_documented() -> None:
     named = set(re.findall(r"([\w.]+)\(", TEXT))
     for each in (*FUNCTIONS.values(), *AGGREGATES.values()):
-        assert {each.name, f".{each.name.rpartition('.')[2]}"} & named, each.name
+        if not each.name.startswith("apoc."):
+            assert {each.name, f".{each.name.rpartition('.')[2]}"} & named, each.name
+
+
+def test_all_of_apoc_is_documented() -> None:
+    """A name stands in full, or without its namespace in the row or item of that namespace."""
+    entries = re.split(r"\n(?=[-|\n])", PROCEDURES_TEXT)
+    for name in (*PROCEDURES, *(each.name for each in FUNCTIONS.values())):
+        space, _, own = name.rpartition(".")
+        if name.startswith("apoc."):
+            assert any(space in it and re.search(rf"\b{own}\b", it) for it in entries), name
 
 
 async def test_the_examples_return_the_documented_values() -> None:
-    examples = re.findall(r"^\| `([^`]+)` \| `([^`]+)` \|", TEXT, re.MULTILINE)
+    examples = re.findall(r"^\| `([^`]+)` \| `([^`]+)` \|$", TEXT + PROCEDURES_TEXT, re.MULTILINE)
     assert len(examples) > 20
     async with single_node(ClusterConfig(partition_count=1)) as node:
         for expression, shown in examples:

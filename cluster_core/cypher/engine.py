@@ -107,6 +107,8 @@ class _QueryProgram:
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
         self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
         self.reads_files = self._info.reads_files and mode != "explain"
+        batching = sum(it.in_transactions for it in self._info.procedures)
+        self.is_autonomous = self.in_transactions and batching == self._info.writes_in_transactions
 
     @property
     def is_current(self) -> bool:

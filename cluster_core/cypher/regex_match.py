@@ -15,7 +15,15 @@ from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.regex.translation import Translation, refusal, translate
 from cluster_core.errors import TooLarge
 
-__all__ = ["PATTERN_LENGTH_MAX", "STEPS_MAX", "compiling_work", "matches"]
+__all__ = [
+    "PATTERN_LENGTH_MAX",
+    "REFUSAL_WORK",
+    "STEPS_MAX",
+    "compiled",
+    "compiling_work",
+    "matches",
+    "require_short",
+]
 
 PATTERN_LENGTH_MAX: Final = 4_096
 STEPS_MAX: Final = 32 << 20
@@ -23,7 +31,7 @@ STEPS_MAX: Final = 32 << 20
 _MEMORY_BYTES_MAX: Final = 2 << 20
 """The memory limit of one compiled pattern."""
 _CACHED_MAX: Final = 32
-_REFUSAL_WORK: Final = 20_000
+REFUSAL_WORK: Final = 20_000
 _PADDING_WORK: Final = 1
 """Microseconds to pad one character."""
 
@@ -32,53 +40,59 @@ def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
     """Return True if all of ``text`` matches. ``charge`` first gets the cost in microseconds."""
     if isinstance(found := _translated(pattern), str):
         raise argument_error(found)
-    translation, compiled = found
+    translation, program = found
     if translation.anchors.need_padding:
         charge(_PADDING_WORK * len(text))
         text = translation.anchors.padded(text)
     raw = text.encode(errors="replace")
-    steps = len(raw) * compiled.programsize
+    steps = len(raw) * program.programsize
     if steps > STEPS_MAX:
         message = "this string is too long for this regular expression: use a simpler one"
         raise TooLarge(message, limit=STEPS_MAX)
     charge(3 + steps // 100)
     if not text and translation.anchors.line_start is not None:
         return _matches_empty_text(translation.for_empty_text())
-    return compiled.fullmatch(raw) is not None
+    return program.fullmatch(raw) is not None
 
 
 def compiling_work(pattern: str) -> int:
     """Return the worst-case microseconds to compile the pattern when it is not cached."""
     if isinstance(found := _translated(pattern), str):
-        return _REFUSAL_WORK
-    translation, compiled = found
-    return int(compiled.programsize) + translation.work + 30 * len(pattern)
+        return REFUSAL_WORK
+    translation, program = found
+    return int(program.programsize) + translation.work + 30 * len(pattern)
 
 
 @lru_cache(maxsize=_CACHED_MAX)
 def _translated(pattern: str) -> tuple[Translation, Any] | str:
     """Compile a pattern, or return why it is refused: that is cached too, since many rows may
     meet it before the error is raised."""
-    if len(pattern) > PATTERN_LENGTH_MAX:
-        message = f"a regular expression may have at most {PATTERN_LENGTH_MAX} characters"
-        raise TooLarge(message, limit=PATTERN_LENGTH_MAX)
+    require_short(pattern)
     try:
         translation = translate(pattern)
-        return translation, _compiled(translation.pattern)
+        return translation, compiled(translation.pattern)
     except CypherError as error:
         return error.detail
 
 
 @lru_cache(maxsize=_CACHED_MAX)
 def _matches_empty_text(pattern: str) -> bool:
-    return _compiled(pattern).fullmatch(b"") is not None
+    return compiled(pattern).fullmatch(b"") is not None
 
 
-def _compiled(pattern: str) -> Any:
+def require_short(pattern: str) -> None:
+    if len(pattern) > PATTERN_LENGTH_MAX:
+        message = f"a regular expression may have at most {PATTERN_LENGTH_MAX} characters"
+        raise TooLarge(message, limit=PATTERN_LENGTH_MAX)
+
+
+def compiled(pattern: str, *, captures: bool = False) -> Any:
+    """Compile a translated pattern with RE2."""
     import re2
 
     options = re2.Options()
-    options.max_mem, options.log_errors, options.never_capture = _MEMORY_BYTES_MAX, False, True
+    options.max_mem, options.log_errors = _MEMORY_BYTES_MAX, False
+    options.never_capture = not captures
     try:
         return re2.compile(pattern.encode(), options)
     except re2.error as error:

@@ -20,8 +20,8 @@ __all__ = ["SchemaProgram"]
 class SchemaProgram:
     """A prepared schema command. ``prepare`` compiles the query for its name and options."""
 
-    in_transactions = False
     reads_files = False
+    in_transactions = is_autonomous = False
 
     def __init__(
         self, command: CreateIndex | DropIndex, mode: str, prepare: Callable[[Query], Program]

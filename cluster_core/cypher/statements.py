@@ -78,6 +78,11 @@ class Program(Protocol):
         """True if it has ``LOAD CSV``."""
         ...
 
+    @property
+    def is_autonomous(self) -> bool:
+        """True if only procedures commit its batches. It may then open an explicit transaction."""
+        ...
+
     async def run(
         self,
         store: Store,

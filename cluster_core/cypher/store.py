@@ -27,6 +27,7 @@ from cluster_core.columns.arrays import Spend
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
+from cluster_core.common.deployment import Deployment
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
@@ -331,6 +332,14 @@ class Store(Protocol):
         They may be unloaded, and may turn out to be deleted.
         """
         ...
+
+    def batch_counters(self) -> dict[str, int]:
+        """Return the effects of the statement's committed batches, by the name of each counter."""
+        ...
+
+    # The client and the server.
+
+    def deployment(self) -> Deployment: ...
 
     def client(self) -> ClientInfo:
         """Return the client that sent the statement."""

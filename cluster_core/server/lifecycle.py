@@ -22,6 +22,7 @@ from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, Endpoints
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format
+from cluster_core.common.deployment import Setting
 from cluster_core.common.hlc import HybridClock, first_of_ms
 from cluster_core.common.ports import (
     Clock,
@@ -113,6 +114,7 @@ class Lifecycle:
         other_cluster: OtherCluster | None,
         surroundings: Callable[[], Surroundings],
         http_get: HttpGet | None = None,
+        settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
         self.node_id = node_id
         self.config = config
@@ -154,6 +156,7 @@ class Lifecycle:
         self._was_full = False
         """True if this process reported a full disk and has reopened its store since."""
         self._surroundings = surroundings
+        self._settings = settings
         self._diagnostics: Diagnostics | None = None
         self._api_keys: ApiKeys | None = None
         """The keys of the latest composition. They stay in use while there is none."""
@@ -443,6 +446,7 @@ class Lifecycle:
             first_number=first_number,
             on_removed=self._leave,
             http_get=self._http_get,
+            settings=self._settings,
         )
         self._api_keys = self._node.api_keys
         self._diagnostics = Diagnostics(

@@ -20,6 +20,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
 from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.ports import (
@@ -133,6 +134,7 @@ class Server:
         storage_was_full: bool = False,
         first_number: int = 0,
         http_get: HttpGet | None = None,
+        settings: Callable[[], Sequence[Setting]] = tuple,
     ) -> None:
         known = identity.known
         assert known is not None
@@ -151,6 +153,7 @@ class Server:
         """The routing table of each group, kept current by ``placements`` and ``members``."""
         self._transport = transport
         self._http_get = http_get
+        self._settings = settings
         self._random = random
         self._wall = wall
         self._on_storage_error = on_storage_error
@@ -595,6 +598,7 @@ class Server:
             ),
             self.activity,
             CsvFiles(self.config.imports, self._http_get),
+            Deployment(self.initial_cluster.cluster_id, self._settings, self.api_keys.list),
         )
         return Statements(context)
 

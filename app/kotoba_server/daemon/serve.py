@@ -28,6 +28,7 @@ from kotoba_server.daemon.systemd import tell_manager
 from kotoba_server.logs import configure_logs
 from kotoba_server.private_files import close_to_others, write_privately
 from kotoba_server.settings import NodeSettings, SettingError, load_settings
+from kotoba_server.settings.listing import listed_settings
 from kotoba_server.tls import BadCertificate, NodeTls, TlsFiles
 from kotoba_server.traces import start_traces
 
@@ -256,6 +257,7 @@ def _compose(
         ),
         surroundings=surroundings,
         http_get=http_get,
+        settings=lambda: listed_settings(settings),
     )
 
     def keys_bypassed() -> list[str]:

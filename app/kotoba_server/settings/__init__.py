@@ -8,6 +8,7 @@ command line wins. :mod:`kotoba_server.client_settings` has the settings of the 
 - ``memory.py``: the memory that the process may use, for defaults that depend on it.
 - ``values.py``: parsers and validators of single values.
 - ``loading.py``: loading from the command line and environment, and passing settings to a child.
+- ``listing.py``: the settings as ``SHOW SETTINGS`` lists them.
 - ``reference.py``: the generator of ``docs/configuration.md``.
 """
 

@@ -8,6 +8,7 @@ from weakref import WeakSet
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import in_ms
+from cluster_core.common.deployment import Deployment
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Timestamp
@@ -44,6 +45,7 @@ class StatementContext:
     columns: ColumnCache
     activity: ClusterActivity
     csv_files: CsvFiles
+    deployment: Deployment
     governor: ResourceGovernor = field(default_factory=ResourceGovernor)
     accounts: WeakSet[MemoryAccount] = field(default_factory=WeakSet)
     """The memory accounts of the large write transactions."""

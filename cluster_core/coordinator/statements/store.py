@@ -15,11 +15,14 @@ from collections.abc import (
 from contextlib import contextmanager
 from typing import Final
 
+from msgspec.structs import asdict
+
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deadlines import left_ms
+from cluster_core.common.deployment import Deployment
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
@@ -293,6 +296,12 @@ class SnapshotStore:
         """Add the counters of an inner transaction."""
         self._effects.add(effects)
         self._scanned_before += scanned
+
+    def batch_counters(self) -> dict[str, int]:
+        return asdict(self._effects)
+
+    def deployment(self) -> Deployment:
+        return self._context.deployment
 
     # Transaction commands.
 

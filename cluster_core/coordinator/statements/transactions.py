@@ -7,6 +7,9 @@ the client would have sent the same statements, so the replay is committed inste
 
 Streamed results may stay open while other read-only statements run. Before a statement that writes
 they are read to the end, because a statement must not see the changes of a later one.
+
+The first statement may call a procedure that commits batches, because drivers put every query in a
+transaction. Those batches are no part of it: the transaction takes its snapshot after them.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.admission import Admission
+from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.results import encode_observed
 from cluster_core.coordinator.statements.retry import (
@@ -102,6 +106,7 @@ class OpenTransaction:
         self._deadline = in_ms(self._whole_ms)
         self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
         self._has_expired = False
+        self._has_run = False
         self._streams = stream
         self._suspended: list[SuspendedStatement] = []
         self._grace_s: float = CLIENT_WAIT_S_MAX
@@ -120,6 +125,9 @@ class OpenTransaction:
                 self._context, statement, parameters, integer_ids=self._integer_ids
             )
             self._require_allowed(prepared)
+            self._has_run = True
+            if prepared.program.in_transactions:
+                return await self._run_batches(prepared, store)
             while self._suspended and prepared.program.access != "read":
                 await self._suspended[0].buffer()
             result = await self._execute(prepared, store)
@@ -151,6 +159,25 @@ class OpenTransaction:
         if result.rest is None:
             self._activity.end_statement(statement, None)
         return result
+
+    async def _run_batches(self, statement: Statement, store: SnapshotStore) -> CypherResult:
+        """Each batch has a statement's timeout. That of the transaction starts again afterwards."""
+        self._timer.cancel()
+        self._activity.begin_statement(statement)
+        try:
+            with self._admission.statement():
+                result = await Batches(self._context, self._step_ms, self._activity).run(statement)
+        except BaseException as error:
+            self._activity.end_statement(statement, error)
+            raise
+        self._activity.end_statement(statement, None)
+        self._activity.require_alive()
+        self._require_open()
+        self._activity.attach(store)
+        self._activity.on_terminate = self.rollback
+        self._move_deadline(in_ms(self._whole_ms) - self._deadline)
+        self._session = max(self._session, result.timestamp)
+        return replace(result, asked_session=self._session)
 
     async def commit(self) -> Timestamp:
         store, history = self._require_open(), self._history
@@ -223,7 +250,8 @@ class OpenTransaction:
     def _require_allowed(self, statement: Statement) -> None:
         if self._is_read_only and statement.program.access != "read":
             raise InvalidRequest("a read-only transaction cannot write")
-        if statement.program.in_transactions:
+        is_autonomous = statement.program.is_autonomous and not self._has_run
+        if statement.program.in_transactions and not is_autonomous:
             raise NeedsImplicitTransaction
 
     # Streamed results.

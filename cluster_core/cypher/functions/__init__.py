@@ -10,6 +10,7 @@ from typing import Final
 
 from cluster_core.cypher.functions import (
     aggregates,
+    apoc,
     conversions,
     elements,
     lists,
@@ -42,4 +43,5 @@ FUNCTIONS: Final[dict[str, Function]] = {
     for subject in (conversions, elements, lists, load_csv, numbers, points, strings, times)
     for function in subject.TABLE
 }
+FUNCTIONS.update((function.name.lower(), function) for function in apoc.TABLE)
 AGGREGATES: Final[dict[str, Aggregate]] = {each.name.lower(): each for each in aggregates.TABLE}

@@ -11,7 +11,7 @@ from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.values import Datum, Element, Kind, Relationship
 from cluster_core.graph.cid import cid_text
 
-__all__ = ["TABLE"]
+__all__ = ["TABLE", "id_of"]
 
 
 def _properties(value: Element | dict[str, Datum]) -> dict[str, Datum]:
@@ -22,7 +22,7 @@ def _cid(context: FunctionContext, element: Element) -> str:
     return cid_text(context.digest_of(element))
 
 
-def _id(context: FunctionContext, element: Element) -> str | int:
+def id_of(context: FunctionContext, element: Element) -> str | int:
     if not context.integer_ids:
         return _cid(context, element)
     home = element.source if isinstance(element, Relationship) else element
@@ -44,7 +44,7 @@ TABLE: Final = (
         "id",
         (Kind.ELEMENT,),
         Kind.STRING | Kind.INTEGER,
-        body=_id,
+        body=id_of,
         needs_context=True,
         reads_records=True,
     ),

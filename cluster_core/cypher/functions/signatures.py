@@ -12,7 +12,7 @@ from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 
-__all__ = ["Accumulator", "Aggregate", "Function", "FunctionContext", "Signature"]
+__all__ = ["Accumulator", "Aggregate", "Function", "FunctionContext", "Meter", "Signature"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +31,17 @@ class FunctionContext:
     """``id()`` returns an integer instead of the CID. Plans are shared by both modes."""
 
 
+class Meter(Protocol):
+    """The work accounting of a statement, for a function whose cost exceeds its input's size."""
+
+    patterns: dict[object, str]
+    """The regular expression that each user of one has compiled last."""
+
+    def charge(self, work: int) -> None:
+        """Count microseconds of work that is about to be done. Raises TooLarge."""
+        ...
+
+
 @dataclass(frozen=True)
 class Signature:
     name: str
@@ -43,6 +54,8 @@ class Signature:
     """The last argument may be repeated."""
     by_item: bool = False
     """The function costs about a microsecond per list item, like a comparison."""
+    description: str = ""
+    argument_names: tuple[str, ...] = ()
 
     def accepts_count(self, count: int) -> bool:
         least = len(self.takes) - self.optional
@@ -65,6 +78,8 @@ class Function(Signature):
     """If False, the result is null when any argument is null."""
     needs_context: bool = False
     """The body takes a :class:`FunctionContext` before ``takes``, so its result is not constant."""
+    is_metered: bool = False
+    """The body takes a :class:`Meter` before ``takes``. It cannot also need the context."""
     random: bool = False
     """Two calls in one statement can return different values."""
     reads_records: bool = False
@@ -73,7 +88,7 @@ class Function(Signature):
     @cached_property
     def call(self) -> Callable[..., Datum]:
         """The body with argument checks: ``call(*arguments)`` or ``call(context, *arguments)``."""
-        body, takes_null, first = self.body, self.takes_null, int(self.needs_context)
+        body, takes_null, first = self.body, self.takes_null, self.needs_context + self.is_metered
         if self.variadic:
             assert takes_null
             assert self.takes == (Kind.ANY,)

@@ -14,7 +14,7 @@ from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, requ
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 
-__all__ = ["TABLE"]
+__all__ = ["TABLE", "random_uuid"]
 
 FEW_MAX: Final = 64
 """Delimiters of ``split()`` or characters of ``trim()``. Each is compared with the whole text."""
@@ -66,7 +66,7 @@ def _trimming(strip: Callable[[str, str | None], str]) -> Callable[..., str]:
     return lambda text, of=None: strip(text, of and _few(of, "characters"))
 
 
-def _random_uuid(context: FunctionContext) -> str:
+def random_uuid(context: FunctionContext) -> str:
     return str(UUID(bytes=context.random.randbytes(16), version=4))
 
 
@@ -95,5 +95,5 @@ TABLE: Final = (
     Function("substring", (_S, Kind.INTEGER, Kind.INTEGER), _S, optional=1, body=_substring),
     Function("replace", (_S, _S, _S), _S, body=_replace),
     Function("split", (_S, _S | Kind.LIST), Kind.LIST, body=_split),
-    Function("randomUUID", (), _S, body=_random_uuid, needs_context=True, random=True),
+    Function("randomUUID", (), _S, body=random_uuid, needs_context=True, random=True),
 )

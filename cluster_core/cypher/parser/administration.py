@@ -37,6 +37,8 @@ _WORDS_MAX: Final = max(map(len, _BY_KEYS))
 
 def refuse_administration(parser: TokenStream) -> None:
     """Raise if such a command comes next. ``CREATE user = (…)`` names a path, and is not one."""
+    if parser.sees("SHOW", "USER", "DEFINED"):
+        return
     keys = tuple(parser.keys[parser.position : parser.position + _WORDS_MAX + 1])
     for count in range(1, len(keys)):
         if keys[count] != "=" and (message := _BY_KEYS.get(keys[:count])):

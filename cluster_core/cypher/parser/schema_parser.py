@@ -34,10 +34,8 @@ _SCALAR_TYPES: Final = (
 )
 _PROPERTY_TYPES: Final = {*_SCALAR_TYPES, *(f"LIST<{it} NOT NULL>" for it in _SCALAR_TYPES)}
 _SHOWN: Final = {
-    "PROCEDURE": "procedures",
-    "PROCEDURES": "procedures",
-    "FUNCTION": "functions",
-    "FUNCTIONS": "functions",
+    "SETTING": "settings",
+    "SETTINGS": "settings",
     "TRANSACTION": "transactions",
     "TRANSACTIONS": "transactions",
 }
@@ -67,7 +65,9 @@ def shown(parser: ExpressionParser) -> str:
     """Parse the subject of ``SHOW``."""
     parser.accept("ALL")
     if parser.key not in _SHOWN:
-        raise parser.unexpected("INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS or TRANSACTIONS")
+        raise parser.unexpected(
+            "INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS, SETTINGS or TRANSACTIONS"
+        )
     return _SHOWN[parser.take().key]
 
 

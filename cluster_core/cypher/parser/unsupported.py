@@ -32,11 +32,10 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
 _BY_KEYS: Final = {keys: advice for advice, phrases in _PHRASES.items() for keys in phrases}
 
 _NAMES: Final = {
-    "apoc.periodic.": "there is no APOC; write CALL { … } IN TRANSACTIONS",
-    "apoc.load.": "there is no APOC; files are loaded by `kotoba import`",
-    "apoc.": "there is no APOC; SHOW FUNCTIONS and SHOW PROCEDURES list what is available",
+    "apoc.periodic.": "use apoc.periodic.iterate(), or CALL { … } IN TRANSACTIONS",
+    "apoc.load.": "use LOAD CSV or `kotoba import`",
+    "apoc.": "only a part of APOC is available; SHOW FUNCTIONS and SHOW PROCEDURES list it",
     "gds.": "the Graph Data Science library is not available",
-    "db.schema.": "use db.labels(), db.relationshipTypes() and db.propertyKeys()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",
     "db.index.": "there are no indexes for text or vectors",

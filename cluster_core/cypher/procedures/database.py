@@ -1,18 +1,21 @@
-"""Procedures that describe the database: its labels, types, keys and version."""
+"""Procedures that describe the database: its labels, types, keys, version and settings."""
 
 from __future__ import annotations
 
 from contextlib import aclosing
 from typing import Final
 
-from cluster_core.cypher.procedures.signatures import Procedure, Records
+from cluster_core.common.activity import DATABASE
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.deployment import COMPATIBLE_VERSION
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.arguments import present
+from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
 from cluster_core.cypher.store import Of, Search, Store
 from cluster_core.cypher.values import Kind
 
-__all__ = ["COMPATIBLE_VERSION", "TABLE"]
+__all__ = ["TABLE", "property_keys", "roles_of"]
 
-COMPATIBLE_VERSION: Final = "5.26.0"
-"""The Neo4j version in ``dbms.components()``, from which libraries choose their dialect."""
 _KEYS_SAMPLED: Final = 200
 _LABELS_SAMPLED: Final = 200
 
@@ -25,7 +28,8 @@ async def _types(store: Store) -> Records:
     return [[name] for name in sorted(await store.count_by_label("edges"))]
 
 
-async def _property_keys(store: Store) -> Records:
+async def property_keys(store: Store) -> set[str]:
+    """Return the keys in a sample of each label and type."""
     keys: set[str] = set()
     kinds: tuple[Of, ...] = ("nodes", "edges")
     for of in kinds:
@@ -34,7 +38,11 @@ async def _property_keys(store: Store) -> Records:
             async with aclosing(store.scan(search, first=_KEYS_SAMPLED)) as pages:
                 for element in await anext(pages, None) or ():
                     keys.update(element.current_properties())
-    return [[key] for key in sorted(keys)]
+    return keys
+
+
+async def _property_keys(store: Store) -> Records:
+    return [[key] for key in sorted(await property_keys(store))]
 
 
 async def _components(store: Store) -> Records:
@@ -43,6 +51,35 @@ async def _components(store: Store) -> Records:
 
 async def _ping(store: Store) -> Records:
     return [[True]]
+
+
+async def _info(store: Store) -> Records:
+    return [[store.deployment().cluster_id, DATABASE, None]]
+
+
+async def roles_of(call: Invocation, name: str | None) -> list[str]:
+    """Return the roles of the API keys with this name, or the role of the client's key."""
+    client = call.store.client()
+    if client.is_admin and name is None:
+        return ["admin"]
+    if not client.is_admin and name not in (None, client.username):
+        raise argument_error("only an admin may ask about another API key")
+    keys = await call.store.deployment().api_keys(in_ms(call.limits.timeout_ms))
+    return sorted(
+        {it.role for it in keys if it.name == name or (not name and it.id == client.key_id)}
+    )
+
+
+async def _current_user(call: Invocation) -> Records:
+    return [[call.store.client().username, await roles_of(call, None), []]]
+
+
+async def _check_setting(store: Store, name: str | None, value: str | None) -> Records:
+    for setting in store.deployment().settings():
+        if setting.name == name:
+            problem = setting.problem_of(present(value, "value"))
+            return [[problem is None, problem or "requires restart"]]
+    return [[False, "there is no such setting: SHOW SETTINGS lists them"]]
 
 
 _TEXT: Final = Kind.STRING
@@ -70,5 +107,27 @@ TABLE: Final = (
         {"name": _TEXT, "versions": Kind.LIST, "edition": _TEXT},
         _components,
         "Returns the Neo4j version whose Cypher dialect is supported.",
+    ),
+    Procedure(
+        "db.info",
+        {},
+        dict.fromkeys(("id", "name", "creationDate"), _TEXT),
+        _info,
+        "Returns the id of the cluster and the name of its database.",
+    ),
+    built_in(
+        "dbms.showCurrentUser",
+        {},
+        {"username": _TEXT, "roles": Kind.LIST, "flags": Kind.LIST},
+        _current_user,
+        "Returns the name and the role of the client's API key.",
+    ),
+    Procedure(
+        "dbms.checkConfigValue",
+        {"setting": _TEXT, "value": _TEXT},
+        {"valid": Kind.BOOLEAN, "message": _TEXT},
+        _check_setting,
+        "Tests whether this server would accept a value for a setting.",
+        admin=True,
     ),
 )

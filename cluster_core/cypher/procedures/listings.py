@@ -1,33 +1,147 @@
-"""``SHOW PROCEDURES`` and ``SHOW FUNCTIONS``."""
+"""``SHOW PROCEDURES``, ``SHOW FUNCTIONS`` and ``SHOW SETTINGS``, with Neo4j's columns."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
-from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from cluster_core.common.deployment import Setting
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate, Signature
+from cluster_core.cypher.functions.descriptions import described
+from cluster_core.cypher.procedures.arguments import strings
+from cluster_core.cypher.procedures.database import roles_of
 from cluster_core.cypher.procedures.registry import PROCEDURES
-from cluster_core.cypher.procedures.signatures import Procedure, Records
+from cluster_core.cypher.procedures.signatures import (
+    Invocation,
+    Procedure,
+    Records,
+    type_text,
+)
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.values import Kind
+from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["SHOWN"]
 
+_ROLES: Final = ("reader", "writer", "admin")
+_S, _B, _L = Kind.STRING, Kind.BOOLEAN, Kind.LIST
+_EXECUTION: Final = {
+    "rolesExecution": _L,
+    "rolesBoostedExecution": _L,
+    "isDeprecated": _B,
+    "deprecatedBy": _S,
+}
+_PROCEDURE: Final = {
+    "name": _S,
+    "description": _S,
+    "mode": _S,
+    "worksOnSystem": _B,
+    "signature": _S,
+    "argumentDescription": _L,
+    "returnDescription": _L,
+    "admin": _B,
+    **_EXECUTION,
+    "option": Kind.MAP,
+}
+_FUNCTION: Final = {
+    "name": _S,
+    "category": _S,
+    "description": _S,
+    "signature": _S,
+    "isBuiltIn": _B,
+    "argumentDescription": _L,
+    "returnDescription": _S,
+    "aggregating": _B,
+    **_EXECUTION,
+}
+_SETTING: Final = {
+    "name": _S,
+    "value": _S,
+    "isDynamic": _B,
+    "defaultValue": _S,
+    "description": _S,
+    "startupValue": _S,
+    "isExplicitlySet": _B,
+    "validValues": _S,
+    "isDeprecated": _B,
+}
 
-async def _procedures(store: Store) -> Records:
+
+def _fields(kinds: Mapping[str, Kind], defaults: Mapping[str, str]) -> list[dict[str, Datum]]:
     return [
-        [name, it.description, "WRITE" if it.writes else "READ", it.signature]
-        for name, it in sorted(PROCEDURES.items())
+        {"name": name, "type": type_text(kind), "description": "", "isDeprecated": False}
+        | ({"default": defaults[name]} if name in defaults else {})
+        for name, kind in kinds.items()
     ]
 
 
-async def _functions(store: Store) -> Records:
-    return [[it.name, name in AGGREGATES] for name, it in sorted((FUNCTIONS | AGGREGATES).items())]
+def _roles(procedure: Procedure) -> list[str]:
+    return list(_ROLES[2 if procedure.admin else int(procedure.writes) :])
 
 
-_PROCEDURE: Final = dict.fromkeys(("name", "description", "mode", "signature"), Kind.STRING)
-_FUNCTION: Final = {"name": Kind.STRING, "aggregating": Kind.BOOLEAN}
+def _procedure(it: Procedure) -> list[Datum]:
+    mode = "WRITE" if it.writes else "DBMS" if it.name.startswith("dbms.") else "READ"
+    return [
+        *(it.name, it.description, mode, False, it.signature),
+        *(_fields(it.takes, it.default_texts), _fields(it.gives, {}), it.admin),
+        *(_roles(it), [], False, None, {"deprecated": False}),
+    ]
+
+
+async def _procedures(call: Invocation, *user: str | None) -> Records:
+    """With ``user``, list only those that the keys of this name, or the client's key, may call."""
+    roles = set(await roles_of(call, *user) if user else _ROLES)
+    return (_procedure(it) for _, it in sorted(PROCEDURES.items()) if roles & {*_roles(it)})
+
+
+def _function(it: Signature) -> list[Datum]:
+    names = it.argument_names or [f"input{number or ''}" for number in range(len(it.takes))]
+    takes, gives = dict(zip(names, it.takes, strict=True)), type_text(it.gives)
+    listed = ", ".join(f"{name} :: {type_text(kind)}" for name, kind in takes.items())
+    return [
+        *(it.name, *described(it), f"{it.name}({listed}) :: {gives}", _is_built_in(it)),
+        *(_fields(takes, {}), gives, isinstance(it, Aggregate)),
+        *(list(_ROLES), [], False, None),
+    ]
+
+
+def _is_built_in(function: Signature) -> bool:
+    """Programs detect APOC by looking for it among the user-defined functions."""
+    return not function.name.startswith("apoc.")
+
+
+async def _functions(store: Store, is_built_in: bool | None) -> Records:
+    functions = (it for _, it in sorted((FUNCTIONS | AGGREGATES).items()))
+    return (_function(it) for it in functions if is_built_in in (None, _is_built_in(it)))
+
+
+def _setting(it: Setting) -> list[Datum]:
+    brief = it.name, it.value, False, it.default, it.description
+    return [*brief, it.value, it.is_explicit, it.valid_values, False]
+
+
+async def _settings(store: Store, *given: Datum) -> Records:
+    """As in Neo4j, a client without the privilege gets no rows."""
+    settings = {it.name: it for it in store.deployment().settings()}
+    names = set(settings if store.client().is_admin else ())
+    for wanted in given:
+        names.intersection_update(strings(wanted if type(wanted) is list else [wanted], "names"))
+    return [_setting(settings[name]) for name in sorted(names)]
+
 
 SHOWN: Final = {
-    "procedures": Procedure("SHOW PROCEDURES", {}, _PROCEDURE, _procedures),
-    "functions": Procedure("SHOW FUNCTIONS", {}, _FUNCTION, _functions),
+    "procedures": Procedure(
+        "SHOW PROCEDURES",
+        {"user": _S},
+        _PROCEDURE,
+        _procedures,
+        optional=1,
+        takes_invocation=True,
+        brief=[*_PROCEDURE][:4],
+    ),
+    "functions": Procedure(
+        "SHOW FUNCTIONS", {"isBuiltIn": _B}, _FUNCTION, _functions, brief=[*_FUNCTION][:3]
+    ),
+    "settings": Procedure(
+        "SHOW SETTINGS", {"names": _S | _L}, _SETTING, _settings, optional=1, brief=[*_SETTING][:5]
+    ),
 }

@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.procedures import database, indexes
+from cluster_core.cypher.procedures import database, indexes, schema
+from cluster_core.cypher.procedures.apoc import create, merge, meta, paths, periodic, refactor
+from cluster_core.cypher.procedures.apoc import schema as apoc_schema
 from cluster_core.cypher.procedures.signatures import Procedure
 
 __all__ = ["PROCEDURES", "register", "unregister"]
 
 PROCEDURES: Final[dict[str, Procedure]] = {
-    procedure.name: procedure for subject in (database, indexes) for procedure in subject.TABLE
+    procedure.name: procedure
+    for subject in (
+        *(database, indexes, schema),
+        *(apoc_schema, create, merge, meta, paths, periodic, refactor),
+    )
+    for procedure in subject.TABLE
 }
 
 

@@ -32,6 +32,11 @@ class Invocation(Protocol):
     @property
     def functions(self) -> FunctionContext: ...
 
+    @property
+    def yielded(self) -> frozenset[str]:
+        """The outputs that the statement reads. The others need not be computed."""
+        ...
+
     async def spend(self, work: int) -> None:
         """Count about so many microseconds of work, and yield to the event loop when it is due."""
         ...

@@ -2,7 +2,8 @@
 
 Nothing is passed through: every character class becomes explicit ranges and every flag is applied
 here, because the two dialects read much of the same syntax differently. A construct without an
-exact equivalent is refused. The result is equivalent for matching a whole string only.
+exact equivalent is refused. A translation for matching a whole string has no groups and no
+reluctant quantifiers, so searching needs one of its own.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ _ASSERTIONS: Final = frozenset((_LINE_START, "(?m:$)", r"\A", r"\z", r"\b", r"\B
 _CONTROLS: Final = {"t": 9, "n": 10, "f": 12, "r": 13, "a": 7, "e": 27}
 _QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
 _QUANTIFIER: Final = r"[*+?]|\{([0-9]{1,9})(?:,[0-9]{0,9})?\}"
+_UNBOUNDED: Final = re.compile(r"(?:[*+]|\{[0-9]+,\})\??")
 
 
 class Translation(NamedTuple):
@@ -34,21 +36,33 @@ class Translation(NamedTuple):
     anchors: Anchors
     work: int
     """About the microseconds that the translation took."""
+    group_numbers: dict[str, int]
+    """The number of each named group."""
+    looks_far: bool
+    """A search may read much further than its match: more than a final class is repeated."""
 
     def for_empty_text(self) -> str:
         """In Java, no line starts in an empty text."""
         return self.pattern.replace(_LINE_START, _NOTHING)
 
 
-def translate(pattern: str) -> Translation:
+def translate(pattern: str, *, searching: bool = False) -> Translation:
     """Raises CypherError for a pattern that is invalid or has no equivalent."""
-    parser = _Parser(_QUOTED.sub(_unquoted, pattern))
+    parser = _Parser(_QUOTED.sub(_unquoted, pattern), searching)
     parts = parser.alternatives()
     if parser.rest():
         raise refusal("a `)` closes no group")
     padding = r"\C" if parser.anchors.need_padding else ""
     written = (it if isinstance(it, str) else f"(?:{padding}{_class(it)}{padding})" for it in parts)
-    return Translation("".join(written), parser.anchors, 3 * parser.ranges + 10 * len(pattern))
+    work = 3 * parser.ranges + 10 * len(pattern)
+    return Translation("".join(written), parser.anchors, work, parser.names, _looks_far(parts))
+
+
+def _looks_far(parts: _Parts) -> bool:
+    match parts:
+        case [*before, "(?:", tuple(), ")", str()]:
+            parts = before
+    return any(isinstance(it, str) and _UNBOUNDED.fullmatch(it) for it in parts)
 
 
 def refusal(reason: str) -> CypherError:
@@ -69,14 +83,16 @@ _Parts = list[str | CharSet]
 
 
 class _Parser:
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, searching: bool) -> None:
         self.anchors = Anchors()
         self.ranges = 0
         self._text = text
         self._at = 0
         self._depth = 0
         self._flags: set[str] = set()
-        self._names: set[str] = set()
+        self._is_searching = searching
+        self._groups = 0
+        self.names: dict[str, int] = {}
         self._line_breaks = 0
         r"""The number of ``\R`` so far."""
 
@@ -148,7 +164,7 @@ class _Parser:
         self._skip_comments()
         if self._sees("+"):
             raise refusal("possessive quantifiers such as `a++` are not supported")
-        self._take(r"\?")  # reluctant or greedy: the same strings match
+        is_reluctant = self._take(r"\?") and self._is_searching  # the same whole strings match
         # Java stops repeating after an empty iteration, even below the minimum.
         if (
             int(quantifier[1] or 0) > 1
@@ -156,7 +172,8 @@ class _Parser:
             and any(isinstance(it, str) and it in _ASSERTIONS for it in atom)
         ):
             raise refusal("an anchor cannot be inside of a counted repetition")
-        return re.sub("[0-9]+", lambda number: str(int(number[0])), quantifier[0])
+        text = re.sub("[0-9]+", lambda number: str(int(number[0])), quantifier[0])
+        return f"{text}?" if is_reluctant else text
 
     def _atom(self) -> int | _Parts | None:
         """Return a literal code point, the parts of another atom, or None for inline flags."""
@@ -179,26 +196,27 @@ class _Parser:
         return item if isinstance(item, int) else [item]
 
     def _group(self) -> _Parts | None:
-        outer = self._flags
+        outer, captures = self._flags, self._is_searching
         if self._sees("?=", "?!", "?<=", "?<!", "?>"):
             raise refusal("look-around and atomic groups are not supported")
         if name := self._take(r"\?<([a-zA-Z][a-zA-Z0-9]*)>"):
-            if name[1] in self._names:
+            if name[1] in self.names:
                 raise refusal(f"two groups are named {name[1]}")
-            self._names.add(name[1])
+            self.names[name[1]] = self._groups + 1
         elif flags := self._take(r"\?([idmsuxU]*)(?:-([idmsuxU]*))?([:)])"):
             added, removed = (set((it or "").replace("U", "Uu")) for it in flags.group(1, 2))
-            self._flags = (outer | added) - removed
+            self._flags, captures = (outer | added) - removed, False
             if flags[3] == ")":
                 return None
         elif self._sees("?"):
             raise refusal("unknown flag or kind of group after `(?`")
+        self._groups += captures
         self._descend()
         parts = self.alternatives()
         if not self._take(r"\)"):
             raise refusal("a group is not closed")
         self._flags, self._depth = outer, self._depth - 1
-        return ["(?:", *parts, ")"]
+        return ["(" if captures else "(?:", *parts, ")"]
 
     def _anchor(self, anchor: str) -> str:
         flags = self._flags - {"m"} if anchor == r"\Z" else self._flags
@@ -212,7 +230,8 @@ class _Parser:
                 return r"\A"
             self.anchors.line_start = _same_mode(self.anchors.line_start, flags & {"d"})
             return _LINE_START
-        if not self.rest().strip(")") or (self._sees("|") and not self._depth):
+        is_last = not self.rest().strip(")") or (self._sees("|") and not self._depth)
+        if is_last and not self._is_searching:
             return r"\z"  # nothing after it could consume a line terminator
         self.anchors.line_end = _same_mode(self.anchors.line_end, flags & {"d", "m"})
         return "(?m:$)"

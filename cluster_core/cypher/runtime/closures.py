@@ -322,10 +322,10 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
         for value in values:
             if type(value) in BULKY:
                 count(run, value)
+        if function.needs_context or function.is_metered:
+            values.insert(0, run if function.is_metered else run.function_context)
         try:
-            result = (
-                call(run.function_context, *values) if function.needs_context else call(*values)
-            )
+            result = call(*values)
         except CypherError as error:
             raise error.at(start) from None
         run.work += work

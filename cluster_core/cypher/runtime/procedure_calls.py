@@ -26,10 +26,13 @@ _CALL_WORK: Final = 10
 class _Invocation:
     """Implements :class:`~cluster_core.cypher.procedures.Invocation`."""
 
-    def __init__(self, run: ExecutionContext, procedure: Procedure) -> None:
+    def __init__(
+        self, run: ExecutionContext, procedure: Procedure, yielded: frozenset[str]
+    ) -> None:
         self._run = run
         self._procedure = procedure
         self.store, self.limits, self.functions = run.store, run.limits, run.function_context
+        self.yielded = yielded
         self.kept_bytes = 0
 
     async def spend(self, work: int) -> None:
@@ -45,10 +48,11 @@ class _Invocation:
     async def prepare(self, text: str) -> Program:
         assert self._run.prepare is not None
         program = await self._run.prepare(text, self.limits)
-        allowed = ("read", "write") if self._procedure.writes else ("read",)
-        if program.access not in allowed or program.in_transactions:
-            what = "change the schema, or commit batches" if self._procedure.writes else "write"
-            raise argument_error(f"a statement in {self._procedure.name}() cannot {what}")
+        subject = f"a statement in {self._procedure.name}()"
+        if not self._procedure.writes and (program.access != "read" or program.reads_files):
+            raise argument_error(f"{subject} cannot write, or read files")
+        if program.access == "schema" or program.in_transactions:
+            raise argument_error(f"{subject} cannot change the schema, or commit batches")
         return program
 
     async def run(
@@ -64,6 +68,10 @@ class ProcedureCall(Stage):
     arguments: list[Evaluator]
     yields: list[tuple[int, int]]
 
+    def __post_init__(self) -> None:
+        outputs = list(self.procedure.gives)
+        self._yielded = frozenset(outputs[index] for _, index in self.yields)
+
     async def feed(self, rows: Rows) -> Batches:
         await self._prefetch(rows)
         for row in rows:
@@ -75,7 +83,10 @@ class ProcedureCall(Stage):
         """Call the procedure for one row."""
         run, before = self.run, self.run.passing_bytes
         arguments = self._coerced([await it.value(run, row) for it in self.arguments])
-        invocation, with_arguments = _Invocation(run, self.procedure), run.passing_bytes
+        invocation, with_arguments = (
+            _Invocation(run, self.procedure, self._yielded),
+            run.passing_bytes,
+        )
         await run.spend(_CALL_WORK)
         try:
             async with aclosing(self._pages(invocation, arguments)) as pages:

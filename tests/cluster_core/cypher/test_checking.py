@@ -77,8 +77,8 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("BEGIN", "use a driver"),
         ("MATCH (n:$label) RETURN n", ":$($name)"),
         ("CALL { CREATE () } IN TRANSACTIONS REPORT STATUS AS s", "needs ON ERROR CONTINUE"),
-        ("CALL apoc.periodic.iterate('a', 'b', {})", "IN TRANSACTIONS"),
-        ("RETURN apoc.coll.sum([1])", "no APOC"),
+        ("CALL apoc.periodic.commit('a', {})", "IN TRANSACTIONS"),
+        ("RETURN apoc.bitwise.op(1, 2, 3)", "part of APOC"),
         ("CALL db.indexes()", "SHOW INDEXES"),
     ],
 )

@@ -1,9 +1,11 @@
-"""Tests that the examples in docs/use/cypher.md return the results shown there."""
+"""Tests that the examples of Cypher in the manual return the results shown there."""
 
 from __future__ import annotations
 
 import json
 import re
+
+import pytest
 
 from cluster_core.common.config import ClusterConfig
 from tests.cluster_core.cypher.town import rows_of
@@ -11,8 +13,9 @@ from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT, blocks_of
 
 
-async def test_the_examples_return_the_documented_results() -> None:
-    text = "".join(blocks_of(ROOT / "docs/use/cypher.md", "cypher"))
+@pytest.mark.parametrize("page", ["cypher.md", "procedures.md"])
+async def test_the_examples_return_the_documented_results(page: str) -> None:
+    text = "".join(blocks_of(ROOT / "docs/use" / page, "cypher"))
     examples = re.findall(r"(.+?);\n((?://[^\n]*\n)*)", text, re.DOTALL)
     assert len(examples) == text.count(";\n") > 0
     async with single_node(ClusterConfig(partition_count=4)) as node:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -47,7 +48,9 @@ VALUES += [Point(7203, 1e308, -1e308), Point(4979, 180, 90, 1e308), Point(4979, 
 
 def call(name: str, *arguments: Datum) -> Datum:
     function = FUNCTIONS[name.lower()]
-    return function.call(*([CONTEXT] if function.needs_context else []), *arguments)
+    meter = SimpleNamespace(patterns={}, charge=lambda work: None)
+    first = [meter] if function.is_metered else [CONTEXT] if function.needs_context else []
+    return function.call(*first, *arguments)
 
 
 def aggregate(name: str, values: list[Datum], *others: Datum) -> Datum:

@@ -1,0 +1,15 @@
+"""The commonly used functions of Neo4j's APOC library (``docs/use/procedures.md``)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.cypher.functions.apoc import collections, conversions, maps, patterns, text
+
+__all__ = ["TABLE"]
+
+TABLE: Final = tuple(
+    function
+    for subject in (collections, conversions, maps, patterns, text)
+    for function in subject.TABLE
+)

@@ -1,0 +1,168 @@
+"""``apoc.convert``, and the APOC functions that inspect any value."""
+
+from __future__ import annotations
+
+import math
+from base64 import b64encode
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.deployment import COMPATIBLE_VERSION
+from cluster_core.cypher.arithmetic import text_of
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.apoc.collections import distinct
+from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
+from cluster_core.cypher.functions.elements import id_of
+from cluster_core.cypher.functions.signatures import FunctionContext, Meter
+from cluster_core.cypher.functions.strings import random_uuid
+from cluster_core.cypher.sizes import DEPTH_MAX, ITEM_BYTES, bounded, require_room, weight
+from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
+from cluster_core.graph.values import INT_MAX, INT_MIN
+
+__all__ = ["TABLE", "type_name"]
+
+_TYPE_NAMES: Final = {"DATETIME": "DATE_TIME", "LOCAL_DATETIME": "LOCAL_DATE_TIME"}
+
+
+def type_name(value: Datum) -> str:
+    """Return APOC's name for the type of a value, without the type of a list's items."""
+    name = "NULL" if value is None else str(kind_of(value).name)
+    return _TYPE_NAMES.get(name, name)
+
+
+def _cypher_type(value: Datum) -> str:
+    if type(value) is not list:
+        return type_name(value)
+    names = set(map(type_name, value))
+    return f"LIST OF {names.pop() if len(names) == 1 else 'ANY'}"
+
+
+class _JsonWriter:
+    """Converts values to JSON's types. An element adds its properties, so sizes are counted."""
+
+    def __init__(self, context: FunctionContext) -> None:
+        self._context = context
+        self._size = 0
+
+    def text(self, value: Datum) -> str:
+        try:
+            return bounded(msgspec.json.encode(self._plain(value)).decode())
+        except UnicodeEncodeError:
+            raise argument_error("a string with a lone surrogate cannot be JSON") from None
+
+    def _plain(self, value: Datum) -> Datum:
+        kind = type(value)
+        if value is None or kind in (str, int, bool) or (kind is float and math.isfinite(value)):
+            return value
+        if kind is list:
+            return list(map(self._plain, value))
+        if kind is dict:
+            return {key: self._plain(item) for key, item in value.items()}
+        if kind is Path:
+            steps = zip(value.relationships, value.nodes[1:], strict=True)
+            return self._plain([value.nodes[0], *(it for step in steps for it in step)])
+        if isinstance(value, Element):
+            return self._element(value)
+        return b64encode(value).decode() if kind is bytes else text_of(value)
+
+    def _element(self, element: Element) -> Datum:
+        shown: dict[str, Datum] = {"id": str(id_of(self._context, element))}
+        if isinstance(element, Relationship):
+            ends = {"start": self._element(element.source), "end": self._element(element.target)}
+            shown |= {"type": "relationship", "label": element.type, **ends}
+        elif isinstance(element, Node):
+            shown |= {"type": "node", "labels": list(element.current_labels())}
+        self._size += 16 * ITEM_BYTES + weight(properties := element.current_properties())
+        require_room(self._size)
+        return shown | {"properties": self._plain(properties)} if properties else shown
+
+
+def _from_json(wanted: type, meter: Meter, text: str, path: str = "") -> Datum:
+    if path not in ("", "$"):
+        raise argument_error("JSON paths are not supported: index the result instead")
+    meter.charge(len(text) // 64 + sum(map(text.count, ",[{")))
+    try:
+        value = msgspec.json.decode(text)
+    except (msgspec.DecodeError, UnicodeEncodeError) as error:
+        raise argument_error(f"this string is not valid JSON: {error}") from None
+    except RecursionError:
+        raise argument_error(f"JSON may be nested at most {DEPTH_MAX} deep") from None
+    if value is not None and type(value) is not wanted:
+        raise argument_error(f"this JSON is not {'an array' if wanted is list else 'an object'}")
+    _require_small_integers(bounded(value))
+    return value
+
+
+def _require_small_integers(value: Datum) -> None:
+    if type(value) is int and not INT_MIN <= value <= INT_MAX:
+        raise argument_error("an integer in this JSON does not fit in 64 bits", "NumberOutOfRange")
+    for item in value.values() if type(value) is dict else value if type(value) is list else ():
+        _require_small_integers(item)
+
+
+def _to_map(value: Datum) -> Datum:
+    return entries_of(value) if isinstance(value, Element | dict) else None
+
+
+def _properties(value: Datum, keys: Datum = None) -> Datum:
+    entries = _to_map(value)
+    if entries is None or keys is None:
+        return entries
+    return {key: entries[key] for key in items_of(keys, str) if key in entries}
+
+
+def _to_list(value: Datum) -> list[Datum]:
+    return value if type(value) is list else [value]
+
+
+_with_null: Final = partial(apoc, takes_null=True)
+
+TABLE: Final = (
+    apoc("version() STRING", lambda: COMPATIBLE_VERSION, "Returns the compatible APOC version."),
+    apoc("create.uuid() STRING", random_uuid, "Returns a UUID.", needs_context=True, random=True),
+    _with_null(
+        "convert.toJson(value ANY) STRING",
+        lambda context, value: _JsonWriter(context).text(value),
+        "Formats a value as JSON.",
+        needs_context=True,
+    ),
+    *(
+        apoc(
+            f"convert.fromJson{name.title()}(json STRING, path STRING?) {name}",
+            partial(_from_json, wanted),
+            f"Parses JSON as a {name.lower()}.",
+            is_metered=True,
+        )
+        for name, wanted in (("MAP", dict), ("LIST", list))
+    ),
+    apoc("convert.toMap(map ANY) MAP", _to_map, "Returns a map, or an element's properties."),
+    apoc("convert.toList(list ANY) LIST", _to_list, "Puts a value that is not a list in one."),
+    apoc(
+        "convert.toSet(list ANY) LIST",
+        lambda value: distinct(_to_list(value)),
+        "Converts to a list without duplicates.",
+    ),
+    apoc(
+        "any.property(object ANY, key STRING) ANY",
+        lambda value, key: (_to_map(value) or {}).get(key),
+        "Returns a property of a map, a node or a relationship.",
+    ),
+    _with_null(
+        "any.properties(object ANY, keys LIST?) MAP",
+        _properties,
+        "Returns the properties of a map, a node or a relationship.",
+    ),
+    _with_null("meta.cypher.type(value ANY) STRING", _cypher_type, "Names a value's type."),
+    _with_null(
+        "meta.cypher.isType(value ANY, type STRING) BOOLEAN",
+        lambda value, name: _cypher_type(value) == (name or "").upper(),
+        "Tests the type of a value.",
+    ),
+    apoc(
+        "meta.cypher.types(props MAP) MAP",
+        lambda value: {key: _cypher_type(item) for key, item in entries_of(value).items()},
+        "Names the type of each entry.",
+    ),
+)

@@ -1,0 +1,220 @@
+"""``apoc.map``: functions that build, read and change maps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from itertools import chain, repeat
+from typing import Final
+
+from cluster_core.cypher.arithmetic import text_of
+from cluster_core.cypher.comparison import equivalence_key
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
+from cluster_core.cypher.functions.signatures import Meter
+from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room
+from cluster_core.cypher.values import Datum, Kind, kind_of
+
+__all__ = ["TABLE"]
+
+_Map = dict[str, Datum]
+_List = list[Datum]
+_KEY_KINDS: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL
+
+
+def _key(value: Datum) -> str:
+    if value is None or not kind_of(value) & _KEY_KINDS:
+        raise type_error(f"{'null' if value is None else kind_of(value)} cannot be a key")
+    return text_of(value)
+
+
+def _from_lists(keys: _List | None, values: _List | None) -> _Map:
+    if len(keys or ()) != len(values or ()):
+        raise argument_error("the lists of keys and values must have the same length")
+    return bounded(dict(zip(map(_key, keys or ()), values or (), strict=True)))
+
+
+def _from_pairs(pairs: _List | None) -> _Map:
+    return {_key(it[0]): it[1] if len(it) > 1 else None for it in items_of(pairs, list) if it}
+
+
+def _from_values(values: _List | None) -> _Map:
+    return _from_lists(values and values[::2], values and values[1::2])
+
+
+def _merged(*maps: Datum) -> _Map:
+    return bounded({key: value for it in maps for key, value in entries_of(it).items()})
+
+
+def _merge_list(meter: Meter, maps: _List | None) -> _Map:
+    meter.charge(sum(len(entries_of(it)) for it in maps or ()) // 8)
+    return _merged(*maps or ())
+
+
+def _remove_keys(given: Datum, keys: _List, config: Datum = None) -> _Map:
+    removed = set(items_of(keys, str))
+    kept = {key: value for key, value in entries_of(given).items() if key not in removed}
+    return _pruned(kept, removed) if entries_of(config).get("recursive") is True else kept
+
+
+def _pruned(entries: _Map, removed: set[str]) -> _Map:
+    """Remove keys at every depth. Maps and lists that end up empty are dropped too."""
+    kept: _Map = {}
+    for key, value in entries.items():
+        inner = _pruned(value, removed) if type(value) is dict else value
+        if type(value) is list:
+            items = (_pruned(it, removed) if type(it) is dict else it for it in value)
+            inner = [it for it in items if it != {}]
+        if key not in removed and not (type(value) in (list, dict) and value and not inner):
+            kept[key] = inner
+    return kept
+
+
+def _clean(given: Datum, keys: _List, values: _List) -> _Map:
+    unwanted = {None, *map(equivalence_key, values)}
+    entries = _remove_keys(given, keys).items()
+    return {key: value for key, value in entries if equivalence_key(value) not in unwanted}
+
+
+def _mget(given: Datum, keys: Datum, defaults: Datum = None, fail: Datum = True) -> _List:
+    entries, found = entries_of(given), []
+    for key, default in zip(items_of(keys, str), chain(defaults or (), repeat(None)), strict=False):
+        if fail and default is None and key not in entries:
+            raise argument_error(f"the map has no key `{key[:100]}`, and there is no default")
+        found.append(entries.get(key, default))
+    return bounded(found)
+
+
+def _get(given: Datum, key: Datum, default: Datum = None, fail: Datum = True) -> Datum:
+    return _mget(given, [key], [default], fail)[0]
+
+
+def _submap(given: Datum, keys: Datum, defaults: Datum = None, fail: Datum = True) -> _Map:
+    return _from_lists(keys, _mget(given, keys, defaults, fail))
+
+
+def _values(given: Datum, keys: Datum = (), add_nulls: bool = False) -> _List:
+    entries = entries_of(given)
+    return bounded([entries.get(key) for key in items_of(keys, str) if add_nulls or key in entries])
+
+
+def _groups(items: _List, key: str) -> dict[str, _List]:
+    groups: dict[str, _List] = {}
+    size = 0
+    for item in items:
+        if (value := entries_of(item).get(key)) is not None:
+            require_room(size := size + len(name := _key(value)))
+            groups.setdefault(name, []).append(item)
+    return groups
+
+
+def _leaves(meter: Meter, entries: _Map, prefix: str, by: str) -> Iterator[tuple[str, Datum]]:
+    for key, value in entries.items():
+        meter.charge((len(prefix) + len(by)) // 512)
+        if type(value) is dict:
+            require_room(len(prefix) + len(key) + len(by))
+            yield from _leaves(meter, value, prefix + key + by, by)
+        else:
+            yield prefix + key, value
+
+
+def _flatten(meter: Meter, given: Datum, delimiter: str = ".") -> _Map:
+    flat, size = {}, 0
+    for key, value in _leaves(meter, entries_of(given), "", delimiter):
+        require_room(size := size + ITEM_BYTES + len(key))
+        flat[key] = value
+    return bounded(flat)
+
+
+def _sorted_properties(given: Datum, ignore_case: bool = True) -> _List:
+    entries = entries_of(given)
+    names = sorted(entries, key=str.lower if ignore_case else None)
+    return bounded([[name, entries[name]] for name in names])
+
+
+_with_null: Final = partial(apoc, takes_null=True)
+
+TABLE: Final = (
+    _with_null("map.fromPairs(pairs LIST) MAP", _from_pairs, "Builds a map from pairs."),
+    _with_null("map.fromLists(keys LIST, values LIST) MAP", _from_lists, "Zips keys and values."),
+    _with_null("map.fromValues(values LIST) MAP", _from_values, "Reads keys and values in turn."),
+    _with_null("map.merge(map1 MAP, map2 MAP) MAP", _merged, "Merges two maps; the last wins."),
+    _with_null(
+        "map.mergeList(maps LIST) MAP", _merge_list, "Merges maps; the last wins.", is_metered=True
+    ),
+    *(
+        _with_null(
+            f"map.{name}(map MAP, key STRING, value ANY) MAP",
+            lambda given, key, value: _merged(given, {_key(key): value}),
+            "Adds or replaces an entry.",
+        )
+        for name in ("setKey", "setEntry")
+    ),
+    _with_null(
+        "map.setPairs(map MAP, pairs LIST) MAP",
+        lambda given, pairs: _merged(given, _from_pairs(pairs)),
+        "Adds or replaces entries, from pairs.",
+    ),
+    _with_null(
+        "map.setLists(map MAP, keys LIST, values LIST) MAP",
+        lambda given, keys, values: _merged(given, _from_lists(keys, values)),
+        "Adds or replaces entries, from two lists.",
+    ),
+    _with_null(
+        "map.setValues(map MAP, pairs LIST) MAP",
+        lambda given, values: _merged(given, _from_values(values)),
+        "Adds or replaces entries, from keys and values in turn.",
+    ),
+    apoc(
+        "map.removeKey(map MAP, key STRING, config MAP?) MAP",
+        lambda given, key, config=None: _remove_keys(given, [key], config),
+        "Removes an entry.",
+    ),
+    apoc("map.removeKeys(map MAP, keys LIST, config MAP?) MAP", _remove_keys, "Removes entries."),
+    apoc(
+        "map.clean(map MAP, keys LIST, values LIST) MAP",
+        _clean,
+        "Removes the entries with these keys or values, and nulls.",
+    ),
+    _with_null(
+        "map.get(map MAP, key STRING, value ANY?, fail BOOLEAN?) ANY",
+        _get,
+        "Returns the value of a key, or a default.",
+    ),
+    _with_null(
+        "map.mget(map MAP, keys LIST, values LIST?, fail BOOLEAN?) LIST",
+        _mget,
+        "Returns the values of keys, or defaults.",
+    ),
+    _with_null(
+        "map.submap(map MAP, keys LIST, values LIST?, fail BOOLEAN?) MAP",
+        _submap,
+        "Returns the entries of keys, or defaults.",
+    ),
+    apoc(
+        "map.values(map MAP, keys LIST?, addNullsForMissing BOOLEAN?) LIST",
+        _values,
+        "Returns the values of the given keys.",
+    ),
+    apoc(
+        "map.groupBy(values LIST, key STRING) MAP",
+        lambda items, key: bounded({name: it[-1] for name, it in _groups(items, key).items()}),
+        "Maps each value of a key to the last item that has it.",
+    ),
+    apoc(
+        "map.groupByMulti(values LIST, key STRING) MAP",
+        lambda items, key: bounded(_groups(items, key)),
+        "Maps each value of a key to the items that have it.",
+    ),
+    apoc(
+        "map.flatten(map MAP, delimiter STRING?) MAP",
+        _flatten,
+        "Unnests maps, and joins their keys.",
+        is_metered=True,
+    ),
+    apoc(
+        "map.sortedProperties(map MAP, ignoreCase BOOLEAN?) LIST",
+        _sorted_properties,
+        "Returns the entries as pairs, sorted by key.",
+    ),
+)

@@ -1,0 +1,196 @@
+"""``apoc.text``: string functions without regular expressions. A character is a code point."""
+
+from __future__ import annotations
+
+import base64
+import re
+import unicodedata
+from collections.abc import Callable
+from functools import partial
+from operator import ne
+from typing import Final
+from urllib.parse import quote_plus, unquote_plus
+
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.apoc.declaration import apoc, items_of
+from cluster_core.cypher.functions.signatures import Function, Meter
+from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, require_room, text_bytes
+from cluster_core.cypher.values import Datum
+
+__all__ = ["TABLE"]
+
+_WORD: Final = re.compile(r"[^\W_]+")
+_NOT_IN_SLUG: Final = re.compile(r"\W+")
+_HUMP: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
+_UMLAUTS: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue", "ß": "ss"})
+
+
+def _by_character(signature: str, body: Callable[..., Datum], description: str) -> Function:
+    """Declare a function that takes up to half a microsecond per character."""
+
+    def metered(meter: Meter, *arguments: Datum) -> Datum:
+        meter.charge(sum(len(it) for it in arguments if type(it) is str) // 2)
+        return bounded(body(*arguments))
+
+    return apoc(f"text.{signature}", metered, description, is_metered=True)
+
+
+def _join(texts: list[Datum], delimiter: str) -> str:
+    parts = ["null" if it is None else it for it in items_of(texts, str, type(None))]
+    require_room(sum(map(len, parts)) + text_bytes(delimiter) * len(parts))
+    return bounded(delimiter.join(parts))
+
+
+def _repeat(text: str, count: int) -> str:
+    require_room(text_bytes(text) * count)
+    return text * count
+
+
+def _pad(justify: Callable[[str, int, str], str], text: str, width: int, filler: str = " ") -> str:
+    if not filler:
+        raise argument_error("the padding cannot be empty")
+    require_room(width * max(character_bytes(text), character_bytes(filler[0])))
+    return justify(text, width, filler[0])
+
+
+def _index_of(text: str, part: str, begin: int = 0, end: int = -1) -> int:
+    return text.find(part, max(begin, 0), None if end < 0 else end)
+
+
+def _indexes_of(text: str, part: str, begin: int = 0, end: int = -1) -> list[int]:
+    found: list[int] = []
+    while (at := _index_of(text, part, begin, end)) >= 0:
+        found.append(at)
+        require_room(len(found) * (ITEM_BYTES + len(part)))  # bounds the work too
+        begin = at + 1
+    return found
+
+
+def _first(change: Callable[[str], str], text: str) -> str:
+    return change(text[:1]) + text[1:]
+
+
+def _each_first(change: Callable[[str], str], text: str) -> str:
+    return " ".join(_first(change, word) for word in text.split(" "))
+
+
+def _upper_camel(text: str) -> str:
+    return "".join(word.capitalize() for word in _WORD.findall(text))
+
+
+def _joined_words(delimiter: str, change: Callable[[str], str], text: str) -> str:
+    return change(delimiter.join(_WORD.findall(_HUMP.sub(" ", text))))
+
+
+def _clean(text: str) -> str:
+    """Characters are decomposed one by one: reordering a long run of marks is quadratic."""
+    plain = map(partial(unicodedata.normalize, "NFD"), text.lower().translate(_UMLAUTS))
+    return "".join(_WORD.findall("".join(plain)))
+
+
+def _slug(text: str, delimiter: str = "-") -> str:
+    return _join(_NOT_IN_SLUG.split(text.strip()), delimiter)
+
+
+def _distance(meter: Meter, first: str, second: str) -> int:
+    meter.charge((len(first) + 1) * (len(second) + 1) // 3)
+    previous = list(range(len(second) + 1))
+    for row, one in enumerate(first, 1):
+        current = [row]
+        for diagonal, above, other in zip(previous, previous[1:], second, strict=False):
+            current.append(min(diagonal + (one != other), above + 1, current[-1] + 1))
+        previous = current
+    return previous[-1]
+
+
+def _similarity(meter: Meter, first: str, second: str) -> float:
+    longest = max(len(first), len(second), 1)
+    return (longest - _distance(meter, first, second)) / longest
+
+
+def _hamming(first: str, second: str) -> int:
+    if len(first) != len(second):
+        raise argument_error("the strings must have the same length")
+    return sum(map(ne, first, second))
+
+
+def _encode64(alphabet: bytes, text: str) -> str:
+    return base64.b64encode(text.encode(errors="replace"), alphabet).decode()
+
+
+def _decode64(alphabet: bytes, text: str) -> str:
+    try:
+        raw = base64.b64decode(text + "=" * (-len(text) % 4), alphabet, validate=True)
+    except ValueError:
+        raise argument_error("this string is not valid Base64") from None
+    return raw.decode(errors="replace")
+
+
+def _character(point: int) -> str:
+    if not 0 <= point <= 0x10FFFF or 0xD800 <= point <= 0xDFFF:
+        raise argument_error(f"{point} is not the code point of a character", "NumberOutOfRange")
+    return chr(point)
+
+
+_CONVERSIONS: Final[dict[str, tuple[Callable[[str], str], str]]] = {
+    "capitalize": (partial(_first, str.upper), "Puts the first letter in upper case."),
+    "decapitalize": (partial(_first, str.lower), "Puts the first letter in lower case."),
+    "capitalizeAll": (partial(_each_first, str.upper), "Starts each word in upper case."),
+    "decapitalizeAll": (partial(_each_first, str.lower), "Starts each word in lower case."),
+    "swapCase": (str.swapcase, "Exchanges upper and lower case."),
+    "camelCase": (lambda text: _first(str.lower, _upper_camel(text)), "Joins words likeThis."),
+    "upperCamelCase": (_upper_camel, "Joins words LikeThis."),
+    "snakeCase": (partial(_joined_words, "-", str.lower), "Joins words like-this."),
+    "toUpperCase": (partial(_joined_words, "_", str.upper), "Joins words LIKE_THIS."),
+    "clean": (_clean, "Keeps letters and digits, in lower case and without accents."),
+    "urlencode": (
+        lambda text: quote_plus(text, "*", errors="replace").replace("~", "%7E"),
+        "Encodes a value for a URL's query.",
+    ),
+    "urldecode": (unquote_plus, "Decodes a value from a URL's query."),
+    "base64Encode": (partial(_encode64, b"+/"), "Encodes UTF-8 as Base64."),
+    "base64Decode": (partial(_decode64, b"+/"), "Decodes Base64 as UTF-8."),
+    "base64UrlEncode": (partial(_encode64, b"-_"), "Encodes UTF-8 as Base64 for URLs."),
+    "base64UrlDecode": (partial(_decode64, b"-_"), "Decodes Base64 for URLs as UTF-8."),
+}
+_SEARCH: Final = "(text STRING, lookup STRING, from INTEGER?, to INTEGER?)"
+_TWO: Final = "(text1 STRING, text2 STRING)"
+
+TABLE: Final = (
+    *(_by_character(f"{name}(text STRING) STRING", *rest) for name, rest in _CONVERSIONS.items()),
+    apoc("text.join(texts LIST, delimiter STRING) STRING", _join, "Joins strings."),
+    apoc("text.repeat(item STRING, count INTEGER) STRING", _repeat, "Repeats a string."),
+    *(
+        apoc(
+            f"text.{side[0]}pad(text STRING, count INTEGER, delimiter STRING?) STRING",
+            partial(_pad, justify),
+            f"Pads a string on the {side}.",
+        )
+        for side, justify in (("left", str.rjust), ("right", str.ljust))
+    ),
+    apoc(f"text.indexOf{_SEARCH} INTEGER", _index_of, "Finds a substring, or -1."),
+    _by_character(f"indexesOf{_SEARCH} LIST", _indexes_of, "Finds all occurrences."),
+    _by_character("slug(text STRING, delimiter STRING?) STRING", _slug, "Delimits the words."),
+    _by_character(
+        f"compareCleaned{_TWO} BOOLEAN",
+        lambda first, second: _clean(first) == _clean(second),
+        "Compares strings after apoc.text.clean().",
+    ),
+    _by_character(f"hammingDistance{_TWO} INTEGER", _hamming, "Counts the differing positions."),
+    *(
+        apoc(f"text.{name}{_TWO} INTEGER", _distance, "Returns the edit distance.", is_metered=True)
+        for name in ("distance", "levenshteinDistance")
+    ),
+    apoc(
+        f"text.levenshteinSimilarity{_TWO} FLOAT",
+        _similarity,
+        "Returns 1 minus the edit distance relative to the longer string.",
+        is_metered=True,
+    ),
+    apoc(
+        "text.charAt(text STRING, index INTEGER) INTEGER",
+        lambda text, index: ord(text[index]) if 0 <= index < len(text) else None,
+        "Returns the code point at a position.",
+    ),
+    apoc("text.code(codepoint INTEGER) STRING", _character, "Returns a code point's character."),
+)

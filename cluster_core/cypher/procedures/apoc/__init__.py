@@ -1,0 +1,1 @@
+"""The procedures of Neo4j's APOC library that programs commonly call."""

@@ -1,0 +1,133 @@
+"""``apoc.create`` and ``db.create``: writes whose labels, types and keys are arguments."""
+
+from __future__ import annotations
+
+from functools import partial
+from math import isfinite
+from typing import Final
+
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.store import Of
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+
+async def _node(call: Invocation, labels: Datum, properties: Datum) -> Records:
+    return [[call.store.create_node(strings(labels, "labels"), await storable(call, properties))]]
+
+
+async def _nodes(call: Invocation, labels: Datum, maps: Datum) -> Pages:
+    for properties in maps or ():
+        if type(properties) is not dict:
+            raise argument_error("`props` must be a list of maps")
+        yield await _node(call, labels, properties)
+
+
+async def _relationship(
+    call: Invocation, source: Datum, type_: Datum, properties: Datum, target: Datum
+) -> Records:
+    ends = present(source, "from"), present(target, "to")
+    values = await storable(call, properties)
+    return [[call.store.create_relationship(present(type_, "relType"), *ends, values)]]
+
+
+async def _label(call: Invocation, nodes: Datum, labels: Datum, *, how: str) -> Pages:
+    names = strings(labels, "labels")
+    for node in await elements_of(call, "nodes", nodes):
+        if how == "remove":
+            call.store.set_labels(node, remove=names)
+        else:
+            others = set(node.current_labels()).difference(names) if how == "set" else ()
+            call.store.set_labels(node, add=names, remove=others)
+        await call.spend(10 + len(names))
+        yield [[node]]
+
+
+async def _set_all(of: Of, call: Invocation, elements: Datum, keys: Datum, values: Datum) -> Pages:
+    names, values = strings(keys, "keys"), values or []
+    if len(names) != len(values):
+        raise argument_error("`keys` and `values` must have the same length")
+    for element in await elements_of(call, of, elements):
+        properties = await storable(call, dict(zip(names, values, strict=True)))
+        call.store.set_properties(element, properties)
+        yield [[element]]
+
+
+def _set_one(of: Of, call: Invocation, elements: Datum, key: Datum, value: Datum) -> Pages:
+    return _set_all(of, call, elements, [present(key, "key")], [value])
+
+
+def _remove(of: Of, call: Invocation, elements: Datum, keys: Datum) -> Pages:
+    return _set_all(of, call, elements, keys, [None] * len(keys or ()))
+
+
+async def _set_vector(call: Invocation, element: Datum, key: Datum, vector: Datum) -> Records:
+    are_numbers = vector and {int, float}.issuperset(map(type, vector))
+    if not are_numbers or not all(map(isfinite, vector)):
+        raise argument_error("a vector must be a non-empty list of finite numbers")
+    await call.load([present(element, "the node or relationship")])
+    call.store.set_properties(element, {present(key, "key"): list(map(float, vector))})
+    await call.spend(10 + len(vector) // 4)
+    return []
+
+
+_S, _L, _M = Kind.STRING, Kind.LIST, Kind.MAP
+_NODE: Final = {"node": Kind.NODE}
+_REL: Final = {"rel": Kind.RELATIONSHIP}
+_SUBJECTS: Final[tuple[tuple[Of, str, str, str, dict[str, Kind]], ...]] = (
+    ("nodes", "", "nodes", "nodes", _NODE),
+    ("edges", "Rel", "rels", "relationships", _REL),
+)
+_writing: Final = partial(built_in, writes=True)
+
+TABLE: Final = (
+    _writing("apoc.create.node", {"labels": _L, "props": _M}, _NODE, _node, "Creates a node."),
+    _writing(
+        "apoc.create.nodes", {"labels": _L, "props": _L}, _NODE, _nodes, "Creates a node per map."
+    ),
+    _writing(
+        "apoc.create.relationship",
+        {"from": Kind.NODE, "relType": _S, "props": _M, "to": Kind.NODE},
+        _REL,
+        _relationship,
+        "Creates a relationship.",
+    ),
+    *(
+        _writing(
+            f"apoc.create.{how}Labels",
+            {"nodes": Kind.ANY, "labels": _L},
+            _NODE,
+            partial(_label, how=how),
+            f"{verb} labels of nodes.",
+        )
+        for how, verb in (("add", "Adds to the"), ("set", "Replaces the"), ("remove", "Removes"))
+    ),
+    *(
+        _writing(
+            f"apoc.create.{name.format(infix)}",
+            {argument: Kind.ANY, **takes},
+            gives,
+            partial(body, of),
+            f"{action} of {noun}.",
+        )
+        for of, infix, argument, noun, gives in _SUBJECTS
+        for name, takes, body, action in (
+            ("set{}Property", {"key": _S, "value": Kind.ANY}, _set_one, "Sets a property"),
+            ("set{}Properties", {"keys": _L, "values": _L}, _set_all, "Sets properties"),
+            ("remove{}Properties", {"keys": _L}, _remove, "Removes properties"),
+        )
+    ),
+    *(
+        _writing(
+            f"db.create.set{noun.title()}VectorProperty",
+            {noun: kind, "key": _S, "vector": _L},
+            {},
+            _set_vector,
+            f"Stores a list of numbers as floats in a property of a {noun}.",
+        )
+        for noun, kind in (("node", Kind.NODE), ("relationship", Kind.RELATIONSHIP))
+    ),
+)

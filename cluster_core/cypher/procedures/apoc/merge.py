@@ -1,0 +1,118 @@
+"""``apoc.merge``: ``MERGE`` of a node or a relationship whose labels or type are arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from cluster_core.cypher.comparison import equal
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.arguments import present, storable, strings
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum, Element, Kind, Node
+from cluster_core.graph.values import Value
+
+__all__ = ["TABLE"]
+
+
+async def _identity(call: Invocation, given: Datum) -> dict[str, Value]:
+    """A value with a null equals nothing, so each merge of it would create a duplicate."""
+    identity = await storable(call, given)
+    if any(it is None or (type(it) is list and None in it) for it in identity.values()):
+        raise argument_error("an identifying property cannot be null, or contain null")
+    return identity
+
+
+async def _update(call: Invocation, matches: Sequence[Element], given: Datum) -> None:
+    for element in matches if given else ():
+        call.store.set_properties(element, await storable(call, given))
+
+
+def _lookup(labels: Datum, identity: Datum) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the labels and property names in a fixed order, in which the store caches them."""
+    if not identity:
+        raise argument_error("apoc.merge.node() needs at least one identifying property")
+    return tuple(sorted(set(strings(labels, "labels")))), tuple(sorted(identity))
+
+
+async def _node(
+    call: Invocation, labels: Datum, given: Datum, on_create: Datum, on_match: Datum
+) -> Pages:
+    identity = await _identity(call, given)
+    labels, names = _lookup(labels, identity)
+    (matches,) = await call.store.seek(labels, names, [[identity[name] for name in names]])
+    await _update(call, matches, on_match)
+    if not matches:
+        matches = [call.store.create_node(labels, identity | await storable(call, on_create))]
+    yield [[node] for node in matches]
+
+
+async def _prefetch_nodes(store: Store, calls: list[list[Datum]]) -> None:
+    wanted: dict[tuple[tuple[str, ...], tuple[str, ...]], list[list[Datum]]] = {}
+    for given, identity, *_ in calls:
+        labels, names = _lookup(given, identity)
+        wanted.setdefault((labels, names), []).append([identity[name] for name in names])
+    for (labels, names), values in wanted.items():
+        await store.seek(labels, names, values)
+
+
+async def _relationship(call: Invocation, *arguments: Datum) -> Pages:
+    source, type_, given, on_create, target, on_match = arguments
+    identity, type_ = await _identity(call, given), present(type_, "relType")
+    ends = present(source, "startNode"), present(target, "endNode")
+    (candidates,) = await call.store.between([ends], (type_,))
+    await call.load(candidates if identity or on_match else ())
+    matches = []
+    for it in candidates:
+        if all(equal(it.current_properties().get(key), identity[key]) for key in identity):
+            matches.append(it)
+        await call.spend(1 + len(identity))
+    await _update(call, matches, on_match)
+    if not matches:
+        properties = identity | await storable(call, on_create)
+        matches = [call.store.create_relationship(type_, *ends, properties)]
+    yield [[relationship] for relationship in matches]
+
+
+async def _prefetch_relationships(store: Store, calls: list[list[Datum]]) -> None:
+    wanted: dict[str, list[tuple[Node, Node]]] = {}
+    for source, type_, _, _, target, _ in calls:
+        if None not in (source, type_, target):
+            wanted.setdefault(type_, []).append((source, target))
+    for type_, pairs in wanted.items():
+        await store.between(pairs, (type_,))
+
+
+_M: Final = Kind.MAP
+
+TABLE: Final = (
+    built_in(
+        "apoc.merge.node",
+        {"labels": Kind.LIST, "identProps": _M, "onCreateProps": _M, "onMatchProps": _M},
+        {"node": Kind.NODE},
+        _node,
+        "Finds the nodes with these labels and identifying properties, or creates one.",
+        {},
+        {},
+        writes=True,
+        prefetch=_prefetch_nodes,
+    ),
+    built_in(
+        "apoc.merge.relationship",
+        {
+            "startNode": Kind.NODE,
+            "relType": Kind.STRING,
+            "identProps": _M,
+            "onCreateProps": _M,
+            "endNode": Kind.NODE,
+            "onMatchProps": _M,
+        },
+        {"rel": Kind.RELATIONSHIP},
+        _relationship,
+        "Finds the relationships with this type and identifying properties, or creates one.",
+        {},
+        writes=True,
+        prefetch=_prefetch_relationships,
+    ),
+)

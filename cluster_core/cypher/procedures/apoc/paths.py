@@ -1,0 +1,193 @@
+"""``apoc.path.subgraph…`` and ``apoc.neighbors``: breadth-first searches that visit a node once.
+
+Each level is visited in the order of the node ids, so a ``limit`` always keeps the same nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
+from functools import partial
+from typing import Final
+
+from cluster_core.common.types import EntityId
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, Adjacent, adjacent
+from cluster_core.cypher.procedures.apoc.filters import LabelFilter, Verdict, relationship_filter
+from cluster_core.cypher.procedures.arguments import elements_of, option
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.sizes import ITEM_BYTES, require_room
+from cluster_core.cypher.values import Datum, Kind, Node
+
+__all__ = ["TABLE"]
+
+_PAGE: Final = 1_000
+_NODE_OPTIONS: Final = {
+    "allowed": ("allowlistNodes", "whitelistNodes"),
+    "denied": ("denylistNodes", "blacklistNodes"),
+    "ends": ("endNodes",),
+    "terminators": ("terminatorNodes",),
+}
+
+
+class _Search:
+    def __init__(self, call: Invocation, config: Mapping[str, Datum]) -> None:
+        self._call = call
+        self._config = config
+        if config.get("sequence") is not None:
+            raise argument_error("`sequence` is not supported: use a quantified pattern")
+        self._sides = relationship_filter(option(config, "relationshipFilter", Kind.STRING, ""))
+        self._labels = LabelFilter(option(config, "labelFilter", Kind.STRING, ""))
+        self._filters_start = option(config, "filterStartNode", Kind.BOOLEAN, False)
+        self._first, self._last, self._left = (
+            option(config, name, Kind.INTEGER, -1) for name in ("minLevel", "maxLevel", "limit")
+        )
+        self._listed: dict[str, set[EntityId]] = {}
+        self._seen: set[EntityId] = set()
+
+    async def pages(self, start: Datum) -> AsyncGenerator[list[Node], None]:
+        """Yield the nodes that the search returns, nearest first."""
+        call, depth = self._call, 0
+        for role, names in _NODE_OPTIONS.items():
+            given = [it for name in names for it in option(self._config, name, Kind.LIST, [])]
+            self._listed[role] = {it.id for it in await elements_of(call, "nodes", given)}
+        level = list(dict.fromkeys(it.id for it in await elements_of(call, "nodes", start)))
+        self._seen.update(level)
+        while level and self._left:
+            frontier: list[EntityId] = []
+            for begin in range(0, len(level), _PAGE):
+                yield await self._visit(level[begin : begin + _PAGE], depth, frontier)
+                if not self._left:
+                    return
+            level = [] if depth == self._last else await self._next_level(frontier)
+            depth += 1
+
+    async def _visit(self, ids: list[EntityId], depth: int, frontier: list[EntityId]) -> list[Node]:
+        nodes, found = list(map(self._call.store.node, ids)), []
+        await self._call.load(nodes if self._labels.size else ())
+        for node in nodes:
+            verdict = self._verdict(node, is_filtered=depth > 0 or self._filters_start)
+            is_deep_enough = depth >= self._first
+            if verdict in ("include", "last") and is_deep_enough and self._left:
+                found.append(node)
+                self._left -= 1
+            if verdict != "reject" and (verdict != "last" or not is_deep_enough):
+                frontier.append(node.id)
+            await self._call.spend(3 + self._labels.size // 4)
+        return found
+
+    def _verdict(self, node: Node, *, is_filtered: bool) -> Verdict:
+        allowed, denied, ends, terminators = self._listed.values()
+        if not is_filtered:
+            return "pass" if ends or terminators or self._labels.has_ends else "include"
+        verdict = self._labels.verdict(node.current_labels() if self._labels.size else ())
+        is_end = node.id in ends or node.id in terminators
+        if verdict == "reject" or node.id in denied:
+            return "reject"
+        if allowed and not is_end and node.id not in allowed:
+            return "reject"
+        is_returned = verdict != "pass" and (is_end or not (ends or terminators))
+        if verdict == "last" or node.id in terminators:
+            return "last" if is_returned else "reject"
+        return "include" if is_returned else "pass"
+
+    async def _next_level(self, frontier: list[EntityId]) -> list[EntityId]:
+        """Sorts by buckets, because one sort of a large level would stall the event loop."""
+        buckets: dict[bytes, list[EntityId]] = {}
+        for side, types in self._sides.items() if frontier else ():
+            async with aclosing(adjacent(self._call, frontier, side, types)) as pages:
+                async for page in pages:
+                    new = {it.far for it in page} - self._seen
+                    self._call.keep(ELEMENT_BYTES * len(new))
+                    self._seen |= new
+                    for id_ in new:
+                        buckets.setdefault(id_[:1], []).append(id_)
+        level: list[EntityId] = []
+        for _, bucket in sorted(buckets.items()):
+            level += sorted(bucket)
+            await self._call.spend(len(bucket))
+        return level
+
+
+def _subgraph(call: Invocation, start: Datum, config: Datum) -> AsyncGenerator[list[Node], None]:
+    if option(config, "minLevel", Kind.INTEGER, -1) > 1:
+        raise argument_error("`minLevel` must be 0 or 1 in a subgraph")
+    return _Search(call, config or {}).pages(start)
+
+
+async def _subgraph_nodes(call: Invocation, start: Datum, config: Datum) -> Pages:
+    needs_row = option(config, "optional", Kind.BOOLEAN, False)
+    async with aclosing(_subgraph(call, start, config)) as pages:
+        async for page in pages:
+            needs_row = needs_row and not page
+            yield [[node] for node in page]
+    if needs_row:
+        yield [[None]]
+
+
+async def _subgraph_all(call: Invocation, start: Datum, config: Datum) -> Records:
+    nodes: dict[EntityId, Node] = {}
+    async with aclosing(_subgraph(call, start, config)) as pages:
+        async for page in pages:
+            nodes.update((node.id, node) for node in page)
+            require_room(ITEM_BYTES * len(nodes))
+    inside: dict[EntityId, list[Adjacent]] = {}
+    count = 0
+    async with aclosing(adjacent(call, list(nodes), "out")) as entries:
+        async for some in entries:
+            kept = [it for it in some if it.far in nodes]
+            call.keep(ELEMENT_BYTES * len(kept))
+            require_room(ITEM_BYTES * (count := count + len(kept)))
+            for entry in kept:
+                inside.setdefault(entry.near, []).append(entry)
+    relationships = []
+    for id_ in nodes:
+        for entry in sorted(inside.get(id_, ())):
+            relationships.append(entry.relationship(call.store))
+            await call.spend(3)
+    return [[list(nodes.values()), relationships]]
+
+
+async def _neighbors(
+    call: Invocation, node: Datum, types: Datum, distance: Datum, *, exact: bool
+) -> Pages:
+    """An empty filter follows every relationship, as in the other traversals."""
+    if distance is None or distance < 1:
+        return
+    levels = {"minLevel": distance if exact else 1, "maxLevel": distance}
+    search = _Search(call, {"relationshipFilter": types, **levels})
+    async with aclosing(search.pages(node)) as pages:
+        async for page in pages:
+            yield [[it] for it in page]
+
+
+_SUBGRAPH: Final = {"startNode": Kind.ANY, "config": Kind.MAP}
+
+TABLE: Final = (
+    built_in(
+        "apoc.path.subgraphNodes",
+        _SUBGRAPH,
+        {"node": Kind.NODE},
+        _subgraph_nodes,
+        "Lists the nodes that can be reached from the start, nearest first.",
+    ),
+    built_in(
+        "apoc.path.subgraphAll",
+        _SUBGRAPH,
+        {"nodes": Kind.LIST, "relationships": Kind.LIST},
+        _subgraph_all,
+        "Returns the nodes that can be reached from the start, and all relationships among them.",
+    ),
+    *(
+        built_in(
+            f"apoc.neighbors.{name}",
+            {"node": Kind.NODE, "relTypes": Kind.STRING, "distance": Kind.INTEGER},
+            {"node": Kind.NODE},
+            partial(_neighbors, exact=name == "athop"),
+            f"Lists the other nodes whose distance is {how} this many relationships.",
+            "",
+            1,
+        )
+        for name, how in (("tohop", "at most"), ("athop", "exactly"))
+    ),
+)

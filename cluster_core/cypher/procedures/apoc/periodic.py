@@ -1,0 +1,237 @@
+"""``apoc.periodic.iterate``: runs an action on the rows of a query, in batches that each commit.
+
+The query reads one snapshot, and the batches are those of ``CALL { … } IN TRANSACTIONS``: a
+conflict is retried, and concurrent batches form a sliding window. A batch that fails is counted in
+the result, and the others continue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, deque
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import aclosing, contextmanager, nullcontext
+from functools import partial
+from typing import Final, NamedTuple
+
+from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.parser.lexer import PARAMETER, tokens_of
+from cluster_core.cypher.procedures.arguments import option, present
+from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
+from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.statements import Program, Table
+from cluster_core.cypher.store import BatchOutcome, Store
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+_MESSAGES_MAX: Final = 100
+"""Distinct error messages in the result."""
+_RETRIES_MAX: Final = 100
+_ROW_BYTES: Final = 250
+_STATISTICS: Final = {
+    "nodesCreated": "nodes_created",
+    "nodesDeleted": "nodes_deleted",
+    "relationshipsCreated": "relationships_created",
+    "relationshipsDeleted": "relationships_deleted",
+    "propertiesSet": "properties_set",
+    "labelsAdded": "labels_added",
+    "labelsRemoved": "labels_removed",
+}
+
+
+class _Batch(NamedTuple):
+    number: int
+    offset: int
+    """The number of rows before it."""
+    rows: list[dict[str, Datum]]
+    size_bytes: int
+
+
+class _Action(NamedTuple):
+    program: Program
+    per_row: bool
+    """It runs for each row, with the columns as parameters, instead of once with ``$_batch``."""
+
+
+def _positive(config: Datum, name: str, default: int) -> int:
+    if (value := option(config, name, Kind.INTEGER, default)) < 1:
+        raise argument_error(f"`{name}` must be at least 1")
+    return int(value)
+
+
+@contextmanager
+def _inside(argument: str) -> Iterator[None]:
+    """An offset in an inner statement would point to the wrong place in the outer one."""
+    try:
+        yield
+    except CypherError as error:
+        error.offset, error.detail = None, f"{argument}: {error.detail}"
+        error.args = (error.detail,)
+        raise
+
+
+async def _action_of(call: Invocation, text: str, columns: list[str], config: Datum) -> _Action:
+    """Prepare the action, with a prefix that makes the query's columns its variables."""
+    default = "BATCH" if option(config, "iterateList", Kind.BOOLEAN, True) else "SINGLE"
+    mode = option(config, "batchMode", Kind.STRING, default).upper()
+    if mode not in ("BATCH", "SINGLE", "BATCH_SINGLE"):
+        raise argument_error("`batchMode` takes 'BATCH', 'SINGLE' or 'BATCH_SINGLE'")
+    tokens = tokens_of(text, call.limits.cypher_tokens_max)
+    await call.spend(2 * len(tokens))
+    used = {token.text for token in tokens if token.key == PARAMETER}
+    names = [f"`{name.replace('`', '``')}`" for name in columns]
+    if mode == "BATCH_SINGLE" or (mode == "BATCH" and "_batch" in used):
+        return _Action(await call.prepare(text), per_row=False)
+    if not used.isdisjoint(columns):
+        return _Action(await call.prepare(text), per_row=True)
+    if mode == "SINGLE":
+        prefix = "WITH " + ", ".join(f"${name} AS {name}" for name in names)
+    else:
+        prefix = "UNWIND $_batch AS _batch WITH " + ", ".join(f"_batch.{n} AS {n}" for n in names)
+    return _Action(await call.prepare(f"{prefix} {text}"), per_row=mode == "SINGLE")
+
+
+class _Iteration:
+    """Runs the batches of one call, and counts their outcomes."""
+
+    def __init__(self, call: Invocation, config: Datum) -> None:
+        self._call = call
+        self._config = config
+        self._parameters = option(config, "params", Kind.MAP, {})
+        self._size = _positive(config, "batchSize", 10_000)
+        most = call.limits.concurrent_batches_max
+        concurrency = min(_positive(config, "concurrency", most), most)
+        self._concurrency = concurrency if option(config, "parallel", Kind.BOOLEAN, False) else 1
+        self._retries_max = min(option(config, "retries", Kind.INTEGER, 0), _RETRIES_MAX)
+        self._failed_rows_max = option(config, "failedParams", Kind.INTEGER, -1)
+        self._window: deque[tuple[_Batch, asyncio.Future[BatchOutcome]]] = deque()
+        self._counts: Counter[str] = Counter()
+        self._errors: Counter[str] = Counter()
+        self._failed_rows: dict[str, Datum] = {}
+
+    async def run(self, query: str, action_text: str) -> None:
+        call = self._call
+        with _inside("cypherIterate"):
+            program = await call.prepare(query)
+            if program.access != "read":
+                raise argument_error("this statement cannot write")
+            table = await call.run(program, call.store, self._parameters, stream=True)
+        async with nullcontext() if table.rest is None else aclosing(table.rest):
+            if not table.columns:
+                raise argument_error("cypherIterate must return at least one column")
+            with _inside("cypherAction"):
+                action = await _action_of(call, action_text, list(table.columns), self._config)
+            async with aclosing(self._batches(table)) as batches:
+                async for batch in batches:
+                    self._window.append((batch, self._start(action, batch, 0)))
+                    if len(self._window) == self._concurrency:
+                        await self._end_oldest(action)
+        while self._window:
+            await self._end_oldest(action)
+
+    async def _batches(self, first: Table) -> AsyncGenerator[_Batch, None]:
+        table: Table | None = first
+        rows: list[dict[str, Datum]] = []
+        size = 0
+        while table is not None:
+            each = _ROW_BYTES + table.size_bytes // max(len(table.rows), 1)
+            for row in table.rows:
+                rows.append(dict(zip(table.columns, row, strict=True)))
+                size += each
+                self._call.keep(each)
+                await self._call.spend(2)
+                if len(rows) == self._size:
+                    yield self._counted(rows, size)
+                    rows, size = [], 0
+            with _inside("cypherIterate"):
+                table = None if first.rest is None else await anext(first.rest, None)
+        if rows:
+            yield self._counted(rows, size)
+
+    def _counted(self, rows: list[dict[str, Datum]], size_bytes: int) -> _Batch:
+        batch = _Batch(self._counts["batches"], self._counts["rows"], rows, size_bytes)
+        self._counts.update(batches=1, rows=len(rows))
+        return batch
+
+    def _start(self, action: _Action, batch: _Batch, retry: int) -> asyncio.Future[BatchOutcome]:
+        work = partial(self._apply, action, batch, retry)
+        return self._call.store.start_batch(work, 0 if retry else len(batch.rows))
+
+    async def _apply(
+        self, action: _Action, batch: _Batch, retry: int, store: Store
+    ) -> list[list[Datum]]:
+        call, rows = self._call, []
+        for row in batch.rows:
+            rows.append(store.adopt(row))
+            await call.spend(weight(row) // 64 + 1)
+        common = {**store.adopt(self._parameters), "_batch": rows, "_retry": retry}
+        for index, own in enumerate(rows if action.per_row else [{}]):
+            parameters = {**common, **own, "_count": batch.offset + index}
+            await call.run(action.program, store, parameters, stream=False)
+            await call.spend(50)
+        return []
+
+    async def _end_oldest(self, action: _Action) -> None:
+        batch, started = self._window.popleft()
+        outcome, retry = await started, 0
+        while outcome.error is not None and outcome.is_recoverable and retry < self._retries_max:
+            retry += 1
+            outcome = await self._start(action, batch, retry)
+        self._counts["retries"] += retry
+        self._call.keep(-batch.size_bytes)
+        if outcome.error is None:
+            return
+        if not outcome.is_recoverable:
+            raise outcome.error
+        self._counts.update(failed_batches=1, failed_rows=len(batch.rows))
+        if outcome.error.detail in self._errors or len(self._errors) < _MESSAGES_MAX:
+            self._errors[outcome.error.detail] += 1
+        if self._failed_rows_max >= 0:
+            shown = self._failed_rows[str(batch.number)] = batch.rows[: self._failed_rows_max]
+            self._call.keep(weight(shown))
+
+    def record(self, seconds: float, changes: dict[str, int]) -> list[Datum]:
+        counts, errors = self._counts, dict(self._errors)
+
+        def summary(total: int, failed: int) -> dict[str, Datum]:
+            return {"total": total, "committed": total - failed, "failed": failed, "errors": errors}
+
+        return [
+            *(counts["batches"], counts["rows"], int(seconds)),
+            *(counts["rows"] - counts["failed_rows"], counts["failed_rows"]),
+            *(counts["failed_batches"], counts["retries"], errors),
+            summary(counts["batches"], counts["failed_batches"]),
+            summary(counts["rows"], counts["failed_rows"]),
+            False,  # a terminated statement fails instead
+            self._failed_rows,
+            changes,
+        ]
+
+
+async def _iterate(call: Invocation, query: Datum, action: Datum, config: Datum) -> Records:
+    store, iteration = call.store, _Iteration(call, config)
+    begin_s, before = store.steady_s(), store.batch_counters()
+    await iteration.run(present(query, "cypherIterate"), present(action, "cypherAction"))
+    after = store.batch_counters()
+    changes = {name: after[field] - before[field] for name, field in _STATISTICS.items()}
+    return [iteration.record(store.steady_s() - begin_s, changes)]
+
+
+TABLE: Final = (
+    built_in(
+        "apoc.periodic.iterate",
+        {"cypherIterate": Kind.STRING, "cypherAction": Kind.STRING, "config": Kind.MAP},
+        {
+            **dict.fromkeys(("batches", "total", "timeTaken", "committedOperations"), Kind.INTEGER),
+            **dict.fromkeys(("failedOperations", "failedBatches", "retries"), Kind.INTEGER),
+            **dict.fromkeys(("errorMessages", "batch", "operations"), Kind.MAP),
+            "wasTerminated": Kind.BOOLEAN,
+            **dict.fromkeys(("failedParams", "updateStatistics"), Kind.MAP),
+        },
+        _iterate,
+        "Runs an action on the rows of a query, in batches that each commit.",
+        writes=True,
+        in_transactions=True,
+    ),
+)

@@ -1,0 +1,132 @@
+"""``apoc.refactor.mergeNodes``: combines nodes, with their relationships, into the first."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from contextlib import aclosing
+from typing import Final
+
+from cluster_core.cypher import regex_match
+from cluster_core.cypher.comparison import equivalence_key
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
+from cluster_core.cypher.procedures.arguments import elements_of, option, storable
+from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
+from cluster_core.cypher.sizes import bounded
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
+from cluster_core.graph.values import Value
+
+__all__ = ["TABLE"]
+
+_MODES: Final = ("discard", "overwrite", "override", "combine")
+
+
+class _PropertyRules:
+    """Decides between the values of a property: one mode for all, or one per name or pattern."""
+
+    def __init__(self, call: Invocation, config: Datum, default: str) -> None:
+        self._call = call
+        given = option(config, "properties", Kind.STRING | Kind.MAP, default)
+        self._default = given if type(given) is str else "overwrite"
+        self._by_pattern: dict[str, str] = given if type(given) is dict else {}
+        self._by_name = dict(self._by_pattern)
+        self._keeps_lists = option(config, "singleElementAsArray", Kind.BOOLEAN, False)
+        for mode in (self._default, *self._by_pattern.values()):
+            if type(mode) is not str or mode.lower() not in _MODES:
+                raise argument_error("`properties` takes 'discard', 'overwrite' or 'combine'")
+
+    async def merged(self, elements: Iterable[Element]) -> dict[str, Value]:
+        merged: dict[str, Value] = {}
+        for element in elements:
+            for name, value in (await storable(self._call, element.current_properties())).items():
+                mode = await self._mode_of(name) if name in merged else "overwrite"
+                if mode != "discard":
+                    merged[name] = self._both(merged[name], value) if mode == "combine" else value
+                if mode == "combine" and type(combined := merged[name]) is list:
+                    await self._call.spend(len(combined))
+        return merged
+
+    async def _mode_of(self, name: str) -> str:
+        if name not in self._by_name:
+            self._by_name[name] = self._default
+            for pattern, mode in self._by_pattern.items():
+                work = [regex_match.compiling_work(pattern)]
+                is_match = regex_match.matches(name, pattern, work.append)
+                await self._call.spend(sum(work))
+                if is_match:
+                    self._by_name[name] = mode
+                    break
+        return self._by_name[name].lower()
+
+    def _both(self, *values: Datum) -> Datum:
+        items = (item for it in values for item in (it if type(it) is list else [it]))
+        distinct = list({equivalence_key(item): item for item in items}.values())
+        return distinct[0] if len(distinct) == 1 and not self._keeps_lists else bounded(distinct)
+
+
+async def _merge_nodes(call: Invocation, given: Datum, config: Datum) -> Records:
+    nodes: list[Node] = list(dict.fromkeys(await elements_of(call, "nodes", given)))
+    if not nodes:
+        return []
+    first, *others = nodes
+    properties = await _PropertyRules(call, config, "overwrite").merged(nodes)
+    labels = {label for node in others for label in node.current_labels()}
+    await _move_relationships(call, nodes, config)
+    await call.store.delete(others, detach=True)
+    call.store.set_labels(first, add=labels)
+    call.store.set_properties(first, properties)
+    return [[first]]
+
+
+async def _move_relationships(call: Invocation, nodes: list[Node], config: Datum) -> None:
+    """The ends of a relationship are fixed, so a moved one is replaced by a copy."""
+    store, first, merged = call.store, nodes[0], set(nodes)
+    combines = option(config, "mergeRels", Kind.BOOLEAN, False)
+    makes_loops = option(config, "produceSelfRel", Kind.BOOLEAN, True)
+    keeps_loops = not combines or option(config, "preserveExistingSelfRels", Kind.BOOLEAN, True)
+    groups: dict[Hashable, tuple[Node, Node, list[Relationship]]] = {}
+    obsolete: list[Relationship] = []
+    for it in await _relationships_of(call, nodes if combines else nodes[1:]):
+        source, target = (first if end in merged else end for end in (it.source, it.target))
+        if source != target or (keeps_loops if it.source == it.target else makes_loops):
+            key = (it.type, source, target) if combines else it
+            groups.setdefault(key, (source, target, []))[2].append(it)
+        else:
+            obsolete.append(it)
+        await call.spend(5)
+    rules = _PropertyRules(call, config, "combine")
+    for source, target, group in groups.values():
+        properties, oldest = await rules.merged(group), group[0]
+        if (oldest.source, oldest.target) != (source, target):
+            store.create_relationship(oldest.type, source, target, properties)
+            obsolete += group
+        elif len(group) > 1:
+            store.set_properties(oldest, properties)
+            obsolete += group[1:]
+    await store.delete(obsolete)
+
+
+async def _relationships_of(call: Invocation, nodes: list[Node]) -> list[Relationship]:
+    """Return the loaded relationships of ``nodes``, in the order of the nodes."""
+    by_node: dict[bytes, list[Relationship]] = {node.id: [] for node in nodes}
+    async with aclosing(adjacent(call, list(by_node), "both")) as pages:
+        async for page in pages:
+            call.keep(ELEMENT_BYTES * len(page))
+            relationships = [it.relationship(call.store) for it in page]
+            await call.load(relationships)
+            for entry, relationship in zip(page, relationships, strict=True):
+                by_node[entry.near].append(relationship)
+    return list(dict.fromkeys(it for some in by_node.values() for it in some))
+
+
+TABLE: Final = (
+    built_in(
+        "apoc.refactor.mergeNodes",
+        {"nodes": Kind.LIST, "config": Kind.MAP},
+        {"node": Kind.NODE},
+        _merge_nodes,
+        "Moves the labels, properties and relationships of nodes to the first, and deletes them.",
+        {},
+        writes=True,
+    ),
+)

@@ -1,0 +1,93 @@
+"""Validation of the arguments of built-in procedures: names, options, properties and elements."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.operators import stored
+from cluster_core.cypher.procedures.signatures import Invocation
+from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.store import Of
+from cluster_core.cypher.values import Datum, Element, Kind, kind_of
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.values import Value
+
+__all__ = ["elements_of", "option", "present", "storable", "strings"]
+
+_ELEMENTS_AT_A_TIME: Final = 1_000
+
+
+def present(value: Datum, name: str) -> Datum:
+    """Return the argument ``name``, or raise if it is null."""
+    if value is None:
+        raise argument_error(f"`{name}` cannot be null")
+    return value
+
+
+def strings(items: list[Datum] | None, name: str) -> list[str]:
+    """Return a list of strings. Null is the empty list."""
+    if not {str}.issuperset(map(type, items or ())):
+        raise type_error(f"`{name}` must be a list of strings")
+    return items or []
+
+
+def option(config: Mapping[str, Datum] | None, name: str, kind: Kind, default: Datum) -> Datum:
+    """Return an entry of a configuration map, or ``default`` if it is missing or null."""
+    if (value := (config or {}).get(name)) is None:
+        return default
+    if not kind_of(value) & kind:
+        raise type_error(f"the option `{name}` takes {kind}, not {kind_of(value)}")
+    return value
+
+
+async def storable(call: Invocation, properties: Mapping[str, Datum] | None) -> dict[str, Value]:
+    """Return a map of values that properties can hold. Null is the empty map."""
+    given = dict(properties or {})
+    await call.spend(10 + len(given) // 2)
+    if not are_short(given.values()):
+        await call.spend(weight(given) // 64)
+        for value in given.values():
+            stored(value)
+    return given
+
+
+async def elements_of(call: Invocation, of: Of, given: Datum) -> list[Datum]:
+    """Return the loaded elements for an element, its id, its element id, or a list of these.
+
+    Nulls are skipped. An id without an element is an error.
+    """
+    items = [it for it in (given if type(given) is list else [given]) if it is not None]
+    found: list[Element] = []
+    for begin in range(0, len(items), _ELEMENTS_AT_A_TIME):
+        some = await _resolved(call, of, items[begin : begin + _ELEMENTS_AT_A_TIME])
+        await call.load(some)
+        await call.spend(len(some))
+        found += some
+    return found
+
+
+async def _resolved(call: Invocation, of: Of, items: list[Datum]) -> list[Element]:
+    kind = Kind.NODE if of == "nodes" else Kind.RELATIONSHIP
+    for item in items:
+        if not kind_of(item) & (kind | Kind.INTEGER | Kind.STRING):
+            raise type_error(f"expected {kind} or its id, not {kind_of(item)}")
+    known: dict[int | str, Element | None] = {}
+    if numbers := [it for it in items if type(it) is int]:
+        matches = await call.store.by_integer_id(of, numbers)
+        known.update((it, some[0]) for it, some in zip(numbers, matches, strict=True) if some)
+    if texts := [it for it in items if type(it) is str]:
+        try:
+            digests = list(map(parse_cid, texts))
+        except InvalidRequest:
+            raise argument_error(f"expected {kind} or its id, not another string") from None
+        known.update(zip(texts, await call.store.by_digest(of, digests), strict=True))
+    found = []
+    for item in items:
+        if (element := item if isinstance(item, Element) else known.get(item)) is None:
+            raise argument_error(f"{item!r} is not the id of {kind}")
+        found.append(element)
+    return found

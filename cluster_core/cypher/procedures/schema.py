@@ -1,0 +1,128 @@
+"""``db.schema``: the schema as a graph, and the properties of each kind of element."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from contextlib import aclosing
+from hashlib import sha256
+from typing import Final, cast
+
+from cluster_core.common.types import id_of
+from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.procedures.survey import Survey, sampled
+from cluster_core.cypher.store import Of, Search
+from cluster_core.cypher.values import KINDS, Datum, Kind, Node, Relationship
+from cluster_core.graph.entities import Edge, Vertex
+
+__all__ = ["GRAPH", "TABLE", "virtual_graph"]
+
+GRAPH: Final = {"nodes": Kind.LIST, "relationships": Kind.LIST}
+_STORED_TYPES: Final = {"INTEGER": "Long", "FLOAT": "Double", "BYTES": "ByteArray"}
+
+_Properties = Callable[[str], dict[str, Datum]]
+
+
+async def virtual_graph(
+    call: Invocation, survey: Survey, of_label: _Properties, of_type: _Properties
+) -> Records:
+    """Return a node for each label and a relationship for each connection. None is stored."""
+
+    def digest(*names: str) -> bytes:
+        return sha256("\0".join(("virtual", *names)).encode()).digest()
+
+    nodes, relationships = {}, []
+    for label in survey.labels:
+        node = nodes[label] = Node(id_of(own := digest(label)))
+        node.read(Vertex(own, own, (label,), of_label(label), 0, 0))
+        await call.spend(10)
+    for source, type_, target in sorted(survey.connections):
+        own = digest(source, type_, target)
+        relationships.append(made := Relationship(id_of(own), type_, nodes[source], nodes[target]))
+        made.read(Edge(own, own, type_, digest(source), digest(target), of_type(type_), 0, 0))
+        await call.spend(10)
+    return [[list(nodes.values()), relationships]]
+
+
+async def _visualization(call: Invocation) -> Records:
+    declared: dict[tuple[str, bool], list[str]] = {}
+    for it in await call.store.indexes():
+        if not it.for_relationships:
+            shown = it.name if it.is_constraint else ",".join(it.properties)
+            declared.setdefault((it.label, it.is_constraint), []).append(shown)
+
+    def of_label(label: str) -> dict[str, Datum]:
+        indexes, constraints = (sorted(declared.get((label, it), ())) for it in (False, True))
+        return {"name": label, "indexes": indexes, "constraints": constraints}
+
+    return await virtual_graph(
+        call, await Survey(call, {}).take(), of_label, lambda it: {"name": it}
+    )
+
+
+def _stored_type(value: Datum) -> str:
+    """Return Neo4j's name for the type of a property: ``Long``, ``StringArray``."""
+    if type(value) is list:
+        return f"{_stored_type(next((it for it in value if it is not None), ''))}Array"
+    name = str(KINDS[type(value)].name)
+    return _STORED_TYPES.get(name) or name.title().replace("_", "").replace("etime", "eTime")
+
+
+async def _properties(call: Invocation, of: Of) -> Pages:
+    """Read all elements, and group them by their set of labels or their type."""
+    totals: Counter[tuple[str, ...]] = Counter()
+    found: dict[tuple[str, ...], dict[str, Counter[str]]] = {}
+    async with aclosing(sampled(call, Search(of))) as pages:
+        async for page in pages:
+            for it in page:
+                names = (
+                    it.current_labels()
+                    if isinstance(it, Node)
+                    else (cast("Relationship", it).type,)
+                )
+                known, properties = found.setdefault(names, {}), it.current_properties()
+                call.keep(ELEMENT_BYTES * (len(properties.keys() - known) + (names not in totals)))
+                totals[names] += 1
+                for key, value in properties.items():
+                    (known.get(key) or known.setdefault(key, Counter()))[_stored_type(value)] += 1
+                await call.spend(3 + 2 * len(properties))
+    for names, known in sorted(found.items()):
+        head: list[Datum] = ["".join(f":`{name}`" for name in names)]
+        head += [list(names)] if of == "nodes" else []
+        yield [
+            [*head, key, sorted(types), types.total() == totals[names]]
+            for key, types in sorted(known.items())
+        ] or [[*head, None, None, False]]
+
+
+_PROPERTY: Final = {
+    "propertyName": Kind.STRING,
+    "propertyTypes": Kind.LIST,
+    "mandatory": Kind.BOOLEAN,
+}
+
+TABLE: Final = (
+    built_in(
+        "db.schema.visualization",
+        {},
+        GRAPH,
+        _visualization,
+        "Returns the labels and their connections as a virtual graph, from a sample.",
+        virtual=True,
+    ),
+    built_in(
+        "db.schema.nodeTypeProperties",
+        {},
+        {"nodeType": Kind.STRING, "nodeLabels": Kind.LIST, **_PROPERTY},
+        lambda call: _properties(call, "nodes"),
+        "Lists the properties of each set of labels. It reads all nodes.",
+    ),
+    built_in(
+        "db.schema.relTypeProperties",
+        {},
+        {"relType": Kind.STRING, **_PROPERTY},
+        lambda call: _properties(call, "edges"),
+        "Lists the properties of each relationship type. It reads all relationships.",
+    ),
+)

@@ -1,0 +1,155 @@
+"""Tests of the APOC functions, and of the regular expression search behind some of them."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.regex_search import searcher_of
+from cluster_core.errors import TooLarge
+from tests.cluster_core.cypher.town import TOWN, value_of
+from tests.cluster_core.single_node import single_node
+
+in_module_loop = pytest.mark.asyncio(loop_scope="module")
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def town():
+    async with single_node(ClusterConfig(partition_count=1)) as node:
+        await node.execute_cypher(TOWN)
+        yield node
+
+
+VALUES = {
+    "coll.sum([1, 2])": 3.0,
+    "coll.sum([])": None,
+    "coll.sumLongs([1, 2.9])": 3,
+    "coll.avg([1, 2])": 1.5,
+    "coll.min([2, null, 1.5])": 1.5,
+    "coll.runningTotal([1, 2, 0.5])": [1, 3, 3.5],
+    "coll.toSet([1, true, 1.0, [1], [1], null, null])": [1, True, [1], None],
+    "coll.union(null, [1, 1])": [1],
+    "coll.unionAll([1], [1])": [1, 1],
+    "coll.intersection([3, 1, 3], [3, 4])": [3],
+    "coll.subtract([1, 1, 2], [2])": [1],
+    "coll.removeAll([1, 1, 2], [2])": [1, 1],
+    "coll.disjunction([1, 2], [2, 3])": [1, 3],
+    "coll.contains(null, 1)": False,
+    "coll.containsAll([1, 2, 3], [3, 1])": True,
+    "coll.isEqualCollection([1, 1, 2], [1, 2, 2])": False,
+    "coll.indexOf([true, 1], 1)": 1,
+    "coll.duplicates(['a', 'b', 'a'])": ["a"],
+    "coll.frequencies([7, 8, 7])": [{"item": 7, "count": 2}, {"item": 8, "count": 1}],
+    "coll.frequenciesAsMap([7, true, 7])": {"7": 2, "true": 1},
+    "coll.dropDuplicateNeighbors([1, 1, 2, 1])": [1, 2, 1],
+    "coll.sort([2, 1.5, 3])": [1.5, 2, 3],
+    "coll.sortMulti([{a: 1, b: 1}, {a: 2}, {a: 1, b: 2}], ['^a', 'b'], 1, 1)": [{"a": 1, "b": 1}],
+    "coll.flatten([[1, [2]], 3])": [1, [2], 3],
+    "coll.flatten([[1, [2]], 3], true)": [1, 2, 3],
+    "coll.partition([1, 2, 3], 2)": [[1, 2], [3]],
+    "coll.zip([1, 2], ['a'])": [[1, "a"], [2, None]],
+    "coll.pairs([1, 2])": [[1, 2], [2, None]],
+    "coll.pairsMin([1, 2])": [[1, 2]],
+    "coll.set([1, 2], 1, 9)": [1, 9],
+    "coll.insert([1, 2], 2, 9)": [1, 2, 9],
+    "coll.remove([1, 2, 3, 4], 1, 2)": [1, 4],
+    "coll.sort(apoc.coll.shuffle([3, 1, 2]))": [1, 2, 3],
+    "map.fromPairs([['a', 1], [2]])": {"a": 1, "2": None},
+    "map.fromValues(['a', 1, 'b', 2])": {"a": 1, "b": 2},
+    "map.merge({a: 1, b: 1}, {b: 2})": {"a": 1, "b": 2},
+    "map.mergeList([{a: 1}, null, {a: 2}])": {"a": 2},
+    "map.setKey(null, 'a', null)": {"a": None},
+    "map.removeKey({a: 1, b: [{a: 2, c: 3}]}, 'a', {recursive: true})": {"b": [{"c": 3}]},
+    "map.get({a: 1}, 'b', null, false)": None,
+    "map.submap({a: 1, b: 2}, ['b', 'c'], [0, 3])": {"b": 2, "c": 3},
+    "map.values({a: 1}, ['b', 'a'], true)": [None, 1],
+    "map.groupByMulti([{k: 1}, {j: 1}, {k: 1}], 'k')": {"1": [{"k": 1}, {"k": 1}]},
+    "map.flatten({a: {b: {c: 1}}, d: [2]})": {"a.b.c": 1, "d": [2]},
+    "map.sortedProperties({B: 1, a: 2})": [["a", 2], ["B", 1]],
+    "text.join(['a', null], '-')": "a-null",
+    "text.lpad('7', 3, '0')": "007",
+    "text.indexesOf('aaab', 'aa')": [0, 1],
+    "text.capitalizeAll('new  york')": "New  York",
+    "text.camelCase('TIDE_table 2')": "tideTable2",
+    "text.snakeCase('tideTable  Two')": "tide-table-two",
+    "text.toUpperCase('tideTable')": "TIDE_TABLE",
+    "text.clean(' Größe: 5 é!')": "groesse5e",
+    "text.slug(' a  b/ç ')": "a-b-ç",
+    "text.urlencode('a b&ü')": "a+b%26%C3%BC",
+    "text.base64Decode(apoc.text.base64Encode('ü?'))": "ü?",
+    "text.distance('tide', 'tired')": 2,
+    "text.split('a, b,,', ', *')": ["a", "b"],
+    "text.split('a,b,,', ',', -1)": ["a", "b", "", ""],
+    "text.split('a,b,c', ',', 2)": ["a", "b,c"],
+    "text.split('añb', '')": ["a", "ñ", "b"],
+    "text.replace('<a><b>', '<(?<n>.+?)>', '${n}$10\\\\$')": "aa0$bb0$",
+    "text.replace('é été\\n', '\\\\bé|é$', '_')": "_ _t_\n",
+    "text.regexGroups('a1 b', '([a-z])([0-9])?')": [["a1", "a", "1"], ["b", "b", None]],
+    "convert.toJson({a: [1.5, null, date('2024-02-29')]})": '{"a":[1.5,null,"2024-02-29"]}',
+    "convert.fromJsonList('[1, {\"a\": 2.0}]')": [1, {"a": 2.0}],
+    "any.property({a: 1}, 'a')": 1,
+    "meta.cypher.type([1, 2])": "LIST OF INTEGER",
+    "meta.cypher.types({a: datetime(), b: null})": {"a": "DATE_TIME", "b": "NULL"},
+}
+
+
+@in_module_loop
+async def test_functions_return_their_documented_values(town):
+    for call, expected in VALUES.items():
+        assert repr(await value_of(town, f"RETURN apoc.{call}")) == repr(expected), call
+
+
+@in_module_loop
+async def test_functions_load_the_elements_that_they_read(town):
+    friends = "MATCH (:Person {name: 'Ada'})-[r:KNOWS]->(p) WITH r, p ORDER BY r.since"
+    by_age = f"{friends} RETURN [it IN apoc.coll.sortNodes(collect(p), 'age') | it.name]"
+    assert await value_of(town, by_age) == ["Cy", "Bob"]
+    shown = json.loads(await value_of(town, f"{friends} RETURN apoc.convert.toJson(r) LIMIT 1"))
+    assert (shown["label"], shown["properties"]) == ("KNOWS", {"since": 1})
+    assert shown["end"]["properties"] == {"name": "Bob", "age": 25}
+
+
+@in_module_loop
+@pytest.mark.parametrize(
+    ("call", "error"),
+    [
+        ("coll.sum(['a'])", CypherError),
+        ("map.get({}, 'a')", CypherError),
+        ("text.replace('a', 'a', '$1')", CypherError),
+        ("text.split('a', '(?=a)')", CypherError),
+        ("convert.fromJsonMap('[]')", CypherError),
+        ("convert.fromJsonList('[9223372036854775808]')", CypherError),
+        ("convert.fromJsonList(apoc.text.repeat('[', 100000))", CypherError),
+        ("coll.fill('a', 1000000000)", TooLarge),
+        ("text.repeat('ab', 1000000000)", TooLarge),
+        ("text.rpad('', 1000000000)", TooLarge),
+        ("text.join(apoc.coll.fill('', 10000), apoc.text.repeat('a', 100000))", TooLarge),
+        ("text.replace(apoc.text.repeat('a', 99), 'a', apoc.text.repeat('$0', 900000))", TooLarge),
+        ("text.split(apoc.text.repeat('a', 100000), 'a*b|a')", TooLarge),
+        ("text.distance(apoc.text.repeat('a', 9000), apoc.text.repeat('b', 9000))", TooLarge),
+    ],
+)
+async def test_bad_or_excessive_arguments_are_refused(town, call, error):
+    with pytest.raises(error):
+        await value_of(town, f"RETURN apoc.{call}")
+
+
+def test_a_search_finds_what_a_backtracking_engine_finds():
+    """On these patterns and texts, Python's rules are the same as Java's."""
+    chance = random.Random(0)
+    atoms = ["a", "é", ".", "[ab]+", "(a|ab)", "(b+?)", " *", r"\b", "^", "$", "(é)?"]
+    for _ in range(300):
+        pattern = "".join(chance.choices(atoms, k=chance.randint(1, 3)))
+        text = "".join(chance.choices("aabé \n", k=chance.randint(1, 8)))
+        expected, position = [], 0
+        while position <= len(text) and (it := re.compile(pattern).search(text, position)):
+            expected.append((*it.span(), [it[0], *it.groups()]))
+            position = it.end() + (not it[0])
+        found = searcher_of(pattern).find_all(text, lambda work: None)
+        assert list(found) == expected, (pattern, text)
