@@ -30,7 +30,7 @@ Schema = Mapping[str, Any]
 WANTED: Final = (
     *("Node", "Edge", "Version", "Counted", "TraversedNode", "TraversedEdge", "PathRow", "Graph"),
     *("Statistics", "OperationAnswer", "Problem"),
-    *("CypherStatistics", "PlanStep", "RunningTransactions", "Termination"),
+    *("CypherStatistics", "CypherNotification", "PlanStep", "RunningTransactions", "Termination"),
     *("Change", "Resolved", "ClusterEvent"),
     *("ClusterStatus", "Index", "BackupJob", "Restore"),
 )

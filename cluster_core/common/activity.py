@@ -35,6 +35,8 @@ class ClientInfo:
     metadata: Mapping[str, Any] | None = None
     is_gone: bool = False
     on_gone: Callable[[], object] | None = None
+    wants_notifications: bool = False
+    """Fill ``CypherResult.notifications``, which may take reads beyond the statement's own."""
 
     def leave(self) -> None:
         """Stop this client's auto-commit statement. A commit that has begun is not interrupted."""

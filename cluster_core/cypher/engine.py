@@ -19,10 +19,12 @@ from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
+from cluster_core.cypher.binder.review import review
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.explain import explained
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Review
 from cluster_core.cypher.parser.clauses import Query
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.queries import Plan, plan_statement
@@ -37,7 +39,7 @@ from cluster_core.cypher.store import GraphStatistics, Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 
-__all__ = ["prepare"]
+__all__ = ["prepare", "review_of"]
 
 T = TypeVar("T")
 
@@ -80,6 +82,10 @@ def _require_short(text: str, limits: LimitConfig) -> None:
         raise TooLarge.beyond("cypher_characters_max", most, detail)
 
 
+def review_of(program: Program) -> Review:
+    return program.review if isinstance(program, _QueryProgram) else NOTHING_TO_REVIEW
+
+
 def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
     statement = parse(text, limits.cypher_tokens_max)
     if isinstance(statement.body, Query):
@@ -102,6 +108,7 @@ class _QueryProgram:
         self.limits = limits
         self._mode = mode
         self._query, self._info = bind_statement(query)
+        self.review = review(query, self._info, text)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: dict[bool, tuple[GraphStatistics | None, Plan]] = {}
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"

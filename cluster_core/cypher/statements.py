@@ -10,6 +10,7 @@ import msgspec
 from cluster_core.common.types import Timestamp
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.notifications import Notification
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.scan.results import ServedConsistency
@@ -142,11 +143,13 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     asked_session: Timestamp = 0
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
+    notifications: Sequence[Notification] = ()
+    """Empty unless ``ClientInfo.wants_notifications`` is set."""
     rest: ResultStream | None = None
     """Set if ``rows`` are only a part of a streamed result. The caller must exhaust or close it.
 
-    No part is empty. All have the same ``timestamp``; take ``session`` from the first, and the
-    counters and the plan from the last.
+    No part is empty. All have the same ``timestamp``; take ``session`` and ``notifications`` from
+    the first, and the counters and the plan from the last.
     """
 
     @property

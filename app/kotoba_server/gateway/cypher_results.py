@@ -107,7 +107,8 @@ class StreamedResponse(Response):
             await send({"type": "http.response.body", "body": bytes(out), "more_body": True})
             await self._time_slice.yield_now()
             self._authorize()
-            self._part, is_first = await self._part.rest.next(), False
+            part, is_first = await self._part.rest.next(), False
+            self._part = msgspec.structs.replace(part, notifications=self._part.notifications)
 
 
 def _document(result: CypherResult, out: bytearray, bytes_max: int) -> Iterator[None]:
@@ -184,6 +185,8 @@ def _rest(result: CypherResult) -> bytes:
     }
     if result.plan is not None:
         document["plan"] = orjson.Fragment(msgspec.json.encode(result.plan))
+    if result.notifications:
+        document["notifications"] = orjson.Fragment(msgspec.json.encode(result.notifications))
     return orjson.dumps(document)
 
 

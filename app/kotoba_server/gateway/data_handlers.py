@@ -241,6 +241,7 @@ class DataHandlers:
             raise invalid("session", "applies only to read-only statements")
         as_lines = NDJSON in headers.get(b"accept", b"")
         client = client_of(scope)
+        client.wants_notifications = True
         with self._access.authorizing_statement(scope, kind):
             running = self._database.execute_cypher(
                 request.statement,

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from kotoba_client.errors import Truncated
-from kotoba_client.models import CypherStatistics, Edge, Node, PlanStep
+from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
 from kotoba_client.values import value_from_json
 
 __all__ = ["Path", "Table", "parameter_to_json", "row_from_json"]
@@ -38,6 +38,8 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     statistics: CypherStatistics
     plan: PlanStep | None = None
     """The query plan, for ``EXPLAIN`` and ``PROFILE``."""
+    notifications: list[CypherNotification] = msgspec.field(default_factory=list)
+    """Warnings and advice, such as a label that no node has."""
 
     def __post_init__(self) -> None:
         self.rows[:] = map(row_from_json, self.rows)

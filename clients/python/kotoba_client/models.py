@@ -24,6 +24,7 @@ __all__ = [
     "ClusterStatusMode",
     "Counted",
     "CypherFault",
+    "CypherNotification",
     "CypherStatistics",
     "CypherStatisticsConsistency",
     "Edge",
@@ -54,6 +55,7 @@ __all__ = [
     "RunningTransaction",
     "RunningTransactionState",
     "RunningTransactions",
+    "StatementPosition",
     "Statistics",
     "StatisticsConsistency",
     "Storage",
@@ -310,6 +312,20 @@ class CypherFault(Struct, frozen=True, kw_only=True, omit_defaults=True):
     line: int | None = None
     """Lines and columns start at 1."""
     column: int | None = None
+
+
+class CypherNotification(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A warning or advice about a statement that has succeeded."""
+
+    code: str
+    """Neo4j's code, ``Neo.ClientNotification.…``."""
+    title: str
+    description: str
+    severity: str
+    """``WARNING`` or ``INFORMATION``."""
+    category: str
+    """Such as ``UNRECOGNIZED`` or ``PERFORMANCE``."""
+    position: StatementPosition
 
 
 class CypherStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -645,6 +661,14 @@ class RunningTransactions(Struct, frozen=True, kw_only=True, omit_defaults=True)
     transactions: list[RunningTransaction]
     unreachable: list[str]
     """Servers whose transactions are missing from the list."""
+
+
+class StatementPosition(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A place in a statement. ``offset`` counts characters from 0, the others from 1."""
+
+    offset: int
+    line: int
+    column: int
 
 
 class Statistics(Struct, frozen=True, kw_only=True, omit_defaults=True):

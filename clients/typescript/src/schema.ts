@@ -1879,6 +1879,11 @@ export interface components {
             statistics: components["schemas"]["CypherStatistics"];
             /** @description Present with `EXPLAIN` and `PROFILE`. */
             plan?: components["schemas"]["PlanStep"];
+            /**
+             * Notifications
+             * @description Present if there are any.
+             */
+            notifications?: components["schemas"]["CypherNotification"][];
         };
         /**
          * CypherFault
@@ -1911,6 +1916,32 @@ export interface components {
              * Format: int64
              */
             column?: number;
+        };
+        /**
+         * CypherNotification
+         * @description A warning or advice about a statement that has succeeded.
+         */
+        CypherNotification: {
+            /**
+             * Code
+             * @description Neo4j's code, `Neo.ClientNotification.…`.
+             */
+            code: string;
+            /** Title */
+            title: string;
+            /** Description */
+            description: string;
+            /**
+             * Severity
+             * @description `WARNING` or `INFORMATION`.
+             */
+            severity: string;
+            /**
+             * Category
+             * @description Such as `UNRECOGNIZED` or `PERFORMANCE`.
+             */
+            category: string;
+            position: components["schemas"]["StatementPosition"];
         };
         /**
          * CypherRequest
@@ -3950,6 +3981,27 @@ export interface components {
             weight?: string | null;
         };
         /**
+         * StatementPosition
+         * @description A place in a statement. `offset` counts characters from 0, the others from 1.
+         */
+        StatementPosition: {
+            /**
+             * Offset
+             * Format: int64
+             */
+            offset: number;
+            /**
+             * Line
+             * Format: int64
+             */
+            line: number;
+            /**
+             * Column
+             * Format: int64
+             */
+            column: number;
+        };
+        /**
          * Statistics
          * @description Execution statistics of a query.
          */
@@ -4467,6 +4519,7 @@ export type CreateNode = components['schemas']['CreateNode'];
 export type CreatedKey = components['schemas']['CreatedKey'];
 export type CypherAnswer = components['schemas']['CypherAnswer'];
 export type CypherFault = components['schemas']['CypherFault'];
+export type CypherNotification = components['schemas']['CypherNotification'];
 export type CypherRequest = components['schemas']['CypherRequest'];
 export type CypherStatistics = components['schemas']['CypherStatistics'];
 export type CypherValue = components['schemas']['CypherValue'];
@@ -4558,6 +4611,7 @@ export type RunningTransactions = components['schemas']['RunningTransactions'];
 export type Scalar = components['schemas']['Scalar'];
 export type ScrapeTargets = components['schemas']['ScrapeTargets'];
 export type ShortestPath = components['schemas']['ShortestPath'];
+export type StatementPosition = components['schemas']['StatementPosition'];
 export type Statistics = components['schemas']['Statistics'];
 export type Storage = components['schemas']['Storage'];
 export type StoreDamage = components['schemas']['StoreDamage'];

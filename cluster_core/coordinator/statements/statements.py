@@ -26,6 +26,7 @@ from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.admission import Admission
 from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.context import StatementContext
+from cluster_core.coordinator.statements.notifier import Notifier
 from cluster_core.coordinator.statements.results import decode_stored_result, encode_stored_result
 from cluster_core.coordinator.statements.retry import (
     RetryLoop,
@@ -66,6 +67,7 @@ class Statements:
     def __init__(self, context: StatementContext) -> None:
         self._context = context
         self._admission = Admission(context.limits)
+        self._notifier = Notifier(context)
         self.columns = context.columns
 
     async def prepare(
@@ -87,6 +89,7 @@ class Statements:
         return OpenTransaction(
             self._context,
             self._admission,
+            self._notifier,
             freshness,
             read_only=read_only,
             timeout_ms=timeout_ms,
@@ -134,6 +137,8 @@ class Statements:
             activity.end_statement(statement, None)
             activity.end()
         elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
+        if activity.client.wants_notifications:
+            result = await self._notifier.annotated(statement, result)
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 
     def _register(self, statement: Statement, client: ClientInfo) -> Activity:

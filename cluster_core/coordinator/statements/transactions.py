@@ -28,6 +28,7 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.admission import Admission
 from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.context import StatementContext
+from cluster_core.coordinator.statements.notifier import Notifier
 from cluster_core.coordinator.statements.results import encode_observed
 from cluster_core.coordinator.statements.retry import (
     RetryLoop,
@@ -69,6 +70,7 @@ class OpenTransaction:
         self,
         context: StatementContext,
         admission: Admission,
+        notifier: Notifier,
         freshness: Freshness,
         *,
         read_only: bool,
@@ -87,6 +89,7 @@ class OpenTransaction:
         admission.open()
         self._context = context
         self._admission = admission
+        self._notifier = notifier
         self._is_read_only = read_only
         self._integer_ids = integer_ids
         self._session = freshness.session or 0
@@ -131,6 +134,9 @@ class OpenTransaction:
             while self._suspended and prepared.program.access != "read":
                 await self._suspended[0].buffer()
             result = await self._execute(prepared, store)
+            if self._activity.client.wants_notifications:
+                has_changes = bool(store.changes.touched)
+                result = await self._notifier.annotated(prepared, result, has_changes=has_changes)
         except BaseException:
             self.rollback()
             raise

@@ -33,6 +33,11 @@ MISTAKE = {
     "detail": "no\x1b m",
     "cypher": {"type": "SyntaxError", "phase": "", "detail": "", "line": 2, "column": 3},
 }
+WARNING = {
+    "severity": "WARNING",
+    "description": "no\x1b such",
+    "position": {"line": 1, "column": 10},
+}
 
 
 @pytest.fixture
@@ -46,6 +51,8 @@ def asked() -> Iterator[list[dict[str, Any]]]:
             return httpx.Response(422, json=MISTAKE)
         rows = [[name] for name in NAMES.get(statement[len("CALL db.") : -2], ["one"])]
         rest = {"truncated": False, "statistics": {"elapsed_ms": 1.0}}
+        if "Persn" in statement:
+            rest["notifications"] = [WARNING]
         lines = ({"columns": ["n"]}, *rows, rest)
         return httpx.Response(200, text="".join(f"{json.dumps(line)}\n" for line in lines))
 
@@ -67,6 +74,15 @@ def test_a_script_stops_at_its_first_error_and_shows_the_position(
     assert run(client_app, "kotoba", ["cypher"]) == 2
     assert len(asked) == 2
     assert capsys.readouterr().err == "kotoba: SyntaxError: no m (line 4)\n    wrong\n    ^\n"
+
+
+def test_notifications_go_to_stderr_with_their_position(runner, capsys):
+    assert runner.run("RETURN 1;\nMATCH (p:Persn) RETURN p") == 0
+    assert capsys.readouterr().err.splitlines() == [
+        "kotoba: warning: no such (line 2)",
+        "  MATCH (p:Persn) RETURN p",
+        "           ^",
+    ]
 
 
 @pytest.mark.slow

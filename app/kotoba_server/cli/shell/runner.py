@@ -66,6 +66,8 @@ class Runner:
                 print_json(answer)
             else:
                 print_answer(console(), answer)
+                for notification in answer.get("notifications", ()):
+                    print(_notice(notification, statement), file=sys.stderr)
         return 0
 
     def ask(self, statement: str) -> dict[str, Any]:
@@ -98,8 +100,17 @@ def _complaint(error: KotobaError, statement: Statement) -> str:
     told = _printable(f"kotoba: {fault.type}: {problem.detail}")
     if fault.line is None or fault.column is None:
         return told
-    line = statement.line + fault.line - 1
-    return f"{told} (line {line})\n{pointer(statement.text, fault.line, fault.column)}"
+    return _located(told, statement, fault.line, fault.column)
+
+
+def _notice(notification: Mapping[str, Any], statement: Statement) -> str:
+    told = _printable(f"kotoba: {notification['severity'].lower()}: {notification['description']}")
+    position = notification["position"]
+    return _located(told, statement, position["line"], position["column"])
+
+
+def _located(told: str, statement: Statement, line: int, column: int) -> str:
+    return f"{told} (line {statement.line + line - 1})\n{pointer(statement.text, line, column)}"
 
 
 def _printable(text: str) -> str:

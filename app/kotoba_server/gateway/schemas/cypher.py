@@ -115,6 +115,25 @@ class PlanStep(ResponseModel):
     children: list[PlanStep]
 
 
+class StatementPosition(ResponseModel):
+    """A place in a statement. `offset` counts characters from 0, the others from 1."""
+
+    offset: int
+    line: int
+    column: int
+
+
+class CypherNotification(ResponseModel):
+    """A warning or advice about a statement that has succeeded."""
+
+    code: Annotated[str, Field(description="Neo4j's code, `Neo.ClientNotification.…`.")]
+    title: str
+    description: str
+    severity: Annotated[str, Field(description="`WARNING` or `INFORMATION`.")]
+    category: Annotated[str, Field(description="Such as `UNRECOGNIZED` or `PERFORMANCE`.")]
+    position: StatementPosition
+
+
 class CypherAnswer(ResponseModel):
     """The result table of a statement. Each row has one value per column."""
 
@@ -126,6 +145,9 @@ class CypherAnswer(ResponseModel):
     statistics: CypherStatistics
     plan: Annotated[
         Omissible[PlanStep], Field(description="Present with `EXPLAIN` and `PROFILE`.")
+    ] = None
+    notifications: Annotated[
+        Omissible[list[CypherNotification]], Field(description="Present if there are any.")
     ] = None
 
 

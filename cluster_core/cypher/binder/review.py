@@ -1,0 +1,199 @@
+"""Statement review: finds the names that a statement expects in the graph, and cartesian products.
+
+It reads the syntax tree of a statement that has been bound. In doubt it reports nothing: ``x.name``
+counts as a property key only if every variable called ``x`` is a node or a relationship.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import fields, is_dataclass
+from functools import cache
+from itertools import islice
+from typing import Final
+
+from cluster_core.cypher.binder.expressions import conjuncts
+from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.notifications import (
+    NOTHING_TO_REVIEW,
+    Name,
+    NameKind,
+    Review,
+    cartesian_product,
+)
+from cluster_core.cypher.parser import clauses
+from cluster_core.cypher.parser.expressions import (
+    Binary,
+    Constant,
+    DynamicLabels,
+    ElementPattern,
+    Expression,
+    HasLabels,
+    Labels,
+    MapOf,
+    NodePattern,
+    Property,
+    Variable,
+)
+from cluster_core.cypher.values import Kind
+
+__all__ = ["review"]
+
+NAMES_MAX: Final = 64
+NAME_CHARACTERS_MAX: Final = 200
+PRODUCTS_MAX: Final = 8
+"""Further names and cartesian products, and longer names, are not reported."""
+
+_ELEMENT: Final = Kind.NODE | Kind.RELATIONSHIP
+_LABELS_OF: Final[dict[Kind | None, NameKind]] = {Kind.NODE: "label", Kind.RELATIONSHIP: "type"}
+
+
+def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
+    if not info.graphs:
+        return NOTHING_TO_REVIEW
+    parts = list(_walk(query))
+    names = _Names(info)
+    for part in parts:
+        if isinstance(part, _Names.RELEVANT):
+            names.visit(part)
+    matches = [it for it in parts if isinstance(it, clauses.Match) and len(it.patterns) > 1]
+    first_uses = _first_uses(parts) if matches else {}
+    starts = sorted(it.start for it in matches if _is_disconnected(it, first_uses))
+    products = tuple(cartesian_product(text, start) for start in starts[:PRODUCTS_MAX])
+    return Review(products, dict(islice(names.expected(), NAMES_MAX)))
+
+
+def _walk(root: object) -> Iterator[object]:
+    """Yield all parts of a syntax tree, including those of subqueries. A shared part comes once."""
+    waiting, seen = [root], set[int]()
+    while waiting:
+        part = waiting.pop()
+        kind: type = type(part)
+        if isinstance(part, list | tuple):
+            waiting += part
+        elif (names := _fields_of(kind)) is not None and id(part) not in seen:
+            seen.add(id(part))
+            yield part
+            waiting += [it for name in names if (it := getattr(part, name)) and type(it) is not str]
+
+
+@cache
+def _fields_of(kind: type) -> tuple[str, ...] | None:
+    return tuple(it.name for it in fields(kind) if it.compare) if is_dataclass(kind) else None
+
+
+class _Names:
+    """Collects the names that a statement reads, and those that it may create."""
+
+    RELEVANT: Final = (
+        *(ElementPattern, HasLabels, Property, clauses.Create, clauses.Merge),
+        *(clauses.SetLabels, clauses.SetProperty, clauses.SetProperties),
+    )
+
+    def __init__(self, info: StatementInfo) -> None:
+        self._kinds: dict[str, Kind] = {}
+        for name, kind in zip(info.names, info.kinds, strict=True):
+            if self._kinds.setdefault(name, kind) is not kind:
+                self._kinds[name] |= kind
+        self._read: list[tuple[int, NameKind, str]] = []
+        self._created: set[tuple[NameKind, str | None]] = set()
+        """None stands for names that are computed at run time."""
+        if any(procedure.writes for procedure in info.procedures):
+            self._created = {("label", None), ("type", None), ("key", None)}
+
+    def expected(self) -> Iterable[tuple[Name, int]]:
+        """Return the names that are only read, in the order of the text, with their offsets."""
+        first: dict[Name, int] = {}
+        for start, of, name in sorted(self._read, key=lambda read: read[0]):
+            is_created = (of, name) in self._created or (of, None) in self._created
+            if not is_created and len(name) <= NAME_CHARACTERS_MAX:
+                first.setdefault((of, name), start)
+        return first.items()
+
+    def visit(self, part: object) -> None:
+        match part:
+            case ElementPattern():
+                self._note(_names_in(part), part.start)
+            case HasLabels(Variable(name)) if of := _LABELS_OF.get(self._kinds.get(name)):
+                self._note(((of, it) for it in _labels_in(part.labels)), part.start)
+            case Property(Variable(name), key) if self._kinds.get(name, Kind.ANY) in _ELEMENT:
+                self._read.append((part.start, "key", key))
+            case clauses.Create(patterns):
+                self._create(patterns)
+            case clauses.Merge(pattern):
+                self._create(pattern)
+            case clauses.SetLabels(labels=labels, dynamic=dynamic):
+                self._created.update(("label", it) for it in ([None] if dynamic else labels))
+            case clauses.SetProperty(key=key):
+                self._created.add(("key", str(key.value) if isinstance(key, Constant) else None))
+            case clauses.SetProperties():
+                self._created.update(("key", it) for it in _keys_in(part.value))
+
+    def _note(self, names: Iterable[tuple[NameKind, str | None]], start: int) -> None:
+        self._read += [(start, of, name) for of, name in names if name is not None]
+
+    def _create(self, patterns: object) -> None:
+        for part in _walk(patterns):
+            if isinstance(part, ElementPattern):
+                self._created.update(_names_in(part))
+
+
+def _names_in(element: ElementPattern) -> Iterator[tuple[NameKind, str | None]]:
+    of: NameKind = "label" if isinstance(element, NodePattern) else "type"
+    if element.labels is not None:
+        yield from ((of, name) for name in _labels_in(element.labels))
+    if element.properties is not None:
+        yield from (("key", name) for name in _keys_in(element.properties))
+
+
+def _labels_in(labels: Labels | str) -> Iterator[str | None]:
+    if isinstance(labels, str):
+        yield labels
+    elif isinstance(labels, DynamicLabels):
+        yield None
+    else:
+        for term in labels.terms:
+            yield from _labels_in(term)
+
+
+def _keys_in(properties: Expression) -> Iterable[str | None]:
+    return properties.keys if isinstance(properties, MapOf) else [None]
+
+
+def _first_uses(parts: list[object]) -> dict[str, int]:
+    """Return the offset at which each variable or alias first occurs."""
+    first: dict[str, int] = {}
+    for part in parts:
+        if isinstance(part, Variable | clauses.Item):
+            first[part.name] = min(part.start, first.get(part.name, part.start))
+    return first
+
+
+def _is_disconnected(match: clauses.Match, first_uses: dict[str, int]) -> bool:
+    """Return True if neither shared variables nor join conditions connect all the patterns.
+
+    The variables of earlier clauses are one row, so they connect the patterns that start from them.
+    """
+
+    def variables(part: object) -> set[str]:
+        return {it.name for it in _walk(part) if isinstance(it, Variable)}
+
+    def own(names: set[str]) -> set[str]:
+        return {name for name in names if first_uses[name] >= match.start}
+
+    patterns: list[set[object]] = []
+    for number, pattern in enumerate(match.patterns):
+        elements = (it for it in _walk(pattern) if isinstance(it, ElementPattern))
+        named = {it.variable.name for it in elements if it.variable is not None}
+        anchor = {None} if named != own(named) else set()
+        patterns.append({number, *own(variables(pattern)), *anchor})
+    joins = [
+        set[object](own(variables(condition)))
+        for condition in (conjuncts(match.where) if match.where is not None else ())
+        if isinstance(condition, Binary) and condition.operator in ("=", "IN")
+    ]
+    reached, others = patterns[0], [*patterns[1:], *joins]
+    while touching := [it for it in others if not it.isdisjoint(reached)]:
+        others = [it for it in others if it.isdisjoint(reached)]
+        reached = reached.union(*touching)
+    return not reached.issuperset(range(len(patterns)))

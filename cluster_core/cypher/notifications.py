@@ -1,0 +1,129 @@
+"""Notifications: warnings and advice about a statement that has succeeded.
+
+Codes, titles, severities and categories are those of Neo4j, because drivers and tools match them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+__all__ = [
+    "NOTHING_TO_REVIEW",
+    "Name",
+    "NameKind",
+    "Notification",
+    "Position",
+    "Review",
+    "cartesian_product",
+    "gql_status_of",
+    "unknown_name",
+]
+
+NameKind = Literal["label", "type", "key"]
+Name = tuple[NameKind, str]
+"""A label, a relationship type or a property key."""
+
+
+class Position(msgspec.Struct, frozen=True):
+    """A place in a statement. ``offset`` counts characters from 0, the others from 1."""
+
+    offset: int
+    line: int
+    column: int
+
+
+class Notification(msgspec.Struct, frozen=True):
+    code: str
+    title: str
+    description: str
+    severity: Literal["WARNING", "INFORMATION"]
+    category: Literal["UNRECOGNIZED", "PERFORMANCE"]
+    position: Position
+
+
+class Review(NamedTuple):
+    """The findings in a statement's text."""
+
+    notifications: tuple[Notification, ...]
+    """Those that hold whatever the graph contains."""
+    names: Mapping[Name, int]
+    """The names that it reads and does not create, each with an offset at or before it."""
+
+
+NOTHING_TO_REVIEW: Final = Review((), {})
+
+
+class _Kind(NamedTuple):
+    code: str
+    title: str
+    gql_status: str
+    condition: str
+
+
+_CARTESIAN_PRODUCT: Final = _Kind(
+    "Neo.ClientNotification.Statement.CartesianProduct",
+    "This query builds a cartesian product between disconnected patterns.",
+    "03N90",
+    "info: cartesian product",
+)
+_UNKNOWN: Final[dict[NameKind, _Kind]] = {
+    "label": _Kind(
+        "Neo.ClientNotification.Statement.UnknownLabelWarning",
+        "The provided label is not in the database.",
+        "01N50",
+        "warn: label does not exist",
+    ),
+    "type": _Kind(
+        "Neo.ClientNotification.Statement.UnknownRelationshipTypeWarning",
+        "The provided relationship type is not in the database.",
+        "01N51",
+        "warn: relationship type does not exist",
+    ),
+    "key": _Kind(
+        "Neo.ClientNotification.Statement.UnknownPropertyKeyWarning",
+        "The provided property key is not in the database",
+        "01N52",
+        "warn: property key does not exist",
+    ),
+}
+_BY_CODE: Final = {kind.code: kind for kind in (_CARTESIAN_PRODUCT, *_UNKNOWN.values())}
+_ABSENCE: Final = {
+    "label": "No node has the label",
+    "type": "No relationship has the type",
+    "key": "No node or relationship has the property",
+}
+
+
+def unknown_name(name: Name, text: str, start: int) -> Notification:
+    """Build the warning about ``name``, which is written in ``text`` at or after ``start``."""
+    of, spelling = name
+    kind = _UNKNOWN[of]
+    description = f"{_ABSENCE[of]} `{spelling}`. Check its spelling."
+    marks = ".{," if of == "key" else ":|&!"
+    written = re.compile(rf"[{marks}][\s(]*+(`?{re.escape(spelling)})(?!\w)").search(text, start)
+    position = _position(text, written.start(1) if written else start)
+    return Notification(kind.code, kind.title, description, "WARNING", "UNRECOGNIZED", position)
+
+
+def cartesian_product(text: str, start: int) -> Notification:
+    """Build the advice about the ``MATCH`` clause at ``start``."""
+    kind, position = _CARTESIAN_PRODUCT, _position(text, start)
+    description = (
+        "The patterns of this MATCH are not connected, so every match of one is combined with "
+        "every match of the others. That is slow if several of them match many rows."
+    )
+    return Notification(kind.code, kind.title, description, "INFORMATION", "PERFORMANCE", position)
+
+
+def gql_status_of(notification: Notification) -> tuple[str, str]:
+    """Return the GQL status of a notification, and its description."""
+    kind = _BY_CODE[notification.code]
+    return kind.gql_status, f"{kind.condition}. {notification.description}"
+
+
+def _position(text: str, offset: int) -> Position:
+    return Position(offset, text.count("\n", 0, offset) + 1, offset - text.rfind("\n", 0, offset))

@@ -1,0 +1,163 @@
+"""Tests of notifications on one server: what is reported, what never is, and what it costs."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.common.activity import ClientInfo
+from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements import notifier
+from cluster_core.coordinator.statements.notifier import Notifier
+from cluster_core.errors import NoLeader
+from tests.cluster_core.single_node import single_node
+
+
+@pytest.fixture
+async def cluster(monkeypatch):
+    monkeypatch.setattr(notifier, "SEARCH_S_MAX", 60)
+    monkeypatch.setattr(notifier, "WINDOW_S", 3_600)
+    async with single_node(ClusterConfig(partition_count=3)) as node:
+        await node.execute_cypher(
+            "CREATE (:Ship {name: 'Argo'})-[:CALLS {day: 1}]->(:Port {id: 1})"
+        )
+        yield node
+
+
+@pytest.fixture
+def searches(monkeypatch):
+    searched, search = [], Notifier._search
+
+    def noted(self, reader, names):
+        searched.append([name for _, name in names])
+        return search(self, reader, names)
+
+    monkeypatch.setattr(Notifier, "_search", noted)
+    return searched
+
+
+def client():
+    return ClientInfo(wants_notifications=True)
+
+
+def marked(statement, result):
+    """Return the kind of each notification, and the four characters at its position."""
+    return [
+        (it.code.rpartition(".")[2].removeprefix("Unknown")[:4], statement[at : at + 4])
+        for it in result.notifications
+        for at in [it.position.offset]
+    ]
+
+
+async def told(cluster, statement, **options):
+    return marked(statement, await cluster.execute_cypher(statement, client=client(), **options))
+
+
+async def test_unknown_names_are_reported_once_at_their_positions(cluster):
+    for statement, expected in {
+        "MATCH (Shp:Shp) RETURN Shp": [("Labe", "Shp)")],
+        "EXPLAIN MATCH (s:Ship|`A b`)--(:`A b`) RETURN s": [("Labe", "`A b")],
+        "MATCH (s) WHERE s:Ship:Boat RETURN count(*)": [("Labe", "Boat")],
+        "MATCH (:CALLS)-[:Ship*]->() RETURN 1": [("Labe", "CALL"), ("Rela", "Ship")],
+        "MATCH ()-[r]->() WHERE r:SAILS RETURN r.day, r.dya": [("Rela", "SAIL"), ("Prop", "dya")],
+        "MATCH (s {nmae: 1}) RETURN s {.name, .size} AS m": [("Prop", "nmae"), ("Prop", "size")],
+        "MATCH (:Ship) (()-[:TOWS]->({tons: 1}))+ RETURN 1": [
+            ("Rela", "TOWS"),
+            ("Prop", "tons"),
+        ],
+        "RETURN COUNT { (:Port)<-[:LEFT]-() }": [("Rela", "LEFT")],
+        "MATCH (s:Shp) SET s.seen = true": [("Labe", "Shp)")],
+    }.items():
+        assert await told(cluster, statement) == expected, statement
+    result = await cluster.execute_cypher("MATCH (s)\n WHERE s:Shp RETURN s", client=client())
+    (only,) = result.notifications
+    assert (only.position.line, only.position.column) == (2, 10)
+    assert "`Shp`" in only.description
+
+
+async def test_names_that_exist_or_are_created_are_not_reported(cluster):
+    await cluster.execute_cypher("CREATE CONSTRAINT FOR (c:Crew) REQUIRE c.badge IS UNIQUE")
+    for statement in (
+        "MATCH (s:Ship {name: 'none'})-[c:CALLS]->(p:Port) RETURN c.day, p.id, p.name",
+        "MATCH (c:Crew {badge: 1}) RETURN c",
+        "MATCH (s:Ship) WITH {tons: 1} AS m, date() AS d RETURN m.tons, d.year",
+        "MATCH (s:Ship) WITH {tons: 1} AS s RETURN s.tons",
+        "EXPLAIN MERGE (:Dock {berth: 1})-[:IN]->(:Bay)",
+        "EXPLAIN MATCH (d:Dock)-[:IN]->() WHERE d.berth = 1 CREATE (:Dock {berth: 2})-[:IN]->(d)",
+        "EXPLAIN MATCH (s:Ship) WHERE NOT s:Old AND s.age > 1 SET s:Old, s += $more",
+        "EXPLAIN MATCH (s:Old) SET s:$($label)",
+        "EXPLAIN MATCH (s:Old) CREATE (:$($label))",
+        "MATCH (s:Ship {id: 0}) WHERE s.age IS NULL SET s.age = 1",
+    ):
+        assert await told(cluster, statement) == [], statement
+
+
+async def test_a_name_is_known_from_its_first_write_to_its_deletion(cluster):
+    statement = "MATCH (b:Buoy) RETURN b.lit"
+    assert len(await told(cluster, statement)) == 2
+    before = await cluster.execute_cypher("CREATE (:Buoy {lit: true}), (:Wreck)")
+    assert await told(cluster, statement) == []
+    assert await told(cluster, "MATCH (w:Wreck) DELETE w") == []
+    assert await told(cluster, "MATCH (w:Wreck) RETURN w", as_of=before.timestamp) == []
+
+
+async def test_a_transaction_knows_its_own_names_and_reads_no_more(cluster):
+    transaction = cluster.begin_cypher(client=client())
+    statement = "MATCH (s:Ship) RETURN s.flag"
+    assert marked(statement, await transaction.run(statement)) == [("Prop", "flag")]
+    await transaction.run("CREATE (:Buoy)")
+    assert not (await transaction.run("MATCH (b:Buoy) RETURN b")).notifications
+    await cluster.execute_cypher("CREATE (:Port {flag: 'blue'})")
+    transaction._history = None  # without a replay, any conflict fails the commit
+    await transaction.commit()
+
+
+async def test_only_disconnected_patterns_are_a_cartesian_product(cluster):
+    for patterns, is_product in {
+        "(a), (b)": True,
+        "(a {id: 1}), (b {id: 2}) WHERE a.id = 1 AND a.id < b.id": True,
+        "(a)--(b), (c), (b)--(d)": True,
+        "(x)--(a), (b)": True,
+        "(a {id: x.id}), (b {id: x.id})": True,
+        "(a)--(b), (c)--(d), (b)--(c)": False,
+        "(a), (b), p = shortestPath((a)-[*]-(b))": False,
+        "(a), (b) WHERE a.id = b.id": False,
+        "(a), (b {id: a.id})": False,
+        "(x)--(a), (y)--(b)": False,
+    }.items():
+        found = await told(cluster, f"MATCH (x)--(y) OPTIONAL MATCH {patterns} RETURN 1")
+        assert found == [("Cart", "OPTI")] * is_product, patterns
+
+
+async def test_known_names_are_searched_for_once_and_only_on_request(cluster, searches):
+    await cluster.execute_cypher("MATCH (s:Shp) RETURN s")
+    for limit in (1, 2):
+        await told(cluster, f"MATCH (s:Ship) RETURN s.name LIMIT {limit}")
+    assert searches == [["Ship", "name"]]
+
+
+@pytest.mark.parametrize("limit", ["ELEMENTS_MAX", "SCANNED_MAX"])
+async def test_keys_are_not_reported_in_a_large_graph(cluster, monkeypatch, searches, limit):
+    monkeypatch.setattr(notifier, limit, 2)
+    statements = cluster.node.statements
+    statements._notifier = Notifier(statements._context)
+    for _ in range(2):
+        assert await told(cluster, "MATCH (s) RETURN s.flag") == []
+    assert len(searches) == 1
+
+
+async def test_a_frequent_statement_spends_only_its_share(cluster, monkeypatch, searches):
+    monkeypatch.setattr(notifier, "NAME_COST_MAX", 2 * notifier.SEARCH_COST)
+    found = [await told(cluster, "MATCH (s:Shp) RETURN s") for _ in range(4)]
+    assert list(map(len, found)) == [1, 1, 0, 0]
+    assert await told(cluster, "MATCH (p:Prt) RETURN p")
+    assert len(searches) == 3
+
+
+async def test_a_failed_search_fails_no_statement(cluster, monkeypatch, searches):
+    async def fail(*_arguments):
+        raise NoLeader("as it was told")
+
+    monkeypatch.setattr(Notifier, "_finds", fail)
+    for label in ("Shp", "Prt"):
+        assert await told(cluster, f"MATCH (s:{label}) RETURN s") == []
+    assert len(searches) == 1
