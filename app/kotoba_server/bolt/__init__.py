@@ -1,4 +1,4 @@
-"""Bolt server: the protocol of Neo4j's drivers, versions 5.0 to 5.8.
+"""Bolt server: the protocol of Neo4j's drivers, versions 4.4 and 5.0 to 5.8.
 
 ::
 
@@ -6,6 +6,7 @@
                                                          │
     bytes ◄── connection ◄─────────────────────────── handler      calls the database
 
-``values``, ``summaries`` and ``failures`` translate results and errors into Bolt's terms. The
-protocol is specified at https://neo4j.com/docs/bolt/current/.
+``values``, ``summaries``, ``notifications`` and ``failures`` translate results and errors into
+Bolt's terms. For a driver in a browser, ``websocket`` stands between the socket and the connection.
+The protocol is specified at https://neo4j.com/docs/bolt/current/.
 """

@@ -24,6 +24,7 @@ from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP,
 from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler
 from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import State
+from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parameter_memory import Claim
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
@@ -40,12 +41,10 @@ HELD_S_MAX: Final = 600.0
 """Time limit for an open transaction, an open result or unread output without progress."""
 KEEP_ALIVE_S: Final = 1.0
 """Interval of NOOP chunks. Far below ``RECEIVE_TIMEOUT_S``, since a busy event loop runs late."""
-LINGER_S: Final = 1.0
-"""Delay before closing, so that a client that is still sending can read the error."""
 
 _NO_HTTP: Final = (
     b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n"
-    b"This port is for Bolt, the protocol of Neo4j's drivers. HTTP is at the server's --address.\n"
+    + NOT_HTTP.encode()
 )
 
 
@@ -59,6 +58,7 @@ class BoltConnection(asyncio.Protocol):
         self._connections = connections
         self._server = server
         self._loop = asyncio.get_running_loop()
+        self._websocket: WebSocketTransport | None = None
         self._handshake = b""
         self._handler: BoltHandler | None = None
         self._chunks = Chunks()
@@ -95,7 +95,7 @@ class BoltConnection(asyncio.Protocol):
         if waits_for_client and now - self._since > HELD_S_MAX:
             return True
         # While a request is executed the client waits for the server, whatever it has pipelined.
-        owing = bool(self._chunks) and self._has_room() and not self._is_answering
+        owing = self._unparsed() > 0 and self._has_room() and not self._is_answering
         return not self._sending.is_kept(now, self._received, owing=owing)
 
     def shutdown(self) -> None:
@@ -136,7 +136,26 @@ class BoltConnection(asyncio.Protocol):
         self._writable.set()
 
     def data_received(self, data: bytes) -> None:
+        if not self._received and data.startswith(b"G"):  # of GET; no Bolt handshake starts so
+            self.transport = self._websocket = WebSocketTransport(
+                self.transport, self._gateway, self._receive, self._is_authenticated
+            )
         self._received += len(data)
+        if self._websocket is None:
+            self._receive(data)
+        else:
+            self._websocket.feed(data)
+
+    # Input.
+
+    def _is_authenticated(self) -> bool:
+        return self._handler is not None and self._handler.session.is_authenticated
+
+    def _unparsed(self) -> int:
+        """Return the size of the input that is not yet part of a queued message."""
+        return len(self._chunks) + (0 if self._websocket is None else self._websocket.buffered)
+
+    def _receive(self, data: bytes) -> None:
         if self._handler is None:
             data = self._read_handshake(data)
         if self._handler is None or self._refused is not None:
@@ -151,8 +170,6 @@ class BoltConnection(asyncio.Protocol):
         if self._keep_alive is None:
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
         self._input_event.set()
-
-    # Input.
 
     def _read_handshake(self, data: bytes) -> bytes:
         """Process the handshake, and return the bytes that follow it."""
@@ -183,7 +200,7 @@ class BoltConnection(asyncio.Protocol):
                 if message == RESET:
                     handler.interrupt()
             if not self.transport.is_closing():
-                self._claim.resize(len(self._chunks) + sum(map(len, self._waiting)))
+                self._claim.resize(self._unparsed() + sum(map(len, self._waiting)))
         except KotobaError as error:
             self._refused = error
             self._chunks = Chunks()
@@ -193,7 +210,7 @@ class BoltConnection(asyncio.Protocol):
     def _has_room(self) -> bool:
         if self._refused is not None:
             return False
-        if self._handler is None or not self._handler.session.is_authenticated:
+        if not self._is_authenticated():
             return not self._waiting and not self._is_answering
         return len(self._waiting) < AHEAD_MAX and sum(map(len, self._waiting)) < AHEAD_BYTES_MAX
 
@@ -269,7 +286,7 @@ class BoltConnection(asyncio.Protocol):
         a NOOP never lands inside one."""
         self._keep_alive = None
         is_pending = self._is_answering or self._waiting or self._chunks
-        if is_pending and self._handler and self._handler.session.is_authenticated:
+        if is_pending and self._is_authenticated():
             if self._writable.is_set():
                 self.transport.write(NOOP)
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)

@@ -21,7 +21,13 @@ from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
-from kotoba_server.bolt.messages import Options, Request, Token
+from kotoba_server.bolt.legacy_values import (
+    legacy_revive,
+    legacy_structure_of,
+    patched_structure_of,
+)
+from kotoba_server.bolt.messages import Greeting, Options, Request
+from kotoba_server.bolt.notifications import NotificationFilter
 from kotoba_server.bolt.packstream import Structure, unpack, writer
 from kotoba_server.bolt.results import OpenResult, scalar_records
 from kotoba_server.bolt.session import Session
@@ -52,7 +58,7 @@ GREETING_VALUES_MAX: Final = 200
 OUT_BYTES: Final = 64 << 10
 """Responses are buffered until no request is left or the buffer has this size."""
 
-_write: Final = writer(structure_of)
+_WITH_ELEMENT_IDS: Final = Version(5, 0)
 _COUNTED: Final = ("RUN", "COMMIT")
 """Messages counted in the request metrics. Failures are always counted."""
 
@@ -73,6 +79,8 @@ class BoltHandler:
         self.session: Final = Session(version, gateway.database.config.limits.open_results_max)
         self.out: Final = bytearray()
         self._flush = flush
+        self._write = writer(structure_of)
+        self._revive: Callable[[Structure], object] = revive
         self._response_start = 0
         """Offset in ``out`` of the unsent part of the current response."""
         self._database = gateway.database
@@ -94,6 +102,8 @@ class BoltHandler:
         """True while it holds one of the key's read slots: from BEGIN or RUN until that ends."""
         self._transaction: CypherTransaction | None = None
         self._only_reads = False
+        self._default_filter = self._filter = NotificationFilter()
+        """The notification filters of the connection and of the current transaction."""
         self._commits = False
         """True if the current message may already have committed something."""
         self._has_committed = False
@@ -160,7 +170,7 @@ class BoltHandler:
     async def _read(self, data: bytes) -> Request:
         self._claim.add(len(data))
         values_max = inf if self.session.is_authenticated else GREETING_VALUES_MAX
-        reading = unpack(data, revive, self._claim.add, values_max)
+        reading = unpack(data, self._revive, self._claim.add, values_max)
         try:
             while True:
                 next(reading)
@@ -181,19 +191,28 @@ class BoltHandler:
                 return await self._commit()
             case messages.Route():
                 return self._route(request)
-            case messages.Hello(token):
-                if not self.session.has_logon:
-                    self._log_on(token)
-                return greeting(self._connection_id)
+            case messages.Hello():
+                return self._hello(request.greeting)
             case messages.Logon(token):
-                self._log_on(token)
+                self._log_on(token.credentials)
         return {}
+
+    def _hello(self, asked: Greeting) -> dict[str, Any]:
+        if not self.session.has_logon:
+            self._log_on(asked.credentials)
+        self._default_filter = NotificationFilter().overridden(asked)
+        metadata = greeting(self._connection_id)
+        if self.session.version < _WITH_ELEMENT_IDS:
+            if "utc" in (asked.patch_bolt or ()):
+                self._write, metadata["patch_bolt"] = writer(patched_structure_of), ["utc"]
+            else:
+                self._write, self._revive = writer(legacy_structure_of), legacy_revive
+        return metadata
 
     # Authentication.
 
-    def _log_on(self, token: Token) -> None:
+    def _log_on(self, key: str | None) -> None:
         """Authenticate. The API key is the password or bearer token; the user name is ignored."""
-        key = token.credentials
         self._scope["headers"] = [(b"authorization", f"Bearer {key}".encode())] if key else []
         self._scope["state"] = {}
         self._admit()
@@ -238,6 +257,7 @@ class BoltHandler:
     def _new_client(self, options: Options) -> ClientInfo:
         client = self._client = client_of(self._scope)
         client.connection_id, client.metadata = self._connection_id, options.tx_metadata
+        client.wants_notifications = not self._filter.is_off
         return client
 
     async def _run(self, run: messages.Run) -> dict[str, Any]:
@@ -301,7 +321,8 @@ class BoltHandler:
             if not result.is_exhausted:
                 return {"has_more": True}
         self.session.close(wanted.qid)
-        summary = summary_of(result.part, self.session.version)
+        notifications = self._filter.select(result.notifications)
+        summary = summary_of(result.part, notifications, self.session.version)
         if result.bookmark is not None:
             summary["bookmark"] = result.bookmark
         return summary
@@ -362,6 +383,7 @@ class BoltHandler:
         if options.imp_user:
             raise Forbidden("Impersonation is not supported. Log on with that user's API key")
         self._only_reads = options.mode == "r"
+        self._filter = self._default_filter.overridden(options)
 
     def _timeout_of(self, options: Options) -> int | None:
         longest = self._database.config.limits.cypher_timeout_ms_max
@@ -401,7 +423,7 @@ class BoltHandler:
 
     def _encode(self, said: Iterable[Structure]) -> Iterator[None]:
         bytes_max = self._database.config.limits.cypher_response_bytes_max
-        return write_nested(self._framed(said), self.out, _write, bytes_max)
+        return write_nested(self._framed(said), self.out, self._write, bytes_max)
 
     def _framed(self, said: Iterable[Structure]) -> Iterator[Structure]:
         """Yield each message, then replace its encoding in ``out`` with the chunked form."""

@@ -19,9 +19,11 @@ __all__ = [
     "Commit",
     "Discard",
     "Goodbye",
+    "Greeting",
     "Hello",
     "Logoff",
     "Logon",
+    "NotificationOptions",
     "Options",
     "Pull",
     "Request",
@@ -51,7 +53,24 @@ class Token(msgspec.Struct, frozen=True):
     credentials: str | None = None
 
 
-class Options(msgspec.Struct, frozen=True):
+class NotificationOptions(msgspec.Struct, frozen=True):
+    """A notification filter. Categories are called classifications from 5.6 on."""
+
+    notifications_minimum_severity: Literal["OFF", "WARNING", "INFORMATION"] | None = None
+    notifications_disabled_categories: list[str] | None = None
+    notifications_disabled_classifications: list[str] | None = None
+
+
+class Greeting(NotificationOptions, frozen=True):
+    """Options of a connection."""
+
+    credentials: str | None = None
+    """Used up to 5.0. Later versions authenticate with LOGON."""
+    patch_bolt: list[str] | None = None
+    """The changes to 4.4 that the client understands."""
+
+
+class Options(NotificationOptions, frozen=True):
     """Options of an explicit or auto-commit transaction."""
 
     bookmarks: Bookmarks | None = None
@@ -79,8 +98,7 @@ class Request(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_field
 
 
 class Hello(Request, frozen=True):
-    token: Token
-    """Used in 5.0. Later versions authenticate with LOGON."""
+    greeting: Greeting
 
 
 class Logon(Request, frozen=True):

@@ -34,6 +34,7 @@ class OpenResult:
     ) -> None:
         self._claim = claim
         self.part = part
+        self.notifications: Final = part.notifications
         self.bookmark: Final = bookmark
         self._taken = 0
 

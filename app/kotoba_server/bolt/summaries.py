@@ -13,9 +13,11 @@ from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest
 from kotoba_server.bolt.failures import BadBookmark
 from kotoba_server.bolt.framing import Version
+from kotoba_server.bolt.notifications import notification_metadata
 from kotoba_server.version import package_version
 
 if TYPE_CHECKING:
+    from cluster_core.cypher.notifications import Notification
     from cluster_core.cypher.statements import CypherResult, PlanStep
 
 __all__ = [
@@ -39,7 +41,6 @@ ROUTING_TTL_S: Final = 10
 """Drivers refresh the routing table after this time, and so discover new or restarted servers."""
 
 _BOOKMARK: Final = "kotoba:"
-_WITH_STATUSES: Final = Version(5, 6)
 
 
 def greeting(connection_id: str) -> dict[str, Any]:
@@ -76,7 +77,9 @@ def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
         raise BadBookmark("The bookmark is not from this database") from None
 
 
-def summary_of(result: CypherResult, version: Version) -> dict[str, Any]:
+def summary_of(
+    result: CypherResult, notifications: Sequence[Notification], version: Version
+) -> dict[str, Any]:
     """Build the summary that follows the last row."""
     writes = "rw" if result.columns else "w"
     summary: dict[str, Any] = {
@@ -91,10 +94,7 @@ def summary_of(result: CypherResult, version: Version) -> dict[str, Any]:
         summary["stats"] = {**counters, "contains-updates": True}
     if result.plan is not None:
         summary["plan" if result.plan.rows is None else "profile"] = _operator(result.plan)
-    if version >= _WITH_STATUSES:
-        status, description = _outcome(result)
-        summary["statuses"] = [{"gql_status": status, "status_description": description}]
-    return summary
+    return summary | notification_metadata(_outcome(result), notifications, version)
 
 
 def _outcome(result: CypherResult) -> tuple[str, str]:

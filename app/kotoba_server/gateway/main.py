@@ -265,7 +265,7 @@ class Gateway:
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node
         self.metrics = metrics
-        self._origins = origins
+        self.origins = origins
         self._proxy = proxy
         self._internal = internal
         self._pages = MemberCors(self._admit, origins)
@@ -287,7 +287,7 @@ class Gateway:
         if scope["type"] == "lifespan":
             await self.api(scope, receive, send)
         elif scope["type"] == "websocket":
-            await serve_socket(self.api, self._origins, self.access, scope, receive, send)
+            await serve_socket(self.api, self.origins, self.access, scope, receive, send)
         elif has_origin(scope):
             await self._pages(scope, receive, send)
         else:
@@ -298,7 +298,7 @@ class Gateway:
         if scope["path"] == "/" and wants_dashboard(scope):
             scope = {**scope, "path": DASHBOARD}
         try:
-            self._origins.check(scope)
+            self.origins.check(scope)
             self.access.admit(scope)
         except Exception as exception:
             self.access.audit.note_refusal(scope, exception)

@@ -318,7 +318,8 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     @property
     def hosts(self) -> frozenset[str]:
         """The host names by which browsers may reach this server."""
-        own = (parse_address(address)[0] for address in (self.address, self.advertised))
+        addresses = (self.address, self.advertised, self.bolt_advertised)
+        own = (parse_address(address)[0] for address in addresses if address is not None)
         return frozenset((*own, *self.allowed_hosts))
 
     @property

@@ -85,7 +85,7 @@ async def pass_time(port: Port, seconds: float) -> None:
 
 
 async def test_a_client_of_another_protocol_is_refused(port: Port) -> None:
-    assert await (await port.open(MAGIC + bytes((0, 0, 4, 4)) * 4)).reader.read() == NO_VERSION
+    assert await (await port.open(MAGIC + bytes((0, 0, 3, 4)) * 4)).reader.read() == NO_VERSION
     assert b"is for Bolt" in await (await port.open(b"GET / HTTP/1.1\r\n\r\n")).reader.read()
     assert await (await port.open(b"\x16\x03\x01")).reader.read() == b""
 

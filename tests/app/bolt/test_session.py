@@ -10,6 +10,7 @@ from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.bolt.messages import (
     Begin,
     Commit,
+    Greeting,
     Hello,
     Logoff,
     Logon,
@@ -25,7 +26,7 @@ from kotoba_server.bolt.results import OpenResult
 from kotoba_server.bolt.session import OPEN_RESULTS_MAX, Session, State
 
 RUN, BEGIN, PULL = Run("", {}, Options()), Begin(Options()), Pull(RowRange(-1))
-GREETING = (Hello(Token()), Logon(Token()))
+GREETING = (Hello(Greeting()), Logon(Token()))
 RESULT = CypherResult(columns=["n"], rows=[[1], [2], [3]], access="read", timestamp=1)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Generator
+from collections.abc import AsyncIterator, Callable, Generator
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final
@@ -101,12 +101,13 @@ class Port:
     def __init__(self, server: EmbeddedServer, number: int) -> None:
         self.server, self.number = server, number
         self.url = f"bolt://{HOST}:{number}"
-        self.wires: list[Wire] = []
+        self.closers: list[Callable[[], None]] = []
 
     async def open(self, first: bytes = b"") -> Wire:
-        self.wires.append(Wire(*await asyncio.open_connection(HOST, self.number)))
-        self.wires[-1].writer.write(first)
-        return self.wires[-1]
+        wire = Wire(*await asyncio.open_connection(HOST, self.number))
+        self.closers.append(wire.writer.close)
+        wire.writer.write(first)
+        return wire
 
     async def stranger(self, minor: int = 8) -> Wire:
         wire = await self.open(handshake(minor))
@@ -128,6 +129,6 @@ async def serving_bolt(gateway: Gateway, places: int | None = None) -> AsyncIter
     try:
         yield port
     finally:
-        for wire in port.wires:
-            wire.writer.close()
+        for close in port.closers:
+            close()
         await port.server.close()
