@@ -7,6 +7,7 @@
     │   ├── InvalidRequest        422  says what is wrong, and where
     │   ├── NotFound              404
     │   ├── AlreadyExists         409
+    │   ├── ConstraintViolated    409  a write violates a constraint
     │   ├── PreconditionFailed    412  the entity has another version
     │   ├── HasEdges              409  delete_node without detach
     │   ├── IdempotencyKeyReused  422  the same key with another request
@@ -54,6 +55,7 @@ __all__ = [
     "BackupDamaged",
     "CannotListen",
     "Conflict",
+    "ConstraintViolated",
     "DependencyFailed",
     "HasEdges",
     "HeadersTooLarge",
@@ -135,6 +137,16 @@ class AlreadyExists(RequestError):
     code = "already_exists"
     status = 409
     title = "Already exists"
+
+
+class ConstraintViolated(RequestError):
+    """A write violates the constraint on ``label`` and ``properties``. A duplicate node raises
+    AlreadyExists instead.
+    """
+
+    code = "constraint_violated"
+    status = 409
+    title = "A constraint is violated"
 
 
 class PreconditionFailed(RequestError):
@@ -379,6 +391,7 @@ _BY_CODE: dict[str, type[KotobaError]] = {
         InvalidRequest,
         NotFound,
         AlreadyExists,
+        ConstraintViolated,
         PreconditionFailed,
         HasEdges,
         IdempotencyKeyReused,

@@ -9,6 +9,9 @@ Each partition takes these steps through its own log (``partition_indexes.py``):
    entity cannot change between being read and its entry being logged.
 4. Log READY. Reads at or above its timestamp may use the index.
 
+A property constraint takes the same steps, but step 3 validates the entities instead. It pauses at
+the first violation, until the entity is corrected or the constraint is dropped.
+
 A partition without writes in progress and without an entity of the label logs READY at once. One
 loop starts new indexes, many to a command, and another backfills them, oldest first. An index on an
 unused label therefore never waits for a long backfill.
@@ -25,7 +28,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from cluster_core.catalog.index_progress import Scanned
+from cluster_core.catalog.index_progress import Scanned, Violations
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.catalog.unique_backfill import UniqueBackfill
@@ -38,6 +41,8 @@ from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes import (
     IndexDefinition,
     IndexState,
+    has_rule,
+    is_constraint,
 )
 from cluster_core.replication.router import Router
 
@@ -80,6 +85,7 @@ class IndexBackfill:
         self._last_id = 0
         self._started = asyncio.Event()
         table.progress.scanned_here = self._scanned
+        table.progress.violations_here = self._violations
 
     async def run_starts(self) -> None:
         """Start the catalog's new indexes, until cancelled."""
@@ -101,12 +107,12 @@ class IndexBackfill:
     async def _gather(self, looks: Ticker) -> None:
         """Wait out a burst of declarations, so that they share one command in each partition.
 
-        A unique index ends the wait, because its client is probably waiting for it.
+        A constraint ends the wait, because its client is probably waiting for it.
         """
         for _ in range(GATHER_LOOKS_MAX):
             new = [one for one in self._table.cache().changing.values() if one.id > self._last_id]
             self._last_id = max((one.id for one in new), default=self._last_id)
-            if not new or any(one.unique for one in new):
+            if not new or any(map(is_constraint, new)):
                 return
             await looks.next()
 
@@ -132,8 +138,12 @@ class IndexBackfill:
 
     async def _backfill(self, definition: IndexDefinition) -> None:
         partitions = [one for one in self._building() if definition.id in one.cursors]
-        if not definition.unique:
+        if has_rule(definition):
+            await _each(partitions, lambda one: one.validate(definition), GROUPS_MAX)
+            partitions = [one for one in partitions if one.is_validated(definition.id)]
+        elif not definition.unique:
             await _each(partitions, lambda one: one.backfill(definition), GROUPS_MAX)
+        if not definition.unique:
             return
         try:
             await self._unique.run_pass(definition, partitions)
@@ -161,6 +171,14 @@ class IndexBackfill:
             for group, one in self._partitions.items()
             for index, cursor in one.cursors.items()
             if cursor.after or cursor.kinds_done
+        ]
+
+    def _violations(self) -> Violations:
+        return [
+            (index, cursor.violation)
+            for one in self._partitions.values()
+            for index, cursor in one.cursors.items()
+            if cursor.violation
         ]
 
 

@@ -22,6 +22,8 @@ class IndexCache:
         self.by_id: dict[int, IndexDefinition] = {}
         self.changing: dict[int, IndexDefinition] = {}
         """The indexes that are being built or dropped."""
+        self.unique_on_edges: set[int] = set()
+        """The ids of the unique indexes on relationship types."""
         self._by_label: dict[str, dict[int, IndexDefinition]] = {}
         self._maintained: tuple[Indexes, UniqueIndexes] = ({}, {})
         self._fingerprint = 0
@@ -58,6 +60,8 @@ class IndexCache:
         self.remove(definition.id)
         self.by_id[definition.id] = definition
         self._by_label.setdefault(definition.label, {})[definition.id] = definition
+        if definition.unique and definition.for_relationships:
+            self.unique_on_edges.add(definition.id)
         if definition.state is not IndexState.READY:
             self.changing[definition.id] = definition
         self._note_change(definition)
@@ -67,6 +71,7 @@ class IndexCache:
         if definition is None:
             return
         self.changing.pop(index, None)
+        self.unique_on_edges.discard(index)
         del self._by_label[definition.label][index]
         if not self._by_label[definition.label]:
             del self._by_label[definition.label]

@@ -14,7 +14,7 @@ from typing import Annotated, Final, Literal, TypeVar
 import msgspec
 
 from cluster_core.catalog.duplicates import Duplicate, stored_duplicates
-from cluster_core.common.deadlines import within
+from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.time_slice import TimeSlice
@@ -22,13 +22,23 @@ from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.common.versions import MANY_INDEXES
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition, name_of
+from cluster_core.graph.indexes import (
+    IndexDefinition,
+    IndexState,
+    decode_definition,
+    has_rule,
+    name_of,
+)
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 
 __all__ = ["ASKED_MAX", "IndexProgress"]
 
 ASK_TIMEOUT_S: Final = 1.0
+
+LIFT_WAIT_S: Final = 5.0
+"""The longest wait for the partitions to stop enforcing a dropped constraint."""
+LIFT_POLL_S: Final = 0.02
 
 ASKED_MAX: Final = 128
 """Indexes in one request. Each costs a read in every partition."""
@@ -48,6 +58,9 @@ _States = dict[GroupId, dict[int, tuple[int, Timestamp]]]
 Scanned = list[tuple[int, GroupId, float]]
 """The fraction of a partition that the backfill of an index has covered."""
 
+Violations = list[tuple[int, str]]
+"""The ids of constraints that existing entities violate, each with a description."""
+
 _IndexId = Annotated[int, msgspec.Meta(ge=0, lt=1 << 32)]
 _T = TypeVar("_T")
 
@@ -55,6 +68,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_ids: Final = msgspec.msgpack.Decoder(list[_IndexId]).decode
 _decode_states: Final = msgspec.msgpack.Decoder(_States).decode
 _decode_scanned: Final = msgspec.msgpack.Decoder(Scanned).decode
+_decode_violations: Final = msgspec.msgpack.Decoder(Violations).decode
 _decode_all_duplicates: Final = msgspec.msgpack.Decoder(list[tuple[int, Duplicate]]).decode
 
 
@@ -63,7 +77,8 @@ class IndexProgress:
 
     def __init__(self, router: Router, engine: Engine, partition_count: int) -> None:
         self.scanned_here: Callable[[], Scanned] = list
-        """Set by this server's backfill."""
+        """Set by this server's backfill, like ``violations_here``."""
+        self.violations_here: Callable[[], Violations] = list
         self._router = router
         self._engine = engine
         self._partition_count = partition_count
@@ -71,6 +86,7 @@ class IndexProgress:
             "index.progress": self._serve_states,
             "index.scanned": self._serve_scanned,
             "index.twins": self._serve_duplicates,
+            "index.violations": self._serve_violations,
         }
         for method, handler in self._handlers.items():
             router.rpc.handle(method, handler)
@@ -85,6 +101,7 @@ class IndexProgress:
         asked = sorted(changing, key=lambda one: one.id)[:ASKED_MAX]
         scanned = await self._scanned()  # first, so that a partition that finishes is not missed
         done, duplicates = await asyncio.gather(self._done(asked), self.duplicates(changing))
+        violations = await self._violations(changing)
         partly: dict[int, dict[GroupId, float]] = {}
         for index, group, fraction in scanned:
             if group not in done.get(index, ()) and 0 < fraction <= 1:
@@ -95,6 +112,7 @@ class IndexProgress:
                 len(done.get(one.id, ())),
                 sum(partly.get(one.id, {}).values()),
                 duplicates.get(one.id, ()),
+                violations.get(one.id),
             )
             for one in definitions
         ]
@@ -105,6 +123,7 @@ class IndexProgress:
         done: int = 0,
         partly_done: float = 0.0,
         duplicates: Sequence[Duplicate] = (),
+        violation: str | None = None,
     ) -> IndexStatus:
         """Return the status of an index, given its progress in partitions."""
         count, ready = self._partition_count, definition.state is IndexState.READY
@@ -114,7 +133,7 @@ class IndexProgress:
         return IndexStatus(
             label=definition.label,
             property=definition.property,
-            state="conflicted" if duplicates else _STATE_NAMES[definition.state],
+            state="conflicted" if duplicates or violation else _STATE_NAMES[definition.state],
             partitions_done=count if ready else done,
             partition_count=count,
             since=definition.since if ready else None,
@@ -125,6 +144,8 @@ class IndexProgress:
             name=name_of(definition),
             kind=definition.kind,
             for_relationships=definition.for_relationships,
+            property_type=definition.property_type or None,
+            violation=violation,
         )
 
     async def finished(self, changing: Sequence[IndexDefinition]) -> dict[int, Timestamp]:
@@ -153,6 +174,26 @@ class IndexProgress:
                     if index in ids:
                         found.setdefault(index, []).append(pair)
         return found
+
+    async def _violations(self, indexes: Sequence[IndexDefinition]) -> dict[int, str]:
+        """Return one violation of each of these constraints whose validation has found any."""
+        ids = {one.id for one in indexes if has_rule(one) and one.state is IndexState.BUILDING}
+        answers = await self._ask_all("index.violations", [], _decode_violations) if ids else []
+        return {index: text for answer in answers for index, text in answer if index in ids}
+
+    async def await_lifted(self, index: int, deadline: float) -> None:
+        """Wait until no partition enforces a dropped constraint, unless one is slow or down."""
+        lifted: set[GroupId] = set()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(LIFT_WAIT_S, left_ms(deadline) / 2_000)):
+                while len(lifted) < self._partition_count:
+                    await asyncio.sleep(LIFT_POLL_S)
+                    lifted.update(
+                        group
+                        for answer in await self._ask_all("index.progress", [index], _decode_states)
+                        for group, states in answer.items()
+                        if index in states and states[index][0] >= IndexState.DROPPING
+                    )
 
     async def _done(
         self, changing: Sequence[IndexDefinition]
@@ -210,6 +251,9 @@ class IndexProgress:
 
     async def _serve_scanned(self, peer: NodeId, body: bytes) -> bytes:
         return _encode(self.scanned_here())
+
+    async def _serve_violations(self, peer: NodeId, body: bytes) -> bytes:
+        return _encode(self.violations_here())
 
     async def _serve_duplicates(self, peer: NodeId, body: bytes) -> bytes:
         return _encode(

@@ -24,13 +24,21 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, NodeId, Timestamp
-from cluster_core.common.versions import BULK_KEY_CLAIMS, INDEX_KINDS, MANY_INDEXES, require_version
+from cluster_core.common.versions import (
+    BULK_KEY_CLAIMS,
+    CONSTRAINTS,
+    INDEX_KINDS,
+    MANY_INDEXES,
+    require_version,
+)
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.indexes import (
     IndexDefinition,
     IndexState,
     decode_definition,
+    is_constraint,
+    is_extended_constraint,
     is_plain,
     name_of,
     properties_of,
@@ -88,6 +96,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     kind: str = ""
     """Empty for a range index, whether it was declared for nodes or for relationships."""
     composite: tuple[str, ...] = ()
+    property_type: str = ""
 
     def definition(self) -> IndexDefinition:
         """Return the index that this change is about, without id and time."""
@@ -102,6 +111,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
             self.for_relationships,
             kind=self.kind or "range",
             composite=self.composite,
+            property_type=self.property_type,
         )
 
 
@@ -164,7 +174,8 @@ class IndexTable:
 
     def ready_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """Return the indexes on ``labels`` that reads may use at or above their ``since``."""
-        return [one for one in self.cache().on(labels) if one.state is IndexState.READY]
+        ready = (one for one in self.cache().on(labels) if one.state is IndexState.READY)
+        return [one for one in ready if _has_node_keys(one) or not is_constraint(one)]
 
     def scannable_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """As :meth:`ready_on`, without unique indexes, which have no order."""
@@ -183,6 +194,12 @@ class IndexTable:
             found = _unique_among(await self.newest(deadline, label), wanted)
         return found
 
+    async def current(self, declared: IndexDefinition, deadline: float) -> IndexDefinition | None:
+        """Return the meta leader's definition of an index, or None if it has been dropped."""
+        on_label = await self.newest(deadline, declared.label)
+        alive = (one for one in on_label if one.state < IndexState.DROPPING)
+        return next((one for one in alive if one.id == declared.id), None)
+
     # Client requests.
 
     async def declare(
@@ -195,6 +212,7 @@ class IndexTable:
         name: str = "",
         for_relationships: bool = False,
         kind: str = "",
+        property_type: str = "",
     ) -> tuple[IndexDefinition, bool]:
         """Declare an index and start its backfill. Returns its definition, and whether it is new.
         If the same index or one with this ``name`` exists, that is returned and nothing changes.
@@ -205,7 +223,10 @@ class IndexTable:
         if kind != "lookup":
             _check_names(label, names, self._config.limits)
         change = msgspec.structs.replace(
-            _named(label, names, unique, kind), name=name, for_relationships=for_relationships
+            _named(label, names, unique, kind),
+            name=name,
+            for_relationships=for_relationships,
+            property_type=property_type,
         )
         require_kinds([change.definition()], self._router.cluster_version())
         changed = await self._change(change, deadline)
@@ -220,13 +241,19 @@ class IndexTable:
         unique: bool = False,
         for_relationships: bool = False,
         kind: str = "",
+        wait: bool = False,
     ) -> IndexStatus:
-        """Drop an index: queries stop using it, and its entries are deleted. Raises NotFound."""
+        """Drop an index: queries stop using it, and its entries are deleted. Raises NotFound.
+
+        With ``wait``, the partitions get a few seconds to stop enforcing a constraint.
+        """
         change = msgspec.structs.replace(
             _named(label, names, unique, kind), drop=True, for_relationships=for_relationships
         )
-        changed = await self._change(change, deadline)
-        return self.progress.status(changed.definition)
+        dropped = (await self._change(change, deadline)).definition
+        if wait and is_constraint(dropped):
+            await self.progress.await_lifted(dropped.id, deadline)
+        return self.progress.status(dropped)
 
     async def cancel_build(self, index: IndexDefinition, deadline: float) -> None:
         """Drop ``index`` if it is still being built."""
@@ -312,7 +339,7 @@ class IndexTable:
                 id=index,
                 since=draft.timestamp,
                 name=change.name or _distinct_name(evaluation, model, index),
-                bulk_claims=bool(change.unique) and version >= BULK_KEY_CLAIMS,
+                bulk_claims=_has_node_keys(model) and version >= BULK_KEY_CLAIMS,
             )
         else:
             definition = _moved(before, IndexState.DROPPING, draft.timestamp)
@@ -383,8 +410,10 @@ def require_room_for(count: int, limits: LimitConfig, cluster_version: int) -> N
         )
 
 
-def require_kinds(indexes: Iterable[IndexDefinition], cluster_version: int) -> None:
+def require_kinds(indexes: Collection[IndexDefinition], cluster_version: int) -> None:
     """Raise InvalidRequest if an older server, which would misread an index, may be a member."""
+    if any(map(is_extended_constraint, indexes)):
+        require_version(cluster_version, CONSTRAINTS, "this kind of constraint")
     if not all(map(is_plain, indexes)):
         require_version(cluster_version, INDEX_KINDS, "a composite, text, point or lookup index")
 
@@ -423,8 +452,12 @@ def _next_id(draft: Draft, evaluation: Evaluation, count: int = 1) -> int:
 def _unique_among(
     definitions: Iterable[IndexDefinition], wanted: tuple[str, tuple[str, ...]]
 ) -> IndexDefinition | None:
-    alive = [one for one in definitions if one.state < IndexState.DROPPING]
+    alive = [one for one in definitions if one.state < IndexState.DROPPING and _has_node_keys(one)]
     return next((one for one in alive if (one.label, one.unique) == wanted), None)
+
+
+def _has_node_keys(index: IndexDefinition) -> bool:
+    return bool(index.unique) and not index.for_relationships
 
 
 def _named(label: str, names: Collection[str], unique: bool, kind: str) -> _Change:

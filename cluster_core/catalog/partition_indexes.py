@@ -26,12 +26,14 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, NoLeader, Overloaded
+from cluster_core.graph.constraints import violations_of
 from cluster_core.graph.indexes import (
     PRESENT,
     IndexDefinition,
     IndexState,
     entry_value,
     indexed_by,
+    kinds_of,
 )
 from cluster_core.graph.parts import LockKind
 from cluster_core.graph.records import (
@@ -60,6 +62,9 @@ DEFINITIONS_MAX: Final = 64
 
 OVERLOAD_PAUSE_S: Final = 0.1
 
+VIOLATION_PAUSE_S: Final = 1.0
+"""Pause before a violating entity, which a user has to correct, is read again."""
+
 LOCK_WAIT_S: Final = 0.05
 
 INTENT_WAIT_S: Final = 5.0
@@ -77,6 +82,11 @@ class Cursor:
     duplicates: list[Duplicate] = field(default_factory=list)
     """The duplicates that this pass has found so far."""
     paused_until: float = 0.0
+    valid_upto: EntityId = b""
+    """The entities up to this one satisfy the rule of a constraint."""
+    is_valid: bool = False
+    violation: str = ""
+    """Describes the entity at which the validation has stopped."""
 
     @property
     def fraction(self) -> float:
@@ -146,7 +156,7 @@ class PartitionIndexes:
         await self._wait_for_earlier(new)
         unused = []
         for one in new:
-            if not (kinds := self._kinds(one.label, unique=bool(one.unique))):
+            if not (kinds := self._kinds(one.label, kinds_of(one))):
                 unused.append(one)
             elif self.state_of(one.id) == IndexState.BUILDING:
                 self.cursors[one.id] = Cursor(kinds)
@@ -158,11 +168,10 @@ class PartitionIndexes:
 
     def _unused(self, definitions: list[IndexDefinition]) -> list[IndexDefinition]:
         labels = dict.fromkeys(one.label for one in definitions)
-        used = {label for label in labels if self._kinds(label, unique=False)}
+        used = {label for label in labels if self._kinds(label, (VERTEX, EDGE))}
         return [one for one in definitions if one.label not in used]
 
-    def _kinds(self, label: str, *, unique: bool) -> tuple[int, ...]:
-        kinds = (VERTEX,) if unique else (VERTEX, EDGE)
+    def _kinds(self, label: str, kinds: tuple[int, ...]) -> tuple[int, ...]:
         return tuple(kind for kind in kinds if self.labelled(kind, label, b"", 1))
 
     async def move(self, definitions: Sequence[IndexDefinition], state: IndexState) -> None:
@@ -242,6 +251,40 @@ class PartitionIndexes:
             await asyncio.sleep(0)
             entities = locked
 
+    async def validate(self, constraint: IndexDefinition) -> None:
+        """Continue to check the existing entities against the rule of a constraint with a cursor.
+
+        A valid entity stays valid, because every write since BUILDING is checked.
+        """
+        cursor = self.cursors[constraint.id]
+        if cursor.paused_until > asyncio.get_running_loop().time():
+            return
+        (kind,), label = cursor.kinds, constraint.label
+        while not cursor.is_valid:
+            entities = self.labelled(kind, label, cursor.valid_upto, ENTRIES_MAX)
+            cursor.violation, cursor.is_valid = "", not entities
+            for entity in entities:
+                if violation := _violation(self.evaluation, constraint, entity):
+                    if not self.evaluation.locks.conflict(
+                        _locks_of(self.evaluation, kind, entity), b""
+                    ):
+                        cursor.violation = violation  # else a transaction may be correcting it
+                        cursor.paused_until = within(VIOLATION_PAUSE_S)
+                    return
+                cursor.valid_upto = entity
+            if not constraint.unique:
+                cursor.after = cursor.valid_upto
+            await asyncio.sleep(0)
+        await self._log_valid(constraint)
+
+    async def _log_valid(self, constraint: IndexDefinition) -> None:
+        """Log READY, unless the constraint also has unique keys to claim."""
+        if not constraint.unique:
+            await self.move([constraint], IndexState.READY)
+
+    def is_validated(self, index: int) -> bool:
+        return index in self.cursors and self.cursors[index].is_valid
+
     async def note_duplicates(self, index: int, duplicates: list[Duplicate]) -> None:
         key = duplicates_key(self.replica.group, index)
         before = self.evaluation.plain(key)
@@ -306,6 +349,13 @@ def _locks_of(
         ends = () if found is None else edge_ends(found[1])
         locks += [(id_of(end), LockKind.SHARED) for end in ends]
     return locks
+
+
+def _violation(evaluation: Evaluation, constraint: IndexDefinition, entity: EntityId) -> str:
+    """Describe how the newest version of an entity violates ``constraint``, if it does."""
+    record = evaluation.record(keys.entity(evaluation.group, entity))
+    found = violations_of({constraint.label: (constraint,)}, entity, record) if record else ()
+    return next((error.detail for _, error in found), "")
 
 
 def missing_entry(

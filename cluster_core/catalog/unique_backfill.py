@@ -5,7 +5,8 @@ A server reads the vertices of all partitions that it leads, and claims their ke
 
 A contested claim gets its own transaction, which requires the vertex to be unchanged since it was
 read, so a changed or deleted vertex gets no entry. If another vertex owns the key, the two are
-duplicates. All claims of an index that was declared before cluster version 8 take this path.
+duplicates. All claims of an index that was declared before cluster version 8 take this path,
+and so do those of edges, whose keys may have stale owners (``graph/edge_keys.py``).
 """
 
 from __future__ import annotations
@@ -28,19 +29,20 @@ from cluster_core.common.types import (
     partition_of,
     partition_of_group,
 )
-from cluster_core.errors import AlreadyExists, Conflict
+from cluster_core.errors import AlreadyExists, Conflict, ConstraintViolated
 from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.edge_keys import displace_owners, owner_of_edge
+from cluster_core.graph.indexes import IndexDefinition, IndexState, kinds_of
 from cluster_core.graph.parts import ChangeKey, KeepVertex, Part
 from cluster_core.graph.records import (
-    VERTEX,
+    EDGE,
     record_entity,
     record_kind,
     record_labels,
     record_properties,
     record_version,
 )
-from cluster_core.graph.unique import UniqueKey, partition_of_key, unique_key
+from cluster_core.graph.unique import UniqueKey, is_edge_owner, partition_of_key, unique_key
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
@@ -66,11 +68,13 @@ PAUSE_S: Final = 0.02
 
 
 class _Claim(NamedTuple):
-    """A vertex, and the key that it should own."""
+    """A vertex or an edge, and the key that it should own."""
 
     key: UniqueKey
     vertex: Digest
     version: Digest
+    owner: bytes
+    """The value of its entry."""
 
 
 class _Span(NamedTuple):
@@ -128,11 +132,12 @@ class UniqueBackfill:
     ) -> list[_Span]:
         """Read the next vertices of the first ``partitions``, until ``batch`` is full."""
         spans, room = [], BATCH_MAX if index.bulk_claims else TRANSACTIONS_MAX
+        (kind,) = kinds_of(index)
         for partition in partitions:
             vertices: list[EntityId] = []
             after = partition.cursors[index.id].after
             while room and (
-                page := partition.labelled(VERTEX, index.label, after, min(room, PAGE_MAX))
+                page := partition.labelled(kind, index.label, after, min(room, PAGE_MAX))
             ):
                 if index.bulk_claims:
                     batch.read(partition.replica, page)
@@ -191,12 +196,15 @@ class UniqueBackfill:
             if (claim := _claim_of(evaluation, definition, one)) is not None
         ]:
             owners = await self._owners.find([claim.key for claim in claims], deadline)
-            lacking = [claim for claim in claims if owners[claim.key] != claim.vertex]
-            tried = [(claim, self._begin(evaluation.group, claim)) for claim in lacking]
+            lacking = [claim for claim in claims if owners[claim.key] != claim.owner]
+            tried = [
+                (claim, self._begin(evaluation.group, claim, owners[claim.key]))
+                for claim in lacking
+            ]
             await self._transactions.run([one for _, one in tried], deadline)
             vertices = []
             for claim, transaction in tried:
-                if isinstance(transaction.error, AlreadyExists):
+                if isinstance(transaction.error, AlreadyExists | ConstraintViolated):
                     duplicates.append(
                         (claim.vertex, parse_cid(transaction.error.extra["existing"]))
                     )
@@ -207,13 +215,15 @@ class UniqueBackfill:
                 await asyncio.sleep(PAUSE_S)
         return duplicates
 
-    def _begin(self, group: GroupId, claim: _Claim) -> Transaction:
+    def _begin(self, group: GroupId, claim: _Claim, owner: bytes) -> Transaction:
         home = partition_of_group(group)
         there = partition_of_key(claim.key, self._partition_count)
         parts: list[tuple[int, int, Part]] = [
             (0, home, KeepVertex(claim.vertex, claim.version)),
-            (0, there, ChangeKey(claim.key, (), claim.vertex)),
+            (0, there, ChangeKey(claim.key, (), claim.owner)),
         ]
+        if is_edge_owner(owner):
+            parts = displace_owners(parts, {claim.key: owner}, self._partition_count)
         return self._transactions.begin(Request(home, []), parts, self._clock.now())
 
 
@@ -222,7 +232,7 @@ def _claim_of(
 ) -> _Claim | None:
     """Return the claim of ``vertex``, or None if it is deleted or has no key."""
     found = evaluation.newest(keys.entity(evaluation.group, vertex))
-    if found is None or not found[1] or record_kind(found[1]) != VERTEX:
+    if found is None or not found[1] or record_kind(found[1]) not in kinds_of(definition):
         return None
     record = found[1]
     if definition.label not in record_labels(record):
@@ -231,7 +241,9 @@ def _claim_of(
     key = unique_key(definition.id, [properties.get(name) for name in definition.unique])
     if key is None:
         return None
-    return _Claim(key, record_entity(vertex, record), record_version(vertex, record))
+    digest = record_entity(vertex, record)
+    owner = owner_of_edge(vertex, record) if record_kind(record) == EDGE else digest
+    return _Claim(key, digest, record_version(vertex, record), owner)
 
 
 def _require_time(deadline: float, tried: list[tuple[_Claim, Transaction]]) -> None:

@@ -409,7 +409,7 @@ class IndexStatus(msgspec.Struct, kw_only=True):
     property: str
     """For a composite index, the first of ``properties``."""
     state: Literal["building", "conflicted", "ready", "dropping", "gone"]
-    """A conflicted index has duplicates (``twins``), and is not ready until they are resolved."""
+    """A conflicted index has ``twins`` or a ``violation``, and is not ready until they are gone."""
     partitions_done: int
     partition_count: int
     since: Timestamp | None = None
@@ -423,5 +423,8 @@ class IndexStatus(msgspec.Struct, kw_only=True):
     """The estimated progress of the backfill. It is 100 only when the index is ready."""
     name: str = ""
     kind: str = "range"
-    """range, text, point or lookup. A lookup index has an empty label and property."""
+    """range, text, point, lookup (with an empty label and property), exists, type or key."""
     for_relationships: bool = False
+    property_type: str | None = None
+    violation: str | None = None
+    """Describes one entity that violates an existence, type or key constraint being built."""

@@ -33,6 +33,9 @@ INDEX_KINDS: Final = 8
 POINTS: Final = 8
 """Points in blocks and in messages (``graph/point_gate.py``)."""
 
+CONSTRAINTS: Final = 8
+"""Existence, type and key constraints, and uniqueness constraints on relationships."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

@@ -359,7 +359,7 @@ class Store(Protocol):
 
     async def create_index(self, index: Index) -> Index | None:
         """Returns None if it was created, else the existing one whose name or schema conflicts.
-        Waits until a unique index is built, and creates none if nodes have duplicate values."""
+        Waits until a constraint holds, and creates none if existing data violates it."""
         ...
 
     async def drop_index(self, index: Index) -> bool:

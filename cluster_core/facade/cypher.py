@@ -105,8 +105,8 @@ class CypherApi(FacadeBase):
         """Begin an explicit transaction. ``consistency`` applies only if it is ``read_only``.
 
         ``timeout_ms`` covers the whole transaction. Without it, ``LimitConfig`` gives the timeouts
-        of the transaction and of each statement. With ``eager_constraints``, a duplicate
-        unique key fails the statement instead of the commit. ``integer_ids`` and ``stream`` are as
+        of the transaction and of each statement. With ``eager_constraints``, a constraint
+        violation fails the statement instead of the commit. ``integer_ids`` and ``stream`` are as
         in :meth:`execute_cypher`.
         """
         self._cypher_deadline(timeout_ms)  # validates the timeout

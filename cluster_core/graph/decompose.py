@@ -14,6 +14,7 @@ from cluster_core.common.types import Digest, id_of, partition_of, partition_of_
 from cluster_core.errors import InternalError, TooLarge
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.duplicate_edges import require_no_duplicate
+from cluster_core.graph.edge_keys import keys_of_edge, owner_of_edge
 from cluster_core.graph.key_ownership import changes_of_keys, keys_after, keys_of
 from cluster_core.graph.nonces import Creation, create
 from cluster_core.graph.operations import (
@@ -44,7 +45,7 @@ from cluster_core.graph.records import (
     record_kind,
     record_labels,
 )
-from cluster_core.graph.unique import UniqueKey, unique_keys
+from cluster_core.graph.unique import UniqueKey, edge_owner, unique_keys
 from cluster_core.graph.validation import check_size
 from cluster_core.storage import keys
 
@@ -99,8 +100,8 @@ def decompose(
             moves = tuple(sorted(before ^ after))
             change = ChangeVertex(digest, properties, labels, if_version, moves, added)
             return [(home, change), *changes_of_keys(digest, before, after, partition_count)]
-        case UpdateEdge(digest, properties, _, if_version, having):
-            return [(home, ChangeEdge(digest, properties, if_version, having))]
+        case UpdateEdge():
+            return _update_edge(operation, view, partition_count)
         case DeleteEdge(digest, _, if_version):
             return _delete_edge(view, digest, if_version, partition_count)
         case DeleteNode(digest, detach, if_version):
@@ -141,13 +142,34 @@ def _create_edge(
     home = made.partition
     label, source, target = operation.label, operation.source, operation.target
     known = _was_created(view, made.digest)
+    moves: tuple[UniqueKey, ...] = ()
+    if label in view.edge_indexes and not known:
+        moves = tuple(sorted(unique_keys(view.edge_indexes, (label,), operation.properties)))
     out_half = PutEdge(
-        made.digest, label, source, target, made.block, known, operation.only, operation.like
+        made.digest, label, source, target, made.block, known, operation.only, operation.like, moves
     )
     if known:
         return [(home, out_half)]
     in_half = PutEdgeIn(made.digest, label, source, target)
-    return [(home, out_half), (partition_of(target, partition_count), in_half)]
+    parts: list[Placed] = [(home, out_half), (partition_of(target, partition_count), in_half)]
+    if moves:
+        parts += changes_of_keys(
+            edge_owner(made.digest, source), set(), set(moves), partition_count
+        )
+    return parts
+
+
+def _update_edge(operation: UpdateEdge, view: View, partition_count: int) -> list[Placed]:
+    digest, properties = operation.digest, operation.properties
+    found = view.newest(keys.entity(view.group, digest)) if view.edge_indexes else None
+    record = b"" if found is None else found[1]
+    before, after = keys_of_edge(view, record), keys_of_edge(view, record, properties)
+    moves = tuple(sorted(before ^ after))
+    change = ChangeEdge(digest, properties, operation.if_version, operation.having, moves=moves)
+    parts: list[Placed] = [(partition_of_group(view.group), change)]
+    if moves:
+        parts += changes_of_keys(owner_of_edge(digest, record), before, after, partition_count)
+    return parts
 
 
 def _was_created(view: View, entity: Digest) -> bool:
@@ -165,6 +187,9 @@ def _delete_edge(
     return [
         (home, DropEdge(digest, label, source, target, if_version)),
         (partition_of(target, partition_count), DropEdgeIn(digest, label, source, target)),
+        *changes_of_keys(
+            edge_owner(digest, source), keys_of_edge(view, found[1]), set(), partition_count
+        ),
     ]
 
 

@@ -20,8 +20,9 @@ from cluster_core.common.types import (
     Timestamp,
     group_of,
 )
-from cluster_core.errors import AlreadyExists, KotobaError
+from cluster_core.errors import AlreadyExists, ConstraintViolated, KotobaError
 from cluster_core.graph.blocks import decode_block, encode_content
+from cluster_core.graph.constraints import Constraints
 from cluster_core.graph.decompose import decompose
 from cluster_core.graph.indexes import NO_INDEXES, IndexDefinition
 from cluster_core.graph.nonces import create
@@ -31,6 +32,7 @@ from cluster_core.graph.operations import (
     DeleteEdge,
     DeleteNode,
     Operation,
+    UpdateEdge,
     UpdateNode,
 )
 from cluster_core.graph.parts import (
@@ -54,12 +56,14 @@ from cluster_core.graph.records import (
     first_record,
     next_record,
     record_block,
+    record_kind,
     record_labels,
 )
 from cluster_core.graph.unique import (
     NO_UNIQUE_INDEXES,
     UniqueIndexes,
     UniqueKey,
+    is_edge_owner,
     partition_of_key,
 )
 from cluster_core.storage import keys
@@ -95,7 +99,7 @@ class PlacedOperation(msgspec.Struct, array_like=True, frozen=True):
 class StateRequest(msgspec.Struct, array_like=True, frozen=True):
     """The state that decomposition needs from one partition.
 
-    ``entities`` are edges to delete, vertices that may have unique keys, and creations that may be
+    ``entities`` are edges to delete, entities that may have unique keys, and creations that may be
     retries. ``detached`` are vertices whose whole adjacency is needed.
     """
 
@@ -103,7 +107,7 @@ class StateRequest(msgspec.Struct, array_like=True, frozen=True):
     entities: list[Digest]
     detached: list[Digest]
     labels: list[str] | None = None
-    """The labels that the operations give to vertices. Only the unique indexes of these and of the
+    """The labels that the operations give to entities. Only the unique indexes of these and of the
     records are needed. An older server sends None, for all.
     """
 
@@ -117,12 +121,14 @@ class FetchedState(msgspec.Struct, array_like=True, frozen=True):
     records: list[tuple[bytes, tuple[Timestamp, bytes] | None]] = []
     adjacency: list[bytes] = []
     unique_indexes: dict[str, tuple[tuple[int, tuple[str, ...]], ...]] = {}
+    edge_indexes: dict[str, tuple[tuple[int, tuple[str, ...]], ...]] = {}
 
 
 def wanted(
     operations: Iterable[PlacedOperation],
     partition_count: int,
     indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
+    edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
     *,
     again: bool = False,
 ) -> list[StateRequest]:
@@ -130,10 +136,12 @@ def wanted(
 
     ``indexes`` are the unique indexes known locally. The first attempt assumes that creations
     without unique keys are new. ``again`` looks up everything, because that assumption may have
-    been wrong, or another partition may know an index that this one does not.
+    been wrong, or another partition may know an index that this one does not. An updated edge is
+    looked up only for the ``edge_indexes`` known locally, so it conflicts until they are known.
     """
     by_group: dict[GroupId, StateRequest] = {}
     labels: set[str] = set()
+    keyed = {name for some in edge_indexes.values() for _, names in some for name in names}
 
     def want(partition: int) -> StateRequest:
         group = group_of(partition)
@@ -144,13 +152,15 @@ def wanted(
         match one.operation:
             case DeleteEdge(digest):
                 want(one.partition).entities.append(digest)
+            case UpdateEdge(digest, properties) if not keyed.isdisjoint(properties):
+                want(one.partition).entities.append(digest)
             case UpdateNode(digest) | DeleteNode(digest):
                 if indexes or again:
                     want(one.partition).entities.append(digest)
                 if isinstance(one.operation, DeleteNode) and one.operation.detach:
                     want(one.partition).detached.append(digest)
             case CreateNode() | CreateEdge() as creation:
-                if again or _may_have_keys(creation, indexes):
+                if again or _may_have_keys(creation, indexes, edge_indexes):
                     made = create(creation, one.nonce, partition_count)
                     want(one.partition).entities.append(made.digest)
     named = sorted(labels)
@@ -160,12 +170,16 @@ def wanted(
 def _labels_given(operation: Operation) -> Iterable[str]:
     if isinstance(operation, UpdateNode):
         return (*(operation.labels or ()), *operation.added)
+    if isinstance(operation, CreateEdge):
+        return (operation.label,)
     return operation.labels if isinstance(operation, CreateNode) else ()
 
 
-def _may_have_keys(creation: CreateNode | CreateEdge, indexes: UniqueIndexes) -> bool:
+def _may_have_keys(
+    creation: CreateNode | CreateEdge, indexes: UniqueIndexes, edge_indexes: UniqueIndexes
+) -> bool:
     if isinstance(creation, CreateEdge):
-        return False
+        return creation.label in edge_indexes
     return not indexes.keys().isdisjoint(creation.labels)
 
 
@@ -178,10 +192,13 @@ def show(want: StateRequest, view: View, limits: LimitConfig) -> FetchedState:
         adjacency += view.edges(keys.out_prefix(view.group, vertex), bound)
         adjacency += view.edges(keys.in_prefix(view.group, vertex), bound)
     found, indexes = [(key, view.newest(key)) for key in records], view.unique_indexes
-    if indexes and want.labels is not None:
+    of_edges = view.edge_indexes
+    if (indexes or of_edges) and want.labels is not None:
         stored = (label for _, it in found if it and it[1] for label in record_labels(it[1]))
-        indexes = {label: indexes[label] for label in (*want.labels, *stored) if label in indexes}
-    return FetchedState(found, adjacency, dict(indexes))
+        labels = (*want.labels, *stored)
+        indexes = {label: indexes[label] for label in labels if label in indexes}
+        of_edges = {label: of_edges[label] for label in labels if label in of_edges}
+    return FetchedState(found, adjacency, dict(indexes), dict(of_edges))
 
 
 class _FetchedView:
@@ -191,6 +208,8 @@ class _FetchedView:
         self.group = group
         self.indexes = NO_INDEXES
         self.unique_indexes: UniqueIndexes = shown.unique_indexes
+        self.edge_indexes: UniqueIndexes = shown.edge_indexes
+        self.constraints: Constraints = {}
         self._records = dict(shown.records)
         self._adjacency: dict[bytes, dict[bytes, None]] = {}
         for key in shown.adjacency:
@@ -226,22 +245,33 @@ class _FetchedView:
                 self._unlink(keys.in_edge(group, target, label, source, digest))
             case PutVertex() | ChangeVertex() | DropVertex() if self.unique_indexes:
                 self._note_vertex(part)
+            case ChangeEdge() if self.edge_indexes:
+                self._note_update(part)
 
     def _note_vertex(self, part: PutVertex | ChangeVertex | DropVertex) -> None:
         """Track a vertex's content, because a later operation may change its unique keys again."""
         digest, key = part.digest, keys.entity(self.group, part.digest)
-        found = self._records.get(key)
         if isinstance(part, PutVertex):
             self._records[key] = (NOT_YET, first_record(VERTEX, digest, part.block))
         elif isinstance(part, DropVertex):
             self._records.pop(key, None)
-        elif found is not None and found[1]:
-            content = decode_block(record_block(found[1]))
-            content["properties"] |= part.properties
+        else:
+            self._note_update(part)
+
+    def _note_update(self, part: ChangeVertex | ChangeEdge) -> None:
+        digest, key = part.digest, keys.entity(self.group, part.digest)
+        kind, found = VERTEX if isinstance(part, ChangeVertex) else EDGE, self._records.get(key)
+        if found is None or not found[1] or record_kind(found[1]) != kind:
+            return  # evaluation reports it
+        content = decode_block(record_block(found[1]))
+        content["properties"] |= part.properties
+        if isinstance(part, ChangeVertex):
             labels = content["labels"] if part.labels is None else part.labels
             content["labels"] = [*labels, *part.added]
-            record = next_record(VERTEX, digest, digest, 0, encode_content(content))
-            self._records[key] = (NOT_YET, record)
+        self._records[key] = (
+            NOT_YET,
+            next_record(kind, digest, digest, 0, encode_content(content)),
+        )
 
     def _link(self, key: bytes) -> None:
         self._adjacency.setdefault(key[: keys.ADJACENCY_PREFIX], {})[key] = None
@@ -318,7 +348,7 @@ def _net_key_changes(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int,
     """Reduce the key changes to one net ChangeKey for each unique key that changes owner.
 
     Two vertices may thus swap keys, and a key that is released and retaken does not change. Raises
-    AlreadyExists if two vertices would end up with the same key.
+    AlreadyExists if two vertices would end up with the same key, and ConstraintViolated for edges.
     """
     givers: dict[UniqueKey, dict[Digest, None]] = {}
     takers: dict[UniqueKey, dict[Digest, int]] = {}
@@ -340,6 +370,9 @@ def _net_key_changes(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int,
     for key, (index, partition) in homes.items():
         if len(takers[key]) > 1:
             duplicate = max(takers[key].values())
+            if any(map(is_edge_owner, takers[key])):
+                sentence = "this transaction gives two edges the same values of a unique key"
+                raise ConstraintViolated(sentence, index=duplicate)
             sentence = "this transaction gives two nodes the same values of a unique key"
             raise AlreadyExists(sentence, index=duplicate)
         if takers[key] or givers[key]:

@@ -27,12 +27,19 @@ from cluster_core.common.types import (
 from cluster_core.graph.indexes import PRESENT, Indexes, entry_keys
 from cluster_core.graph.records import (
     VERTEX,
+    edge_ends,
     record_entity,
     record_kind,
     record_labels,
     record_properties,
 )
-from cluster_core.graph.unique import UniqueIndexes, partition_of_key, unique_keys
+from cluster_core.graph.unique import (
+    NO_UNIQUE_INDEXES,
+    UniqueIndexes,
+    edge_owner,
+    partition_of_key,
+    unique_keys,
+)
 from cluster_core.storage import keys
 
 __all__ = ["Pair", "edge_keys", "edge_pairs", "entries_of", "version_pairs"]
@@ -86,18 +93,21 @@ def entries_of(
     indexes: Indexes,
     unique: UniqueIndexes,
     partition_count: int,
+    edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
 ) -> list[Pair]:
     """Return a version's label, property and unique index entries, without timestamps.
 
     The properties are decoded only if an index needs them.
     """
     kind, labels = record_kind(record), record_labels(record)
-    is_keyed = kind == VERTEX and not unique.keys().isdisjoint(labels)
+    unique = unique if kind == VERTEX else edge_indexes
+    is_keyed = not unique.keys().isdisjoint(labels)
     is_read = is_keyed or not indexes.keys().isdisjoint(labels)
     properties = record_properties(record) if is_read else {}
     pairs = [(key, PRESENT) for key in entry_keys(group, kind, entity, labels, properties, indexes)]
     if is_keyed:
-        owner = record_entity(entity, record)
+        ends = edge_ends(record)
+        owner = edge_owner(entity, ends[0]) if ends else record_entity(entity, record)
         pairs += [
             (keys.unique(group_of(partition_of_key(key, partition_count)), key), owner)
             for key in sorted(unique_keys(unique, labels, properties))

@@ -35,8 +35,10 @@ from cluster_core.graph.blocks import (
     next_block,
 )
 from cluster_core.graph.cid import cid_text
+from cluster_core.graph.constraints import check_record
 from cluster_core.graph.decompose import adjacency_digest, decompose, read_adjacency
 from cluster_core.graph.duplicate_edges import has_key, require_no_duplicate
+from cluster_core.graph.edge_keys import check_edge_moves, keys_of_edge
 from cluster_core.graph.indexes import (
     PRESENT,
     content_labels,
@@ -63,6 +65,7 @@ from cluster_core.graph.parts import (
     HoldEdges,
     KeepKey,
     KeepVertex,
+    LacksKey,
     LockKind,
     OperationName,
     Outcome,
@@ -106,8 +109,8 @@ def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> O
     """Compute the effect of ``part`` on the partition that ``view`` shows.
 
     Raises NotFound, PreconditionFailed (with the current ``version``), HasEdges, InvalidRequest or
-    TooLarge (an update exceeds a limit), NameTaken (retry with another nonce), or Conflict (the
-    graph changed since decomposition, so decompose again).
+    TooLarge (an update exceeds a limit), ConstraintViolated, NameTaken (retry with another nonce),
+    or Conflict (the graph changed since decomposition, so decompose again).
     """
     match part:
         case PutVertex():
@@ -128,7 +131,7 @@ def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> O
             return _drop_edge_in(part, view)
         case HoldEdges() | ReadSet():
             return Outcome(writes=[])
-        case ChangeKey() | KeepKey() | KeepVertex():
+        case ChangeKey() | KeepKey() | KeepVertex() | LacksKey():
             return evaluate_ownership(part, view)
         case WriteSet():
             raise InternalError("a write set cannot be evaluated together with operations")
@@ -146,7 +149,10 @@ def _put_vertex(part: PutVertex, view: View) -> Outcome:
         return _repeated(part, earlier)
     if view.unique_indexes or part.moves:
         check_moves(part, keys_of_block(view, part.labels, part.block))
-    writes = [(key, first_record(VERTEX, digest, part.block))]
+    record = first_record(VERTEX, digest, part.block)
+    if view.constraints and not view.constraints.keys().isdisjoint(part.labels):
+        check_record(view.constraints, digest, record)
+    writes = [(key, record)]
     if view.indexes:
         writes += _new_entries(view, VERTEX, digest, part.labels, part.block)
     else:
@@ -171,9 +177,14 @@ def _put_edge(part: PutEdge, view: View) -> Outcome:
     _require_vertex(view, part.source, "source")
     if part.only:
         require_no_duplicate(view, part)
+    record = first_record(EDGE, digest, part.block)
+    if part.label in view.edge_indexes or part.moves:
+        check_edge_moves(part, keys_of_edge(view, record))
+    if part.label in view.constraints:
+        check_record(view.constraints, digest, record)
     return Outcome(
         writes=[
-            (key, first_record(EDGE, digest, part.block)),
+            (key, record),
             (keys.out_edge(group, part.source, part.label, part.target, digest), PRESENT),
             *_new_entries(view, EDGE, digest, (part.label,), part.block),
         ],
@@ -267,6 +278,9 @@ def _change_edge(part: ChangeEdge, view: View, limits: LimitConfig) -> Outcome:
     if part.having and not has_key(content["properties"], part.having):
         cid = cid_text(live.entity)
         raise NotFound(f"edge {cid} no longer has the values by which it was found", cid=cid)
+    if view.edge_indexes or part.moves:
+        after = keys_of_edge(view, live.record, part.properties)
+        check_edge_moves(part, keys_of_edge(view, live.record) ^ after)
     if _changes_nothing(content["properties"], part.properties):
         return _unchanged(part, live)
     before = _indexed(view, EDGE, part.digest, content)
@@ -343,12 +357,12 @@ def _changed(
     created_at = record_created_at(record, live.timestamp)
     kind = record_kind(record)
     after = _indexed(view, kind, digest, content)
+    written = next_record(kind, digest, version, created_at, block)
+    if view.constraints and not view.constraints.keys().isdisjoint(after.labels):
+        check_record(view.constraints, digest, written)
     return Outcome(
         writes=[
-            (
-                keys.entity(view.group, digest),
-                next_record(kind, digest, version, created_at, block),
-            ),
+            (keys.entity(view.group, digest), written),
             *entry_changes(before.entries, after.entries),
         ],
         pointers=[(keys.version(view.group, version), id_of(digest))],

@@ -89,7 +89,9 @@ def evaluate_independent(
 
 
 def _is_plain(edge: PutEdge, view: View) -> bool:
-    return not (edge.known or edge.only or edge.label in view.indexes)
+    label = edge.label
+    is_constrained = label in view.constraints or label in view.edge_indexes
+    return not (edge.known or edge.only or label in view.indexes or is_constrained)
 
 
 def _entity_keys(digests: Sequence[Digest], view: View) -> dict[Digest, bytes]:

@@ -21,6 +21,7 @@ from cluster_core.common.types import (
     id_of,
 )
 from cluster_core.errors import AlreadyExists, InternalError, KotobaError, TooLarge
+from cluster_core.graph.constraints import Constraints, violations_of
 from cluster_core.graph.evaluate import evaluate
 from cluster_core.graph.evaluate_write_set import LeaderView, evaluate_write_set
 from cluster_core.graph.indexes import IndexDefinition
@@ -82,6 +83,9 @@ class _OverlayView:
         self.group = below.group
         self.indexes = below.indexes
         self.unique_indexes = below.unique_indexes
+        self.edge_indexes = below.edge_indexes
+        self.constraints: Constraints = {}
+        """None: only the final version of an entity is checked, after the last part."""
         self.below = below
         self.writes: dict[bytes, bytes] = {}
         self.rewritten: set[bytes] = set()
@@ -172,6 +176,10 @@ def evaluate_transaction(
             answers.append((index, outcome.answer))
     if alike:
         raise _with_all_duplicates(alike)
+    if view.constraints:
+        _check_final_versions(
+            layer, [change for change, _ in changes.values()], answers, operations
+        )
     cancelled = layer.cancelled()
     final = [
         pair
@@ -184,6 +192,24 @@ def evaluate_transaction(
         [change for change, _ in final],
         [(index, _final_answer(layer, answer)) for index, answer in answers],
     )
+
+
+def _check_final_versions(
+    layer: _OverlayView,
+    changes: list[Change],
+    answers: list[tuple[int, Answer]],
+    operations: Sequence[int],
+) -> None:
+    """Raise ConstraintViolated, with the index of the last operation on the violating entity."""
+    constraints = layer.below.constraints
+    for change in changes:
+        if change.version is None or constraints.keys().isdisjoint(change.labels):
+            continue
+        record = layer.writes[keys.entity(layer.group, change.entity)]
+        for _, error in violations_of(constraints, change.entity, record):
+            if operations:
+                error.extra["index"] = max(at for at, it in answers if it.digest == change.entity)
+            raise error
 
 
 def _evaluate_write_sets(parts: Sequence[Part], view: LeaderView, limits: LimitConfig) -> Evaluated:

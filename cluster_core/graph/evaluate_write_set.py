@@ -11,11 +11,12 @@ from typing import NoReturn, Protocol
 
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import NameTaken, Outdated
+from cluster_core.graph.constraints import check_record
 from cluster_core.graph.indexes import IndexState, entry_keys
 from cluster_core.graph.key_ownership import evaluate_ownership
 from cluster_core.graph.parts import Change, View, WriteSet
 from cluster_core.graph.records import EDGE, record_entity, record_labels, record_properties
-from cluster_core.graph.unique import index_of
+from cluster_core.graph.unique import index_of, is_edge_owner
 from cluster_core.graph.write_set_builder import index_ids
 from cluster_core.storage import keys
 
@@ -39,14 +40,16 @@ class LeaderView(View, Protocol):
 def evaluate_write_set(part: WriteSet, view: LeaderView) -> tuple[Writes, list[Change]]:
     """Return all writes and changes of ``part``.
 
-    Raises NameTaken, AlreadyExists or Outdated. With ``other_indexes``, Outdated means that the
-    statement's result may stand, but its operations must be decomposed by the leaders.
+    Raises NameTaken, AlreadyExists, ConstraintViolated or Outdated. With ``other_indexes``,
+    Outdated means that the statement's result may stand, but its operations must be decomposed by
+    the leaders.
     """
     _require_same_indexes(part, view)
     if view.is_written_after(part.since):
         _require_unchanged(part, view)
         _require_degrees(part, view)
     _require_free(part, view)
+    _check_constraints(part, view)
     writes, changes = _delete_edges(part, view)
     writes += part.writes
     writes += _change_keys(part, view)
@@ -55,7 +58,7 @@ def evaluate_write_set(part: WriteSet, view: LeaderView) -> tuple[Writes, list[C
 
 def _require_same_indexes(part: WriteSet, view: LeaderView) -> None:
     for label, assumed in part.indexes.items():
-        if assumed != index_ids(label, view.indexes, view.unique_indexes):
+        if assumed != index_ids(label, view.indexes, view.unique_indexes, view.edge_indexes):
             raise Outdated("an index is being created or dropped", other_indexes=True)
 
 
@@ -78,6 +81,14 @@ def _require_degrees(part: WriteSet, view: LeaderView) -> None:
 def _require_free(part: WriteSet, view: LeaderView) -> None:
     if view.newest_each(part.free):
         raise NameTaken("another entity has this id; try another nonce")
+
+
+def _check_constraints(part: WriteSet, view: LeaderView) -> None:
+    """``part.indexes`` has every label of the records that ``part`` writes."""
+    if view.constraints and not view.constraints.keys().isdisjoint(part.indexes):
+        for key, record in part.writes:
+            if record and keys.is_entity(key):
+                check_record(view.constraints, keys.entity_id(key), record)
 
 
 def _delete_edges(part: WriteSet, view: LeaderView) -> tuple[Writes, list[Change]]:
@@ -114,6 +125,8 @@ def _change_keys(part: WriteSet, view: LeaderView) -> Writes:
         owner = used[entry][1] if entry in used else b""
         if are_ready and (owner in one.givers if owner else one.taker):
             writes.append((entry, one.taker))
+        elif one.taker and is_edge_owner(owner) and owner not in (one.taker, *one.givers):
+            _outdated()  # the statement has seen another owner
         else:
             writes += evaluate_ownership(one, view).writes
     return writes

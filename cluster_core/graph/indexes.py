@@ -32,6 +32,7 @@ import msgspec
 
 from cluster_core.common.types import GroupId, Name, Timestamp
 from cluster_core.graph.ordering import order_key
+from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 
@@ -49,8 +50,12 @@ __all__ = [
     "entry_changes",
     "entry_keys",
     "entry_value",
+    "has_rule",
     "indexed_by",
+    "is_constraint",
+    "is_extended_constraint",
     "is_plain",
+    "kinds_of",
     "maintained",
     "name_of",
     "properties_of",
@@ -85,8 +90,8 @@ class IndexState(IntEnum):
 
 
 class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Definition of a property index or a unique index (``unique.py``). An ``id`` is never
-    reused.
+    """Definition of a property index, a unique index (``unique.py``) or a property constraint
+    (``constraints.py``). An ``id`` is never reused.
     """
 
     id: int
@@ -106,15 +111,48 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     (``catalog/key_claims.py``).
     """
     kind: str = "range"
-    """range, text, point or lookup."""
+    """range, text, point or lookup; or the rule of a property constraint: exists, type or key."""
     composite: tuple[str, ...] = ()
     """The properties in the declared order, if there are several."""
+    property_type: str = ""
+    """The types that a type constraint allows, such as ``INTEGER | LIST<STRING NOT NULL>``."""
 
 
-encode_definition: Final = msgspec.msgpack.Encoder().encode
+_BASIC_FIELDS: Final = IndexDefinition.__struct_fields__.index("kind")
+_DEFAULTS: Final = msgspec.structs.astuple(IndexDefinition(0, "", "", IndexState.GONE, 0))
+
+_encode: Final = msgspec.msgpack.Encoder().encode
 decode_definition: Final[Callable[[bytes], IndexDefinition]] = msgspec.msgpack.Decoder(
     IndexDefinition
 ).decode
+
+
+def encode_definition(index: IndexDefinition) -> bytes:
+    """Encode a definition, without the fields from ``kind`` on if they all have their defaults."""
+    fields = msgspec.structs.astuple(index)
+    is_basic = fields[_BASIC_FIELDS:] == _DEFAULTS[_BASIC_FIELDS:]
+    return _encode(fields[:_BASIC_FIELDS] if is_basic else fields)
+
+
+def has_rule(index: IndexDefinition) -> bool:
+    """Return True for a property constraint. Only a key, which is also unique, has entries."""
+    return index.kind in ("exists", "type", "key")
+
+
+def is_constraint(index: IndexDefinition) -> bool:
+    return bool(index.unique) or has_rule(index)
+
+
+def is_extended_constraint(index: IndexDefinition) -> bool:
+    """Return True for any constraint other than the uniqueness of nodes."""
+    return has_rule(index) or (bool(index.unique) and index.for_relationships)
+
+
+def kinds_of(index: IndexDefinition) -> tuple[int, ...]:
+    """Return the kinds of entities that a definition covers."""
+    if not is_constraint(index):
+        return VERTEX, EDGE
+    return (EDGE,) if index.for_relationships else (VERTEX,)
 
 
 def properties_of(index: IndexDefinition) -> tuple[str, ...]:
@@ -123,8 +161,12 @@ def properties_of(index: IndexDefinition) -> tuple[str, ...]:
 
 
 def target_of(index: IndexDefinition) -> tuple[object, ...]:
-    """Return a key that is equal for equivalent indexes. Only one of them can be declared."""
-    return index.label, index.kind, index.for_relationships, index.unique, indexed_by(index)
+    """Return a key that is equal for equivalent indexes. Only one of them can be declared.
+
+    A key excludes a uniqueness constraint on the same properties, and a type excludes other types.
+    """
+    kind = "unique" if index.unique else index.kind
+    return index.label, kind, index.for_relationships, index.unique, indexed_by(index)
 
 
 def indexed_by(index: IndexDefinition) -> IndexedBy:
@@ -154,7 +196,7 @@ def maintained(definitions: Iterable[IndexDefinition]) -> Indexes:
     """Return the property indexes that writes must maintain: those BUILDING or READY."""
     by_label: dict[str, list[tuple[IndexedBy, int]]] = {}
     for definition in sorted(definitions, key=lambda it: (it.property, it.id)):
-        if not definition.unique and definition.state in (IndexState.BUILDING, IndexState.READY):
+        if not is_constraint(definition) and definition.state < IndexState.DROPPING:
             found = by_label.setdefault(definition.label, [])
             found.append((indexed_by(definition), definition.id))
     return {label: tuple(found) for label, found in by_label.items()}

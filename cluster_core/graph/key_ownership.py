@@ -14,6 +14,7 @@ from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import AlreadyExists, Conflict, KeyMoved
 from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.cid import cid_text
+from cluster_core.graph.edge_keys import require_lacks_key
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.parts import (
     ChangeKey,
@@ -21,6 +22,7 @@ from cluster_core.graph.parts import (
     DropVertex,
     KeepKey,
     KeepVertex,
+    LacksKey,
     Outcome,
     Part,
     PutVertex,
@@ -35,7 +37,13 @@ from cluster_core.graph.records import (
     record_properties,
     record_version,
 )
-from cluster_core.graph.unique import UniqueKey, index_of, partition_of_key, unique_keys
+from cluster_core.graph.unique import (
+    UniqueKey,
+    index_of,
+    is_edge_owner,
+    partition_of_key,
+    unique_keys,
+)
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 
@@ -84,11 +92,11 @@ def keys_after(
 
 
 def changes_of_keys(
-    vertex: Digest, before: set[UniqueKey], after: set[UniqueKey], partition_count: int
+    owner: bytes, before: set[UniqueKey], after: set[UniqueKey], partition_count: int
 ) -> list[tuple[int, Part]]:
-    """Return a (partition, part) pair for each key that ``vertex`` loses or gains."""
-    given = [ChangeKey(key, (vertex,)) for key in sorted(before - after)]
-    taken = [ChangeKey(key, (), vertex) for key in sorted(after - before)]
+    """Return a (partition, part) pair for each key that ``owner`` loses or gains."""
+    given = [ChangeKey(key, (owner,)) for key in sorted(before - after)]
+    taken = [ChangeKey(key, (), owner) for key in sorted(after - before)]
     return [(partition_of_key(part.key, partition_count), part) for part in given + taken]
 
 
@@ -121,11 +129,15 @@ def keys_of_record(view: View, record: bytes) -> set[UniqueKey]:
     return keys_of_block(view, record_labels(record), record_block(record))
 
 
-def evaluate_ownership(part: ChangeKey | KeepKey | KeepVertex, view: View) -> Outcome:
-    """Evaluate an ownership part. Raises AlreadyExists (with the owner), KeyMoved or Conflict."""
+def evaluate_ownership(part: ChangeKey | KeepKey | KeepVertex | LacksKey, view: View) -> Outcome:
+    """Evaluate an ownership part. Raises AlreadyExists (with the owner), ConstraintViolated,
+    KeyMoved or Conflict.
+    """
     match part:
         case ChangeKey():
             return _change_key(part, view)
+        case LacksKey():
+            require_lacks_key(part, view)
         case KeepKey(key, owner):
             if owner_of(view, key) != owner:
                 raise KeyMoved("the key now belongs to a different node; try again")
@@ -149,6 +161,8 @@ def _change_key(part: ChangeKey, view: View) -> Outcome:
     if owner == part.taker:
         return Outcome()
     if owner and not is_given:
+        if is_edge_owner(owner):  # the entry may be stale, which only that edge's leader can tell
+            raise Conflict("another edge owns the unique key; try again")
         raise key_taken(owner, index)
     return Outcome(writes=[(entry, part.taker)])
 

@@ -30,6 +30,7 @@ from typing import Final, Literal, Protocol, get_args
 import msgspec
 
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, GroupId, Name, Timestamp, id_of
+from cluster_core.graph.constraints import Constraints
 from cluster_core.graph.indexes import IndexDefinition, Indexes
 from cluster_core.graph.read_set import ReadSet
 from cluster_core.graph.records import edge_ends
@@ -52,6 +53,7 @@ __all__ = [
     "HoldEdges",
     "KeepKey",
     "KeepVertex",
+    "LacksKey",
     "Lock",
     "LockKind",
     "OperationName",
@@ -101,6 +103,10 @@ class View(Protocol):
     """The property indexes that writes maintain, according to this partition's log."""
     unique_indexes: UniqueIndexes
     """The unique indexes that writes enforce, according to this partition's log."""
+    edge_indexes: UniqueIndexes
+    """The same for edges."""
+    constraints: Constraints
+    """The property constraints that each record written against this view must satisfy."""
 
     def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
         """Return the newest version of ``user_key``, or None. The value ``b""`` is a tombstone.
@@ -208,6 +214,8 @@ class PutEdge(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):
     only: bool = False
     """Fail if a duplicate exists. See :class:`~cluster_core.graph.operations.CreateEdge`."""
     like: tuple[str, ...] = ()
+    moves: tuple[UniqueKey, ...] = ()
+    """As in :class:`PutVertex`."""
 
 
 class PutEdgeIn(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=5):
@@ -222,7 +230,7 @@ class PutEdgeIn(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=5):
 class ChangeEdge(msgspec.Struct, array_like=True, frozen=True, tag=6):
     """Merge ``properties`` into an edge (null removes), if it still has the values ``having``.
 
-    ``amends`` is as in :class:`ChangeVertex`.
+    ``amends`` and ``moves`` are as in :class:`ChangeVertex`.
     """
 
     digest: Digest
@@ -230,6 +238,7 @@ class ChangeEdge(msgspec.Struct, array_like=True, frozen=True, tag=6):
     if_version: Digest | None = None
     having: dict[str, Value] = {}
     amends: bool = False
+    moves: tuple[UniqueKey, ...] = ()
 
 
 class DropEdge(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7):
@@ -284,10 +293,17 @@ class KeepKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=11):
 
 
 class KeepVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=12):
-    """Precondition: the vertex still has this version."""
+    """Precondition: the vertex or edge still has this version."""
 
     digest: Digest
     version: Digest
+
+
+class LacksKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=21):
+    """Precondition: the edge does not exist, or does not have the unique key."""
+
+    digest: EntityId
+    key: UniqueKey
 
 
 OperationName = Literal[
@@ -353,6 +369,7 @@ Part = (
     | ChangeKey
     | KeepKey
     | KeepVertex
+    | LacksKey
     | ReadSet
     | WriteSet
 )
@@ -380,7 +397,7 @@ def locks_of(part: Part) -> list[Lock]:
             return [(LARGE_DETACH, _EXCLUSIVE), (entity, _EXCLUSIVE)]
         case PutVertex() | DropVertex():
             return [(entity, _EXCLUSIVE)]
-        case ChangeVertex() | ChangeEdge() | KeepVertex():
+        case ChangeVertex() | ChangeEdge() | KeepVertex() | LacksKey():
             return [(entity, _WRITE)]
         case DropEdge():
             edge = (entity, _EXCLUSIVE)
@@ -430,7 +447,7 @@ def guards_of(parts: Iterable[Part], view: View) -> list[Lock]:
             guards.append(part.source)
         elif isinstance(part, DropEdge) and part.target:
             guards.append(part.target)
-        elif isinstance(part, ChangeEdge):
+        elif isinstance(part, (ChangeEdge, LacksKey)):
             found = view.newest(keys.entity(view.group, part.digest))
             guards += edge_ends(found[1]) if found is not None else ()
         elif isinstance(part, DropVertex) and part.adjacency is None and not part.chunked:

@@ -11,6 +11,8 @@ distributed transaction, with one part for the vertex and one for each key.
 
 **Invariant.** Once an index is ready, each vertex with its label and all of its properties owns the
 entry for those values, and each entry has one owner.
+
+A unique index on a relationship type has the same keys, which edges own (``edge_keys.py``).
 """
 
 from __future__ import annotations
@@ -18,9 +20,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from hashlib import sha256
 from types import MappingProxyType
-from typing import Final
+from typing import Final, TypeVar
 
-from cluster_core.common.types import ID_BYTES, EntityId, partition_of
+from cluster_core.common.types import ID_BYTES, EntityId, Name, partition_of
 from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState, maintained
 from cluster_core.graph.ordering import order_key
 from cluster_core.graph.values import Value
@@ -30,9 +32,13 @@ __all__ = [
     "NO_UNIQUE_INDEXES",
     "UniqueIndexes",
     "UniqueKey",
+    "edge_indexes",
+    "edge_owner",
     "index_of",
+    "is_edge_owner",
     "lock_of",
     "partition_of_key",
+    "replacing",
     "unique_indexes",
     "unique_key",
     "unique_keys",
@@ -44,6 +50,8 @@ UniqueKey = bytes
 
 _INDEX_BYTES: Final = 4
 
+_T = TypeVar("_T")
+
 UniqueIndexes = Mapping[str, tuple[tuple[int, tuple[str, ...]], ...]]
 """The unique indexes of each label, as (id, properties)."""
 
@@ -54,7 +62,16 @@ NO_UNIQUE_INDEXES: Final[UniqueIndexes] = MappingProxyType({})
 
 
 def unique_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
-    """Return the unique indexes that writes must enforce: those BUILDING or READY."""
+    """Return the unique indexes that writes of vertices must enforce: those BUILDING or READY."""
+    return _by_label(one for one in definitions if not one.for_relationships)
+
+
+def edge_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
+    """Like :func:`unique_indexes`, for writes of edges."""
+    return _by_label(one for one in definitions if one.for_relationships)
+
+
+def _by_label(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
     by_label: dict[str, list[tuple[int, tuple[str, ...]]]] = {}
     for one in definitions:
         if one.unique and one.state in (IndexState.BUILDING, IndexState.READY):
@@ -65,17 +82,23 @@ def unique_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
 def with_labels(
     plain: Indexes,
     unique: UniqueIndexes,
-    labels: Iterable[str],
+    labels: Collection[str],
     definitions: Collection[IndexDefinition],
 ) -> tuple[Indexes, UniqueIndexes]:
     """Return copies of both mappings in which ``labels`` have exactly ``definitions``."""
-    new_plain, new_unique = dict(plain), dict(unique)
+    return (
+        replacing(plain, labels, maintained(definitions)),
+        replacing(unique, labels, unique_indexes(definitions)),
+    )
+
+
+def replacing(old: Mapping[str, _T], labels: Iterable[str], new: Mapping[str, _T]) -> dict[str, _T]:
+    """Return a copy of ``old`` that has the entries ``new`` instead of those of ``labels``."""
+    copy = dict(old)
     for label in labels:
-        new_plain.pop(label, None)
-        new_unique.pop(label, None)
-    new_plain.update(maintained(definitions))
-    new_unique.update(unique_indexes(definitions))
-    return new_plain, new_unique
+        copy.pop(label, None)
+    copy.update(new)
+    return copy
 
 
 def unique_key(index: int, values: Iterable[Value]) -> UniqueKey | None:
@@ -93,13 +116,23 @@ def unique_key(index: int, values: Iterable[Value]) -> UniqueKey | None:
 def unique_keys(
     indexes: UniqueIndexes, labels: Iterable[str], properties: Mapping[str, Value]
 ) -> set[UniqueKey]:
-    """Return all unique keys of a vertex with this content."""
+    """Return all unique keys of an entity with this content."""
     found = set()
     for label in labels:
         for index, names in indexes.get(label, ()):
             if key := unique_key(index, map(properties.get, names)):
                 found.add(key)
     return found
+
+
+def edge_owner(edge: Name, source: Name) -> bytes:
+    """Return the value of an edge's entries: its id, and its source's id for routing."""
+    return edge[:ID_BYTES] + source[:ID_BYTES]
+
+
+def is_edge_owner(owner: bytes) -> bool:
+    """A vertex's entries hold its full digest, which is longer."""
+    return len(owner) == 2 * ID_BYTES
 
 
 def index_of(key: UniqueKey) -> int:

@@ -29,8 +29,10 @@ from cluster_core.graph.indexes import PRESENT, Indexes, entry_changes, entry_ke
 from cluster_core.graph.parts import Change, ChangeKey, WriteSet, between_lock
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.unique import (
+    NO_UNIQUE_INDEXES,
     UniqueIndexes,
     UniqueKey,
+    edge_owner,
     lock_of,
     unique_keys,
 )
@@ -51,10 +53,10 @@ _Open = tuple[WriteSet, GroupId, bytes]
 """A write set that has room, its group, and the prefix of that group's ENTITY keys."""
 
 
-def index_ids(label: str, indexes: Indexes, unique_indexes: UniqueIndexes) -> list[int]:
+def index_ids(label: str, indexes: Indexes, *unique: UniqueIndexes) -> list[int]:
     """Return the ids of the indexes that a write to an entity with ``label`` must maintain."""
     ids = [index for _, index in indexes.get(label, ())]
-    return ids + [index for index, _ in unique_indexes.get(label, ())]
+    return ids + [index for some in unique for index, _ in some.get(label, ())]
 
 
 class WriteSetBuilder:
@@ -71,12 +73,14 @@ class WriteSetBuilder:
         unique_indexes: UniqueIndexes,
         partition_count: int,
         entities_max: int = ENTITIES_MAX,
+        edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
     ) -> None:
         self.write_sets: Final[list[tuple[Partition, WriteSet]]] = []
         """Complete once :meth:`finish` is exhausted."""
         self._since = since
         self._indexes = indexes
         self._unique_indexes = unique_indexes
+        self._edge_indexes = edge_indexes
         self._partition_count = partition_count
         self._entities_max = min(entities_max, ENTITIES_MAX)
         self._open: dict[Partition, _Open] = {}
@@ -95,7 +99,7 @@ class WriteSetBuilder:
             self._take(key, digest)
 
     def create_edge(self, edge: Edge, record: bytes) -> None:
-        """Raises NameTaken."""
+        """Raises NameTaken, or AlreadyExists if another edge takes one of its unique keys."""
         label, name = edge.label, edge.digest[:ID_BYTES]
         source, target = edge.source[:ID_BYTES], edge.target[:ID_BYTES]
         into, group, entities = self._create(source, EDGE, edge, (label,), record)
@@ -111,6 +115,8 @@ class WriteSetBuilder:
         into.shared_locks.extend((source, target))
         if (key := entities + target) not in self._created:
             into.unchanged.append(key)
+        if label in self._edge_indexes:
+            self._move(edge_owner(name, source), [], self._keys_of_edge(edge))
 
     def _create(
         self,
@@ -137,7 +143,7 @@ class WriteSetBuilder:
         return opened
 
     def update(self, before: Entity, after: Entity, record: bytes) -> None:
-        """Raises AlreadyExists if another vertex takes one of the new unique keys."""
+        """Raises AlreadyExists if another entity takes one of the new unique keys."""
         digest, name = before.digest, before.digest[:ID_BYTES]
         if isinstance(before, Vertex):
             assert isinstance(after, Vertex)
@@ -148,6 +154,9 @@ class WriteSetBuilder:
             kind, (into, group, entities) = EDGE, self._beside(before.source)
             change = Change("update_edge", digest, after.version, (before.label,), (before.label,))
             into.shared_locks.extend((before.source[:ID_BYTES], before.target[:ID_BYTES]))
+            if before.label in self._edge_indexes:
+                held, wanted = self._keys_of_edge(before), self._keys_of_edge(after)
+                self._move(edge_owner(name, before.source), held, wanted)
         key = entities + name
         into.unchanged.append(key)
         self._room[partition_of_group(group)] -= len(record) // BYTES_PER_ENTITY
@@ -190,6 +199,11 @@ class WriteSetBuilder:
         for unique_key in self._keys_of(vertex):
             self._givers[unique_key].append(vertex.digest)
 
+    def displace(self, key: UniqueKey, owner: bytes) -> None:
+        """Take ``key`` from an edge that the statement has read, and that no longer has it."""
+        if key in self._takers and owner not in self._givers[key]:
+            self._givers[key].append(owner)
+
     def finish(self) -> Iterator[None]:
         """Add the net change of each unique key. Yields after each, so the caller can pause."""
         for key, taker in self._takers.items():
@@ -217,16 +231,22 @@ class WriteSetBuilder:
             for name in names
         ):
             return
-        old, new = self._keys_of(before), self._keys_of(after)
+        self._move(before.digest, self._keys_of(before), self._keys_of(after))
+
+    def _keys_of_edge(self, edge: Entity) -> list[UniqueKey]:
+        assert isinstance(edge, Edge)
+        return sorted(unique_keys(self._edge_indexes, (edge.label,), edge.properties))
+
+    def _move(self, owner: bytes, old: list[UniqueKey], new: list[UniqueKey]) -> None:
         for key in old:
             if key not in new:
-                self._givers[key].append(before.digest)
+                self._givers[key].append(owner)
         for key in new:
             if key not in old:
-                self._take(key, before.digest)
+                self._take(key, owner)
 
-    def _take(self, key: UniqueKey, vertex: Digest) -> None:
-        if self._takers.setdefault(key, vertex) != vertex:
+    def _take(self, key: UniqueKey, owner: bytes) -> None:
+        if self._takers.setdefault(key, owner) != owner:
             raise AlreadyExists("this transaction gives two nodes the same values of a unique key")
 
     def _entries(
@@ -241,7 +261,9 @@ class WriteSetBuilder:
         """Return an entity's index entries, and record in ``into`` which indexes were assumed."""
         for label in labels:
             if label not in into.indexes:
-                into.indexes[label] = index_ids(label, self._indexes, self._unique_indexes)
+                into.indexes[label] = index_ids(
+                    label, self._indexes, self._unique_indexes, self._edge_indexes
+                )
         return entry_keys(group, kind, name, labels, properties, self._indexes)
 
     def _beside(self, name: bytes) -> _Open:

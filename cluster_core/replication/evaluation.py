@@ -16,6 +16,7 @@ import msgspec
 
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Name, Timestamp
+from cluster_core.graph.constraints import Constraints, constraints_by_label
 from cluster_core.graph.indexes import (
     IndexDefinition,
     Indexes,
@@ -26,7 +27,7 @@ from cluster_core.graph.indexes import (
 from cluster_core.graph.parts import LARGE_DETACH
 from cluster_core.graph.read_set import ReadSetMatcher
 from cluster_core.graph.records import record_entity
-from cluster_core.graph.unique import UniqueIndexes, with_labels
+from cluster_core.graph.unique import UniqueIndexes, edge_indexes, replacing, with_labels
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable
@@ -63,6 +64,8 @@ class Evaluation:
         self.group = group
         self.indexes: Indexes = {}
         self.unique_indexes: UniqueIndexes = {}
+        self.edge_indexes: UniqueIndexes = {}
+        self.constraints: Constraints = {}
         self.index_names: dict[str, int] = {}
         """In the meta group, the ids of the named indexes that are not being dropped."""
         self.definitions: dict[int, IndexDefinition] = {}
@@ -179,9 +182,11 @@ class Evaluation:
         return self.definitions.get(index)
 
     def maintained_on(self, label: str) -> list[IndexDefinition]:
-        """The indexes on ``label`` that are BUILDING or READY."""
+        """The indexes and constraints on ``label`` that are BUILDING or READY."""
         ids = [index for _, index in self.indexes.get(label, ())]
         ids += [index for index, _ in self.unique_indexes.get(label, ())]
+        ids += [index for index, _ in self.edge_indexes.get(label, ())]
+        ids += [one.id for one in self.constraints.get(label, ()) if not one.unique]
         return [self.definitions[index] for index in ids]
 
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:
@@ -336,6 +341,10 @@ class Evaluation:
         self.definitions |= affected
         self.indexes, self.unique_indexes = with_labels(
             self.indexes, self.unique_indexes, labels, affected.values()
+        )
+        self.edge_indexes = replacing(self.edge_indexes, labels, edge_indexes(affected.values()))
+        self.constraints = replacing(
+            self.constraints, labels, constraints_by_label(affected.values())
         )
         for one in changed if self.group == META_GROUP else ():
             if one.name and one.state < IndexState.DROPPING:

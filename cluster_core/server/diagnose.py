@@ -18,6 +18,7 @@ from cluster_core.common.status import VERSION, DamageStatus, IndexStatus
 from cluster_core.common.types import META_GROUP, NodeId, group_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
+from cluster_core.graph.indexes import is_constraint
 from cluster_core.server.diagnostics import Facts, PartitionFacts, Report, Surroundings
 from cluster_core.server.health import leaders_of, members_status, replication_lag_ms
 from cluster_core.server.redundancy import redundancy_of
@@ -98,10 +99,10 @@ class Diagnostics:
         )
 
     async def _indexes(self) -> list[IndexStatus]:
-        """Fetch the statuses of the unfinished unique indexes: others cannot have duplicates."""
+        """Fetch the statuses of the unfinished constraints: no index can be conflicted."""
         table = self._node.indexes
         return await table.progress.statuses(
-            [one for one in table.cache().changing.values() if one.unique]
+            [one for one in table.cache().changing.values() if is_constraint(one)]
         )
 
     async def _ask_peers(self, deadline: float) -> dict[NodeId, tuple[Report, tuple[int, int]]]:

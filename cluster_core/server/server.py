@@ -332,12 +332,22 @@ class Server:
             config,
             self._random,
         )
-        self.executor = Executor(self.router, clock, config, count, transactions, self._random)
+        owners = self._key_owners = KeyOwners(self.router, count)
+        self.executor = Executor(
+            self.router, clock, config, count, transactions, self._random, owners
+        )
         delivery = Delivery(
             self.router,
             self.executor,
             AtomicExecutor(
-                self.router, clock, config, count, self.participant, transactions, self._random
+                self.router,
+                clock,
+                config,
+                count,
+                self.participant,
+                transactions,
+                self._random,
+                owners,
             ),
             Bundles(self.router, transactions, clock, config.limits, count),
             count,
@@ -349,7 +359,7 @@ class Server:
         clock, config = self.clock, self.config
         count = self.initial_cluster.partition_count
         self.indexes = IndexTable(meta, self.router, self.engine, config, count)
-        owners, timeout_s = KeyOwners(self.router, count), config.limits.timeout_ms / 1000
+        owners, timeout_s = self._key_owners, config.limits.timeout_ms / 1000
         self._index_builder = IndexBackfill(
             self.indexes,
             self.router,

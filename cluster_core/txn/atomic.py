@@ -31,14 +31,15 @@ from cluster_core.graph.decompose_transaction import (
 from cluster_core.graph.evaluate_transaction import Evaluated, evaluate_transaction, locks_of_parts
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.parts import HoldEdges, Part, encode_change, guards_of
-from cluster_core.graph.unique import UniqueIndexes
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
+from cluster_core.txn.edge_claims import EdgeClaims
 from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_record_quota
 from cluster_core.txn.items import TransactionItem, result_of
+from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.participant import PARTS_PER_TURN, LocksHeld, Participant, wait_or_die_for
 from cluster_core.txn.read_validation import (
     conflicting_reader,
@@ -74,9 +75,11 @@ class AtomicExecutor:
         participant: Participant,
         transactions: TwoPhaseCommit,
         random: Random,
+        owners: KeyOwners,
     ) -> None:
         self._router = router
         self._random = random
+        self._owners = owners
         self._clock = clock
         self._limits = config.limits
         self._horizon_ms = config.replication.transaction_horizon_ms
@@ -91,14 +94,23 @@ class AtomicExecutor:
         executed), Conflict (contention lasted until ``deadline``), or OutcomeUnknown.
         """
         backoff = Backoff(self._random, deadline)
-        looks = wanted(item.operations, self._partition_count, self._indexes_at(item))
+        count, known = self._partition_count, self._router.leading(group_of(item.partition))[1]
+        looks = wanted(item.operations, count, known.unique_indexes, known.edge_indexes)
+        claims = EdgeClaims(self._owners, count)
         begin: Timestamp = 0
         while True:
             released: asyncio.Future[None] | None = None
             decomposed = await self._decompose(item, looks, deadline)
             replica, evaluation = self._router.leading(group_of(item.partition))
             try:
-                begun = self._begin(item, decomposed, replica, evaluation, begin, deadline)
+                begun = self._begin(
+                    item,
+                    partial(_completed, claims, decomposed),
+                    replica,
+                    evaluation,
+                    begin,
+                    deadline,
+                )
             except LocksHeld as held:
                 released = evaluation.locks.released(held.entity)
             except RequestError:
@@ -115,11 +127,8 @@ class AtomicExecutor:
                     return _ended(begun)
             if not await backoff.pause(released):
                 raise Conflict("another transaction holds a conflicting lock; try again")
-            looks = wanted(item.operations, self._partition_count, again=True)
-
-    def _indexes_at(self, item: TransactionItem) -> UniqueIndexes:
-        """Return the unique indexes known to the home partition."""
-        return self._router.leading(group_of(item.partition))[1].unique_indexes
+            await claims.look_up_owners(deadline)
+            looks = wanted(item.operations, count, edge_indexes=evaluation.edge_indexes, again=True)
 
     async def _decompose(
         self, item: TransactionItem, looks: list[StateRequest], deadline: float
@@ -295,6 +304,10 @@ class AtomicExecutor:
             )
             remember(replica, draft, item.dedupe, entry)
         return _when_applied(replica.propose(draft, deadline), result)
+
+
+def _completed(claims: EdgeClaims, decomposed: Callable[[], Parts]) -> Parts:
+    return claims.complete(decomposed())
 
 
 def _raise(error: RequestError) -> Parts:

@@ -28,10 +28,12 @@ from cluster_core.graph.decompose import decompose
 from cluster_core.graph.evaluate import evaluate
 from cluster_core.graph.operations import CreateNode, DeleteNode, Operation, OperationResult
 from cluster_core.graph.parts import (
+    ChangeEdge,
     DropVertex,
     KeepKey,
     Outcome,
     Part,
+    PutEdge,
     PutVertex,
     encode_change,
     guards_of,
@@ -45,6 +47,7 @@ from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
+from cluster_core.txn.edge_claims import EdgeClaims
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
     recall,
@@ -53,6 +56,7 @@ from cluster_core.txn.idempotency import (
     require_record_quota,
 )
 from cluster_core.txn.items import Item, answer_of, result_of
+from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.participant import LocksHeld, wait_or_die_for
 from cluster_core.txn.read_validation import conflicting_reader
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
@@ -91,7 +95,7 @@ class _Begun(Enum):
 class _Job:
     """The execution state of one item, which ends with a result or an error."""
 
-    __slots__ = ("again", "begin", "blocked_by", "error", "item", "result", "transaction")
+    __slots__ = ("again", "begin", "blocked_by", "claims", "error", "item", "result", "transaction")
 
     def __init__(self, item: Item) -> None:
         self.item = item
@@ -104,6 +108,7 @@ class _Job:
         """Its transaction lost a conflict and must be retried."""
         self.blocked_by: asyncio.Future[None] | None = None
         """Completes when the blocking lock is released."""
+        self.claims: EdgeClaims | None = None
 
     def outcome(self) -> OperationResult | KotobaError:
         if self.error is not None:
@@ -122,9 +127,11 @@ class Executor:
         partition_count: int,
         transactions: TwoPhaseCommit,
         random: Random,
+        owners: KeyOwners,
     ) -> None:
         self._router = router
         self._random = random
+        self._owners = owners
         self._clock = clock
         self._config = config
         self._partition_count = partition_count
@@ -154,6 +161,8 @@ class Executor:
             if not await backoff.pause(released):
                 job.error = Conflict(_LATE)
                 return
+            if job.claims is not None:
+                await job.claims.look_up_owners(deadline)
             late = await self._pass(late, deadline, durable_here)
 
     async def execute_one(
@@ -333,7 +342,9 @@ class Executor:
         placed = [*kept, *placed]  # check the key first: the operation may move it
         home = item.partition
         own = [part for partition, part in placed if partition == home]
-        if len(own) < len(placed) or detach:
+        # A claim may conflict with a stale entry, and only a transaction is retried after that.
+        has_claims = bool(evaluation.edge_indexes) and _moves_edge_keys(placed[len(kept)][1])
+        if len(own) < len(placed) or detach or has_claims:
             if detach:
                 _require_unlocked(evaluation, own)
             job.begin = job.begin or self._clock.now()
@@ -346,6 +357,9 @@ class Executor:
                 batch=item.batch,
             )
             parts = [(0, partition, part) for partition, part in placed]
+            if has_claims:
+                job.claims = job.claims or EdgeClaims(self._owners, self._partition_count)
+                parts = job.claims.complete(parts)
             job.transaction = self._transactions.begin(request, parts, job.begin)
             return _Begun.TRANSACTION
         _require_unlocked(evaluation, own)
@@ -438,6 +452,10 @@ async def _nothing() -> None:
 
 def _detached_in_chunks(part: Part) -> EntityId:
     return id_of(part.digest) if isinstance(part, DropVertex) and part.chunked else b""
+
+
+def _moves_edge_keys(part: Part) -> bool:
+    return isinstance(part, PutEdge | ChangeEdge) and bool(part.moves)
 
 
 def _is_keyless_creation(operation: Operation, evaluation: Evaluation) -> bool:

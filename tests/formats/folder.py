@@ -208,6 +208,7 @@ async def _indexes(node: KotobaCluster) -> list[Any]:
     found = [msgspec.structs.asdict(one) for one in await node.indexes()]
     assert all(one.pop("name") for one in found)
     assert {(one.pop("kind"), one.pop("for_relationships")) for one in found} == {("range", False)}
+    assert {(one.pop("property_type"), one.pop("violation")) for one in found} == {(None, None)}
     assert {one.pop("population_percent") for one in found} == {100}
     return found
 

@@ -18,6 +18,7 @@ from cluster_core.cypher.errors import (
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
+    ConstraintViolated,
     HasEdges,
     HistoryLost,
     InvalidRequest,
@@ -121,6 +122,7 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     BadBookmark: _BOOKMARK,
     HistoryLost: _BOOKMARK,
     AlreadyExists: _CONSTRAINT,
+    ConstraintViolated: _CONSTRAINT,
     HasEdges: _CONSTRAINT,
     RequestError: _Code("ClientError.Request.Invalid", _DATA),
     Conflict: _Code("TransientError.Transaction.Outdated", _ROLLBACK),

@@ -8,6 +8,7 @@
     └── ProblemError              a server returned an error; one class per error code
         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge
         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed, Terminated
+        ├── ConstraintViolated
         ├── Unauthorized, Forbidden
         ├── HistoryCollected, HistoryLost
         ├── ReadOnly, TargetFailed, BackupDamaged
@@ -31,6 +32,7 @@ __all__ = [
     "AlreadyExists",
     "BackupDamaged",
     "Conflict",
+    "ConstraintViolated",
     "DependencyFailed",
     "Forbidden",
     "HasEdges",
@@ -149,6 +151,12 @@ class Terminated(ProblemError):
     """The statement was terminated. ``problem.committed`` counts its batches that stay."""
 
     code = "terminated"
+
+
+class ConstraintViolated(ProblemError):
+    """The write violates a constraint. A duplicate node raises AlreadyExists instead."""
+
+    code = "constraint_violated"
 
 
 class HasEdges(ProblemError):

@@ -120,6 +120,7 @@ if TYPE_CHECKING:
         "already_exists",
         "backup_damaged",
         "conflict",
+        "constraint_violated",
         "dependency_failed",
         "forbidden",
         "has_edges",
@@ -400,14 +401,14 @@ class Graph(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An index and its build progress."""
+    """An index or constraint, and its build progress."""
 
     label: str
     property: str
     state: IndexState
     """Queries use the index when it is ``ready``. A dropped index is removed in the background.
-    ``conflicted``: a unique index has duplicates (``twins``), and becomes ready automatically once
-    they are resolved."""
+    ``conflicted``: existing data violates a constraint (``twins``, ``violation``), which becomes
+    ready automatically once the data is corrected."""
     partitions_done: int
     """Partitions that have finished building or dropping the index."""
     partition_count: int
@@ -423,10 +424,14 @@ class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str | None = None
     """The name in Cypher, as for ``DROP INDEX``."""
     kind: str | None = None
-    """``range``, or for an index created in Cypher also ``text``, ``point`` or ``lookup``. A lookup
-    index has no label and no properties."""
+    """``range``, or for an index created in Cypher also ``text``, ``point`` or ``lookup``, and for
+    a constraint ``exists``, ``type`` or ``key``. A lookup index has no label and no properties."""
     for_relationships: bool | None = None
     """It was created in Cypher for a relationship type."""
+    property_type: str | None = None
+    """The types that a ``type`` constraint allows."""
+    violation: str | None = None
+    """An entity that blocks an existence, type or key constraint."""
 
 
 class Leader(Struct, frozen=True, kw_only=True, omit_defaults=True):

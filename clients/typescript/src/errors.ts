@@ -8,6 +8,7 @@
  *         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge,
  *         │   MethodNotAllowed, UnsupportedMediaType
  *         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed, Terminated
+ *         ├── ConstraintViolated
  *         ├── Unauthorized, Forbidden
  *         ├── HistoryCollected, HistoryLost
  *         ├── ReadOnly, TargetFailed, BackupDamaged
@@ -86,6 +87,9 @@ export class PreconditionFailed extends ProblemError {}
 
 /** The statement was terminated. `problem.committed` counts its batches that stay. */
 export class Terminated extends ProblemError {}
+
+/** The write violates a constraint. A duplicate node throws `AlreadyExists` instead. */
+export class ConstraintViolated extends ProblemError {}
 
 /** The node has edges and can be deleted only with `detach`. */
 export class HasEdges extends ProblemError {}

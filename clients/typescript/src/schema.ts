@@ -2436,7 +2436,7 @@ export interface components {
         };
         /**
          * Index
-         * @description An index and its build progress.
+         * @description An index or constraint, and its build progress.
          */
         Index: {
             /** Label */
@@ -2445,7 +2445,7 @@ export interface components {
             property: string;
             /**
              * State
-             * @description Queries use the index when it is `ready`. A dropped index is removed in the background. `conflicted`: a unique index has duplicates (`twins`), and becomes ready automatically once they are resolved.
+             * @description Queries use the index when it is `ready`. A dropped index is removed in the background. `conflicted`: existing data violates a constraint (`twins`, `violation`), which becomes ready automatically once the data is corrected.
              * @enum {string}
              */
             state: "building" | "conflicted" | "ready" | "dropping" | "gone";
@@ -2492,7 +2492,7 @@ export interface components {
             name?: string;
             /**
              * Kind
-             * @description `range`, or for an index created in Cypher also `text`, `point` or `lookup`. A lookup index has no label and no properties.
+             * @description `range`, or for an index created in Cypher also `text`, `point` or `lookup`, and for a constraint `exists`, `type` or `key`. A lookup index has no label and no properties.
              * @default range
              */
             kind?: string;
@@ -2502,6 +2502,16 @@ export interface components {
              * @default false
              */
             for_relationships?: boolean;
+            /**
+             * Property Type
+             * @description The types that a `type` constraint allows.
+             */
+            property_type?: string | null;
+            /**
+             * Violation
+             * @description An entity that blocks an existence, type or key constraint.
+             */
+            violation?: string | null;
         };
         /**
          * IndexRequest
@@ -3527,7 +3537,7 @@ export interface components {
             [key: string]: unknown;
         };
         /** @enum {string} */
-        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "precondition_failed" | "rate_limited" | "read_only" | "storage_full" | "target_failed" | "terminated" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
+        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "constraint_violated" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "precondition_failed" | "rate_limited" | "read_only" | "storage_full" | "target_failed" | "terminated" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
         /**
          * @example {
          *       "age": 30,
@@ -4742,7 +4752,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `has_edges`: The node has edges; `conflict`: Conflict with another transaction */
+            /** @description `constraint_violated`: A constraint is violated; `has_edges`: The node has edges; `conflict`: Conflict with another transaction */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -5015,7 +5025,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `has_edges`: The node has edges; `conflict`: Conflict with another transaction */
+            /** @description `constraint_violated`: A constraint is violated; `has_edges`: The node has edges; `conflict`: Conflict with another transaction */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -5626,7 +5636,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `already_exists`: Already exists; `has_edges`: The node has edges; `conflict`: Conflict with another transaction; `terminated`: The transaction was terminated */
+            /** @description `already_exists`: Already exists; `constraint_violated`: A constraint is violated; `has_edges`: The node has edges; `conflict`: Conflict with another transaction; `terminated`: The transaction was terminated */
             409: {
                 headers: {
                     [name: string]: unknown;

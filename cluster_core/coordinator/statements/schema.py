@@ -7,16 +7,22 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from cluster_core.catalog.duplicates import Duplicate
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index
-from cluster_core.errors import InvalidRequest, NotFound, OutcomeUnknown, Terminated
+from cluster_core.errors import NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.cid import cid_text
-from cluster_core.graph.indexes import IndexDefinition, IndexState, name_of, properties_of
+from cluster_core.graph.indexes import (
+    IndexDefinition,
+    IndexState,
+    has_rule,
+    is_constraint,
+    name_of,
+    properties_of,
+)
 from cluster_core.graph.values import invalid
 
 __all__ = ["Schema", "build_progress"]
@@ -51,11 +57,9 @@ class Schema:
         """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
         if len(index.name) > NAME_MAX:
             raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
-        if index.kind in ("key", "exists", "type") or (index.unique and index.for_relationships):
-            raise InvalidRequest("constraints other than IS UNIQUE on nodes are not supported")
         if index.unique and (blocking := await self._blocking_index(index, deadline)):
             return blocking
-        activity.builds_constraint = index.unique
+        activity.builds_constraint = index.is_constraint
         try:
             declared, is_new = await self._table.declare(
                 index.label,
@@ -65,10 +69,11 @@ class Schema:
                 name=index.name,
                 for_relationships=index.for_relationships,
                 kind=_stored_kind(index),
+                property_type=index.property_type,
             )
-            duplicate = None
-            if declared.unique:
-                duplicate = await self._await_build(declared, deadline, activity)
+            violation = None
+            if is_constraint(declared):
+                violation = await self._await_build(declared, deadline, activity)
         finally:
             activity.builds_constraint = False
         if activity.reason is not None:
@@ -77,12 +82,10 @@ class Schema:
             if is_new and not activity.client.is_gone and not await self._undo(declared, deadline):
                 error = Terminated(f"{error.detail}, but its constraint was built and stays")
             raise error
-        if duplicate:
+        if violation:
             if is_new:
                 await self.drop(index, deadline)
-            first, second = map(cid_text, duplicate)
-            names = " and ".join(declared.unique)
-            raise _creation_failed(f"nodes {first} and {second} have the same {names}")
+            raise _creation_failed(violation)
         return None if is_new else _as_index(declared)
 
     async def _blocking_index(self, constraint: Index, deadline: float) -> Index | None:
@@ -101,9 +104,9 @@ class Schema:
 
     async def _await_build(
         self, declared: IndexDefinition, deadline: float, activity: Activity
-    ) -> Duplicate | None:
-        """Wait until a unique index is ready or ``activity`` is terminated, or return a duplicate
-        that blocks the index. Raises SchemaError if it is dropped.
+    ) -> str | None:
+        """Wait until a constraint is ready or ``activity`` is terminated, or describe the data
+        that violates it. Raises SchemaError if it is dropped.
         """
         current: IndexDefinition | None = declared
         while activity.reason is None:
@@ -112,27 +115,25 @@ class Schema:
             if current.state is IndexState.READY:
                 break
             status = await self._table.status(current)
+            if status.violation:
+                return status.violation
             if status.twins:
-                return status.twins[0]
+                first, second = map(cid_text, status.twins[0])
+                noun = "relationships" if current.for_relationships else "nodes"
+                return f"{noun} {first} and {second} have the same {' and '.join(current.unique)}"
             building = _as_index(current, status.state, status.population_percent)
             activity.details = build_progress([building])
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
             await asyncio.sleep(POLL_INTERVAL_S)
-            current = await self._current(declared, deadline)
+            current = await self._table.current(declared, deadline)
         return None
-
-    async def _current(self, declared: IndexDefinition, deadline: float) -> IndexDefinition | None:
-        """Return the newest definition of an index, or None if it has been dropped."""
-        on_label = await self._table.newest(deadline, declared.label)
-        alive = (one for one in on_label if one.state < IndexState.DROPPING)
-        return next((one for one in alive if one.id == declared.id), None)
 
     async def _undo(self, declared: IndexDefinition, deadline: float) -> bool:
         """Drop an index unless it is ready, and so relied on. Return True if it is gone."""
         await self._table.cancel_build(declared, deadline)
-        return await self._current(declared, deadline) is None
+        return await self._table.current(declared, deadline) is None
 
     async def drop(self, index: Index, deadline: float) -> bool:
         with suppress(NotFound):
@@ -143,6 +144,7 @@ class Schema:
                 unique=index.unique,
                 for_relationships=index.for_relationships,
                 kind=_stored_kind(index),
+                wait=True,
             )
             return True
         return False
@@ -163,7 +165,7 @@ def _creation_failed(cause: str) -> SchemaError:
 
 
 def _stored_kind(index: Index) -> str:
-    return "range" if index.unique else index.kind
+    return "range" if index.kind == "unique" else index.kind
 
 
 def _as_index(definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
@@ -175,6 +177,7 @@ def _as_index(definition: IndexDefinition, state: str = "ready", percent: float 
         state,
         definition.for_relationships,
         percent,
-        "unique" if definition.unique else definition.kind,
+        "unique" if definition.unique and not has_rule(definition) else definition.kind,
+        definition.property_type,
         id=definition.id,
     )

@@ -26,8 +26,10 @@ from cluster_core.common.deployment import Deployment
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
+from cluster_core.coordinator.statements.constraint_check import check_constraints
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.deletion import Deletion
+from cluster_core.coordinator.statements.edge_uniqueness import EdgeUniqueness
 from cluster_core.coordinator.statements.elements import Elements, is_new
 from cluster_core.coordinator.statements.results import (
     are_scalars,
@@ -103,6 +105,12 @@ class SnapshotStore:
             if eager_constraints
             else None
         )
+        self._edge_uniqueness = self.edge_uniqueness() if eager_constraints else None
+
+    def edge_uniqueness(self) -> EdgeUniqueness:
+        """Return a new check of the relationships in the write buffer."""
+        catalog = self._context.indexes
+        return EdgeUniqueness(self.snapshot_reader, self.changes, catalog, self.digest_of)
 
     def _attach(self, snapshot_reader: SnapshotReader) -> None:
         limits, writes = self._context.limits, snapshot_reader.read_tracker is not None
@@ -344,13 +352,17 @@ class SnapshotStore:
     # The end of a statement.
 
     async def finish(self) -> Effects:
-        """End a statement and return its effects. Raises StillConnected or AlreadyExists."""
+        """End a statement and return its effects. Raises StillConnected or a constraint's error."""
         self._effects.relationships_deleted += await self._deletion.finish()
         effects, self._effects = self._effects, Effects()
         if self.changes.touched:
             await self.load(self.cids.unread_ends())
             if self._uniqueness is not None:
-                await self._uniqueness.check_statement(self._context.indexes)
+                catalog, deadline = self._context.indexes, self.snapshot_reader.deadline
+                await check_constraints(self.changes.changed(), catalog, self.digest_of, deadline)
+                await self._uniqueness.check_statement(catalog)
+            if self._edge_uniqueness is not None:
+                await self._edge_uniqueness.check(self.changes.changed())
             effects.add(await self.changes.take_effects())
         return effects
 

@@ -199,6 +199,7 @@ class OpenTransaction:
         if not store.changes.touched:
             return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
         attempts = RetryLoop(self._context, self._step(), self._activity)
+        store.snapshot_reader.begin(attempts.deadline)  # a write set may look up unique keys
 
         async def end(store: SnapshotStore, _: None, item: TransactionItem | None) -> Timestamp:
             if item is None:

@@ -48,7 +48,7 @@ class UniquenessCheck:
 
     async def check_statement(self, catalog: IndexTable) -> None:
         """Raise AlreadyExists if the current statement left a duplicate under a ready index."""
-        nodes = self._changes.changed_nodes()
+        nodes = [one for one in self._changes.changed() if isinstance(one, Node)]
         written = {label for node in nodes for label in node.labels or ()}
         labels = [one.label for one in catalog.ready_on(written) if one.unique]
         if not labels:

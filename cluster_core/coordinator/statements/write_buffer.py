@@ -278,10 +278,10 @@ class WriteBuffer:
 
     # The end of a statement.
 
-    def changed_nodes(self) -> list[Node]:
-        """The nodes that the current statement has created or changed, and not deleted."""
+    def changed(self) -> list[Element]:
+        """The elements that the current statement has created or changed, and not deleted."""
         changed = map(self.touched.__getitem__, self._before)
-        return [one for one in changed if isinstance(one, Node) and not one.deleted]
+        return [one for one in changed if not one.deleted]
 
     async def take_effects(self) -> Effects:
         """Return the effects of the changes since the last call."""

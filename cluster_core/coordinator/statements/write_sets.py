@@ -40,7 +40,7 @@ BYTES_PER_ENTITY: Final = 512
 async def commit_item(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
     """Return the item that commits the changes of ``store``, or None if they have no net effect.
 
-    Raises TooLarge or AlreadyExists.
+    Raises TooLarge, AlreadyExists or ConstraintViolated.
     """
     version = context.router.cluster_version()
     if len(store.changes.touched) >= CHANGES_MIN and version >= max(WRITE_SETS, SEGMENTS):
@@ -87,11 +87,14 @@ async def _build(
 ) -> list[tuple[Partition, WriteSet]]:
     """Return the write sets of ``store``. Raises TooLarge."""
     cids, limits = store.cids, context.limits
+    uniqueness = store.edge_uniqueness()
+    edge_indexes = await uniqueness.check(store.changes.touched.values())
     builder = WriteSetBuilder(
         store.snapshot_reader.timestamp,
         *context.indexes.cache().maintained(),
         context.reads.partition_count,
         limits.segment_parts_max,
+        edge_indexes,
     )
     time_slice, written_values, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0, 0
     each_work = ENTITIES_PER_TURN // CREATIONS_PER_TURN if cids.may_search else 1
@@ -119,6 +122,9 @@ async def _build(
     store.account.reserve_commit(written_bytes, len(store.changes.touched))
     for vertex in deleted:
         builder.delete_vertex(vertex)
+        await time_slice.spend(1)
+    for key, owner in uniqueness.stale_owners.items():
+        builder.displace(key, owner)
         await time_slice.spend(1)
     for some in in_chunks(builder.finish(), ENTITIES_PER_TURN):
         await time_slice.spend(len(some))

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 from math import inf
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -21,6 +21,7 @@ from cluster_core.coordinator.write.paged_items import PagedItems
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
+    ConstraintViolated,
     KeyMoved,
     KotobaError,
     NameTaken,
@@ -41,7 +42,7 @@ from cluster_core.txn.edge_batches import Bundles
 from cluster_core.txn.executor import Executor
 from cluster_core.txn.items import Item, TransactionItem, decode_outcome
 
-__all__ = ["Delivery", "Outcome", "client_error", "unknown"]
+__all__ = ["OBSTACLES", "Delivery", "Outcome", "client_error", "unknown"]
 
 
 class _ExecuteRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -69,6 +70,9 @@ _decode_transact = message_decoder(_TransactRequest)
 _decode_answer = message_decoder(list[_Executed])
 
 Outcome = OperationResult | KotobaError
+
+OBSTACLES: Final = (AlreadyExists, ConstraintViolated)
+"""Refusals of a creation whose cause may disappear."""
 
 
 class Delivery:
@@ -113,7 +117,7 @@ class Delivery:
     ) -> TransactionResult:
         """Execute a transaction at its home's leader, retrying if it cannot run twice.
 
-        If an earlier attempt may still execute once its obstacle is gone, AlreadyExists carries
+        If an earlier attempt may still execute once its obstacle is gone, that error carries
         ``unsure``. So does any RequestError of a statement. It waits for a leader no longer than
         ``outage_s``, so that a late deadline does not delay the report of an outage.
         """
@@ -137,7 +141,7 @@ class Delivery:
             except RetryError as error:
                 raise (unknown() if unsure else error) from error
             except RequestError as error:
-                if unsure and (isinstance(error, AlreadyExists) or item.answer):
+                if unsure and (isinstance(error, OBSTACLES) or item.answer):
                     error.extra["unsure"] = True
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
@@ -175,7 +179,7 @@ class Delivery:
 
         ``unsure`` lists positions for which an earlier attempt may have executed. For these, three
         kinds of failure become OutcomeUnknown: a retryable error, which describes only the latest
-        attempt; AlreadyExists, since the obstacle may be gone when the earlier attempt arrives; and
+        attempt; an obstacle, which may be gone when the earlier attempt arrives; and
         KeyMoved, since another lookup could lead to a second write.
         """
         bundled = await self._bundles.execute(items, deadline)
@@ -200,7 +204,7 @@ class Delivery:
                 sent[position] = self._as_tried_again(sent[position], outcome)
             await asyncio.sleep(RETRY_DELAY_S)
         for position in uncertain:
-            if isinstance(outcomes_by_position[position], RetryError | AlreadyExists | KeyMoved):
+            if isinstance(outcomes_by_position[position], (RetryError, KeyMoved, *OBSTACLES)):
                 outcomes_by_position[position] = unknown()
         outcomes = [outcomes_by_position[position] for position in range(len(items))]
         return [client_error(one) if isinstance(one, KotobaError) else one for one in outcomes]

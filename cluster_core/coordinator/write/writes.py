@@ -20,7 +20,13 @@ from cluster_core.common.ports import Random
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, group_of, name_of, partition_of
 from cluster_core.coordinator.write.assembly import Assembler, created_once, fingerprint_in_pauses
-from cluster_core.coordinator.write.delivery import Delivery, Outcome, client_error, unknown
+from cluster_core.coordinator.write.delivery import (
+    OBSTACLES,
+    Delivery,
+    Outcome,
+    client_error,
+    unknown,
+)
 from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import LATE, PAUSE_S, Merges, TransactionLookups
 from cluster_core.coordinator.write.vertex_placement import (
@@ -29,7 +35,6 @@ from cluster_core.coordinator.write.vertex_placement import (
     packed_partitions,
 )
 from cluster_core.errors import (
-    AlreadyExists,
     Conflict,
     IdempotencyKeyReused,
     InternalError,
@@ -431,7 +436,7 @@ class Writes:
                 if isinstance(error, NameTaken) and not is_late:
                     taken[error.extra["index"]] += 1
                 elif not lookups.is_lookup_stale(error):
-                    is_open = unsure and isinstance(error, AlreadyExists)
+                    is_open = unsure and isinstance(error, OBSTACLES)
                     told = unknown() if is_open else client_error(error)
                     if told is error:
                         raise

@@ -73,6 +73,7 @@ class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
     for_relationships: bool = False
     kind: _Name = "range"
     composite: tuple[_Name, ...] = ()
+    property_type: _OptionalName = ""
 
     def __post_init__(self) -> None:
         if {bool(self.label), bool(self.property)} != {self.kind != "lookup"}:
@@ -193,7 +194,11 @@ def _seal(backup: _ManifestFile) -> str:
     """Omits the fields that earlier releases can ignore, since they must compute the same hash."""
     replace = msgspec.structs.replace
     indexes = tuple(
-        replace(one, for_relationships=False, composite=() if one.unique else one.composite)
+        replace(
+            one,
+            for_relationships=one.for_relationships and bool(one.unique),
+            composite=() if one.unique else one.composite,
+        )
         for one in backup.indexes
     )
     return digest_of(msgspec.json.encode(replace(backup, indexes=indexes, sha256=""))).hex()

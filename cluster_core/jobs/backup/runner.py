@@ -24,7 +24,7 @@ from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.supervision import is_crash, report_failure
 from cluster_core.common.types import Timestamp, name_of
 from cluster_core.errors import BackupDamaged, HistoryLost, KotobaError, OutcomeUnknown, RetryError
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition, IndexState, is_constraint
 from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
@@ -242,10 +242,10 @@ async def _has(repository: BackupRepository, span: Span) -> bool:
 
 
 def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
-    """List the current indexes. A unique one is included only if it was enforced at ``upto``."""
+    """List the current indexes. A constraint is included only if it was enforced at ``upto``."""
 
     def counts(index: IndexDefinition) -> bool:
-        if index.unique:
+        if is_constraint(index):
             return index.state is IndexState.READY and index.since <= upto
         return index.state <= IndexState.READY
 
@@ -259,6 +259,7 @@ def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
             one.for_relationships,
             one.kind,
             one.composite,
+            one.property_type,
         )
         for one in found
     )

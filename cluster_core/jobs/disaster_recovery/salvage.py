@@ -23,7 +23,13 @@ from cluster_core.common.ports import DATA, FAMILIES, RAFT, Engine
 from cluster_core.common.types import META_GROUP, Digest, EntityId, GroupId, group_of, partition_of
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.derived import edge_keys
-from cluster_core.graph.indexes import NO_INDEXES, decode_definition, entry_changes, entry_keys
+from cluster_core.graph.indexes import (
+    NO_INDEXES,
+    decode_definition,
+    entry_changes,
+    entry_keys,
+    is_constraint,
+)
 from cluster_core.graph.records import edge_ends, record_kind, record_labels
 from cluster_core.jobs.rebalance.local_replicas import (
     NOBODY,
@@ -180,7 +186,7 @@ def _obsolete_entries(engine: Engine, group: GroupId, partition_count: int) -> I
         if group_of(partition_of(source, partition_count)) == group:
             yield key, None
     for key, value in _table(engine, group, keys.INDEX):
-        if group != META_GROUP and not decode_definition(value).unique:
+        if group != META_GROUP and not is_constraint(decode_definition(value)):
             yield key, None
 
 

@@ -313,7 +313,7 @@ class IngestDriver:
         mode = evaluation.mode
         gap = job.as_of, draft.timestamp
         draft.enter(mode.copied(job.as_of, job.source) if job.source else mode.restored(gap))
-        for index in job.tally.duplicates:  # a normal backfill reports the duplicates
+        for index in job.tally.duplicates:  # a normal backfill reports the offending entities
             conflicted = evaluation.definitions[index]
             drop_in(draft, conflicted)
             declare_in(draft, evaluation, conflicted)

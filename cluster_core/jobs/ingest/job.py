@@ -57,7 +57,7 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
     dangling: int = 0
     """Adjacency entries whose vertex is missing."""
     duplicates: tuple[int, ...] = ()
-    """Unique indexes with duplicate keys."""
+    """Unique indexes with duplicate keys, and constraints that a record violates."""
 
     def __add__(self, other: Tally) -> Tally:
         return Tally(

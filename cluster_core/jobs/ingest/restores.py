@@ -29,7 +29,12 @@ from cluster_core.errors import (
     NotFound,
     Unavailable,
 )
-from cluster_core.graph.indexes import IndexDefinition, IndexState, target_of
+from cluster_core.graph.indexes import (
+    IndexDefinition,
+    IndexState,
+    is_extended_constraint,
+    target_of,
+)
 from cluster_core.graph.values import invalid
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import ArchivedKey
@@ -141,6 +146,7 @@ class Restores:
                     one.for_relationships,
                     kind=one.kind,
                     composite=one.composite,
+                    property_type=one.property_type,
                 )
                 for one in last.indexes
             ),
@@ -291,6 +297,12 @@ def begun(
         )
     if evaluation.mode.name != "open":
         raise evaluation.mode.refusal()
+    alive = (one for one in evaluation.definitions.values() if one.state < IndexState.DROPPING)
+    if asked.initial and any(map(is_extended_constraint, alive)):
+        raise InvalidRequest(
+            "a bulk load enforces no constraint but the uniqueness of nodes: create the other "
+            "constraints after the load, or import without --bulk"
+        )
     mode, now = evaluation.mode.next("restoring"), draft.timestamp
     draft.enter(mode)
     return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)

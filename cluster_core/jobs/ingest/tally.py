@@ -29,7 +29,7 @@ from cluster_core.graph.records import (
     record_labels,
     record_version,
 )
-from cluster_core.graph.unique import UniqueIndexes
+from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes
 from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of_digests
 from cluster_core.jobs.ingest.batch_encoder import (
     LABEL_BYTES_MAX,
@@ -111,6 +111,7 @@ class CountContext(NamedTuple):
     unique: UniqueIndexes
     as_of: Timestamp
     checksum: ChecksumKind
+    edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES
 
 
 class RecordCounter:
@@ -119,7 +120,7 @@ class RecordCounter:
     def __init__(self, asked: CountContext) -> None:
         self.pairs: list[PairBatch] = []
         self._asked = asked
-        self._indexed = {*asked.indexes, *asked.unique}
+        self._indexed = {*asked.indexes, *asked.unique, *asked.edge_indexes}
 
     def count(self, names: list[bytes], records: list[bytes]) -> Counted:
         """Count ENTITY records, given all versions of some keys in order."""
@@ -194,12 +195,12 @@ class RecordCounter:
 
     def _count_each(self, records: list[Pair]) -> Tally:
         """Count row by row."""
-        group, count, indexes, unique, as_of, checksum = self._asked
+        group, count, indexes, unique, as_of, checksum, edge_indexes = self._asked
         pairs, terms = [], []
         entries: list[Pair] = []
         for stored, record in records:
             name, written = keys.entity_id(stored), keys.split_version(stored)[1]
-            for key, value in entries_of(group, name, record, indexes, unique, count):
+            for key, value in entries_of(group, name, record, indexes, unique, count, edge_indexes):
                 table = key[keys.GROUP_BYTES : keys.TABLE_PREFIX_BYTES]
                 time = as_of if table == keys.UNIQUE else written
                 pairs.append((keys.versioned(key, time), value))

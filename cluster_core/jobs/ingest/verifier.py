@@ -18,6 +18,8 @@ import msgspec
 
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
+from cluster_core.graph.constraints import Constraints, violations_of
+from cluster_core.graph.indexes import IndexState
 from cluster_core.graph.records import VERTEX, record_kind
 from cluster_core.jobs.archive.rows import ChecksumKind
 from cluster_core.jobs.ingest.byte_matrix import Column, np
@@ -146,7 +148,9 @@ class IngestVerifier:
     ) -> tuple[Tally, list[KeyRun], bytes]:
         prefix, table = keys.group_prefix(step.group), step.begin[:1]
         begin, end = prefix + step.begin, keys.after(prefix + table)
-        has_indexes = evaluation.indexes or evaluation.unique_indexes
+        has_indexes = any(
+            one.state < IndexState.DROPPING for one in evaluation.definitions.values()
+        )
         most = TURN_BYTES // 4 if table == keys.ENTITY and has_indexes else TURN_BYTES
         tally, size = Tally(), most // 8
         pieces: list[KeyRun] = []
@@ -178,10 +182,14 @@ class IngestVerifier:
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
         checksum = ChecksumKind.of_ingest(is_bulk_load=step.is_bulk_load)
         records = RecordCounter(
-            CountContext(step.group, count, indexes, unique, step.as_of, checksum)
+            CountContext(
+                step.group, count, indexes, unique, step.as_of, checksum, evaluation.edge_indexes
+            )
         )
         tally, vertices = records.count(names, values)
         passed.add(vertices)
+        if evaluation.constraints:
+            tally += Tally(duplicates=_violated(evaluation.constraints, names, values))
         return tally, records.pairs
 
     def _dangling(self, group: GroupId, ends: Column) -> int:
@@ -196,3 +204,17 @@ class IngestVerifier:
     def _has_vertex(self, group: GroupId, vertex: EntityId) -> bool:
         found = mvcc.newest(self._engine, keys.entity(group, vertex))
         return found is not None and bool(found[1]) and record_kind(found[1]) == VERTEX
+
+
+def _violated(
+    constraints: Constraints, names: list[bytes], records: list[bytes]
+) -> tuple[int, ...]:
+    """Return the constraints that these entities violate, given their versions, newest first.
+
+    A restore may go back to a time before a constraint was created.
+    """
+    newest: dict[EntityId, bytes] = {}
+    for name, record in zip(names, records, strict=True):
+        newest.setdefault(keys.entity_id(name), record)
+    live = (pair for pair in newest.items() if pair[1])
+    return tuple({index for pair in live for index, _ in violations_of(constraints, *pair)})

@@ -26,9 +26,8 @@ from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timesta
 from cluster_core.common.versions import MANY_INDEXES
 from cluster_core.errors import Conflict, InvalidRequest
 from cluster_core.graph.derived import Pair, entries_of
-from cluster_core.graph.indexes import IndexDefinition, IndexState, maintained
-from cluster_core.graph.records import EDGE, VERTEX
-from cluster_core.graph.unique import index_of, unique_indexes
+from cluster_core.graph.indexes import IndexDefinition, IndexState, has_rule, kinds_of, maintained
+from cluster_core.graph.unique import edge_indexes, index_of, unique_indexes
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions, all_of
 from cluster_core.jobs.standby.windows import Load, Loads, Version, Window, derived_of
 from cluster_core.replication.evaluation import Draft, Evaluation
@@ -310,7 +309,8 @@ class StandbyPartitions:
         group, at, position = asked.group, asked.window.after, asked.position
         end = keys.after(keys.label_prefix(group, position[3], asked.index.label))
         found = list(islice(mvcc.scan_at(self._engine, position, end, at), BUILD_ENTITIES))
-        layout = maintained([asked.index]), unique_indexes([asked.index]), self.count
+        built = [asked.index]
+        layout = maintained(built), unique_indexes(built), self.count, edge_indexes(built)
         pairs = [
             (keys.versioned(key, at), value)
             for entity in (user_key[-ID_BYTES:] for user_key, _, _ in found)
@@ -354,8 +354,8 @@ class StandbyPartitions:
 
 
 def _starts(group: GroupId, index: IndexDefinition) -> list[bytes]:
-    """Return the first backfill position for each kind of entity that the index covers."""
-    kinds = (VERTEX,) if index.unique else (VERTEX, EDGE)
+    """Return the first backfill position for each kind of entity that gets entries."""
+    kinds = () if has_rule(index) and not index.unique else kinds_of(index)
     return [keys.label_prefix(group, kind, index.label) for kind in kinds]
 
 

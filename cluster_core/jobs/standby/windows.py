@@ -120,7 +120,7 @@ def derived_of(
             "cluster and let it follow again"
         )
     old = before[1] if before else b""
-    layout = evaluation.indexes, evaluation.unique_indexes, partition_count
+    layout = evaluation.indexes, evaluation.unique_indexes, partition_count, evaluation.edge_indexes
     left = dict(entries_of(group, name, old, *layout)) if old else {}
     came = dict(entries_of(group, name, version.record, *layout)) if version.record else {}
     yield keys.versioned(keys.entity(group, name), written), version.record

@@ -175,11 +175,17 @@ def index_conflicted(facts: Facts) -> Iterator[Issue]:
             several = len(index.properties) > 1
             of = f"({', '.join(index.properties)})" if several else index.property
             name = f"{index.label}.{of}"
+            entities = "edges" if index.for_relationships else "nodes"
+            summary = f"{name} must be unique, but some {entities} have the same value"
+            offenders = "one of each pair"
+            if index.violation:
+                summary = f"Some {entities} violate the {index.kind} constraint on {name}"
+                offenders = "them"
             yield Issue(
                 code="index_conflicted",
                 severity="warning",
-                summary=f"{name} must be unique, but some nodes have the same value",
-                action="Change or delete one of each pair; the index then becomes ready by itself",
+                summary=summary,
+                action=f"Change or delete {offenders}; the index then becomes ready by itself",
                 command="kotoba indexes list",
                 indexes=[name],
             )

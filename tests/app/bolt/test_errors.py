@@ -18,6 +18,7 @@ SCHEMA = (
     "CREATE INDEX by_r FOR ()-[r:R]-() ON (r.a)",
     "CREATE CONSTRAINT one_key FOR (n:U) REQUIRE n.key IS UNIQUE",
     "CREATE CONSTRAINT FOR (n:Pair) REQUIRE (n.b, n.a) IS UNIQUE",
+    "CREATE CONSTRAINT FOR (n:U) REQUIRE n.key IS NOT NULL",
 )
 EQUIVALENT = "ClientError.Schema.EquivalentSchemaRuleAlreadyExists"
 INDEX_EXISTS = "ClientError.Schema.IndexAlreadyExists"
@@ -70,6 +71,11 @@ async def run(runner, statement):
             "CREATE CONSTRAINT FOR (n:V) REQUIRE n.key IS UNIQUE",
             "DatabaseError.Schema.ConstraintCreationFailed",
             "have the same key",
+        ),
+        (
+            "CREATE (:U)",
+            "ClientError.Schema.ConstraintValidationFailed",
+            "with label `U` must have the property `key`",
         ),
         ("DROP INDEX absent", INDEX_DROP_FAILED, "There is no such index"),
         ("DROP INDEX one_key", INDEX_DROP_FAILED, "Index belongs to constraint"),

@@ -32,6 +32,8 @@ async def test_a_new_index_is_201_and_a_known_one_200(client: httpx.AsyncClient)
         "name": "",
         "kind": "range",
         "for_relationships": False,
+        "property_type": None,
+        "violation": None,
     }
     assert Index.model_validate(document).model_dump(mode="json") == document
     assert (await client.post("/v1/indexes", json=BY_NAME)).status_code == 200

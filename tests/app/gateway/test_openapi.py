@@ -247,6 +247,7 @@ def test_error_codes_have_their_documented_statuses() -> None:
         "already_exists": 409,
         "precondition_failed": 412,
         "conflict": 409,
+        "constraint_violated": 409,
         "has_edges": 409,
         "terminated": 409,
         "idempotency_key_reused": 422,

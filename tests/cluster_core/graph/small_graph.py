@@ -14,6 +14,7 @@ from cluster_core.common.types import (
     id_of,
     partition_of,
 )
+from cluster_core.graph.constraints import Constraints
 from cluster_core.graph.decompose import decompose
 from cluster_core.graph.entities import Entity
 from cluster_core.graph.evaluate import evaluate
@@ -37,6 +38,8 @@ class DictView:
         self.group = group
         self.indexes: Indexes = NO_INDEXES
         self.unique_indexes: UniqueIndexes = NO_UNIQUE_INDEXES
+        self.edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES
+        self.constraints: Constraints = {}
         self.versions: dict[bytes, list[tuple[Timestamp, bytes]]] = {}
         self.pointers: dict[bytes, bytes] = {}
 

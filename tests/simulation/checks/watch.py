@@ -16,6 +16,7 @@ from tests.simulation.checks.invariants.closed_timestamps import ClosedTimestamp
 from tests.simulation.checks.invariants.cluster_versions import ClusterVersions
 from tests.simulation.checks.invariants.column_coherence import ColumnCoherence
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain
+from tests.simulation.checks.invariants.constraint_satisfaction import ConstraintSatisfaction
 from tests.simulation.checks.invariants.election_safety import ElectionSafety
 from tests.simulation.checks.invariants.index_consistency import IndexConsistency
 from tests.simulation.checks.invariants.leader_append_only import LeaderAppendOnly
@@ -146,6 +147,7 @@ class Watch:
             NoLostWrite(answers),
             IndexConsistency(),
             UniqueOwnership(),
+            ConstraintSatisfaction(),
             SettledPlacement(),
             RememberedRequests(),
         ):

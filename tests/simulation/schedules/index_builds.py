@@ -7,9 +7,7 @@ compare every index with a full scan in the end.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from typing import Any
+from contextlib import suppress
 
 import pytest
 
@@ -24,7 +22,7 @@ from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SimNode, World
-from tests.simulation.schedules.steps import at_home, at_rest, execute, leading, transact
+from tests.simulation.schedules.steps import at_home, at_rest, execute, held, leading, transact
 from tests.simulation.schedules.unique_keys import READY_S, declare, person, until_index_is
 
 __all__ = [
@@ -43,7 +41,7 @@ async def claim_released_keys(world: World) -> None:
     """Vertices give up their keys in every way between the read and the claim."""
     watch, node = Watch(world), world.nodes[0]
     made = await _populate(world, PEOPLE + CHANGES_MIN)
-    with _held(KeyClaims, "send") as senders:
+    with held(KeyClaims, "send") as senders:
         await _declare_and_read(world, senders)
         await execute(node, DeleteNode(made[0]))
         await execute(node, UpdateNode(made[1], {"email": "new"}))
@@ -65,8 +63,8 @@ async def claim_locked_keys(world: World) -> None:
     """Claims arrive when the deletion of their vertices is committed but not resolved."""
     watch, node = Watch(world), world.nodes[0]
     made = await _populate(world)
-    with _held(IntentResolver, "finish"):
-        with _held(KeyClaims, "send") as senders:
+    with held(IntentResolver, "finish"):
+        with held(KeyClaims, "send") as senders:
             await _declare_and_read(world, senders)
             await transact(node, *map(DeleteNode, made))
         await asyncio.sleep(0.2)
@@ -78,7 +76,7 @@ async def claim_after_garbage_collection(world: World) -> None:
     """Claims arrive after the tombstones of their keys have expired. Needs a short retention."""
     watch, node = Watch(world), world.nodes[0]
     made = await _populate(world)
-    with _held(KeyClaims, "send") as senders:
+    with held(KeyClaims, "send") as senders:
         await _declare_and_read(world, senders)
         deleted = (await transact(node, *map(DeleteNode, made[::2]))).timestamp
         await world.until(
@@ -94,7 +92,7 @@ async def claim_after_a_drop(world: World) -> None:
     """One server's claims arrive after the other servers have cleared the dropped index."""
     watch, node = Watch(world), world.nodes[0]
     await _populate(world)
-    with _held(KeyClaims, "send") as senders:
+    with held(KeyClaims, "send") as senders:
         await _declare_and_read(world, senders)
         await node.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
         for sender in senders[1:]:
@@ -108,7 +106,7 @@ async def declare_over_an_intent(world: World) -> None:
     """An index is declared while the only vertices with its label are in unresolved intents."""
     watch, node = Watch(world), world.nodes[0]
     vertices = await at_home(world)
-    with _held(IntentResolver, "finish"):
+    with held(IntentResolver, "finish"):
         await transact(node, *(UpdateNode(it, {"n": 1}) for it in vertices.values()), person())
         await declare(node)
         await asyncio.sleep(0.3)
@@ -129,7 +127,7 @@ async def crash_between_claims(world: World) -> None:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(unique_backfill, "BATCH_MAX", 3)
-        with _held(KeyClaims, "send") as senders:
+        with held(KeyClaims, "send") as senders:
             await _declare_and_read(world, senders)
         changing = asyncio.ensure_future(change())
         for pause_s in (0.05, 1.0, 1.0):
@@ -159,20 +157,3 @@ async def _declare_and_read(world: World, senders: list[asyncio.Event]) -> None:
 
 async def _cypher(node: SimNode, statement: str) -> None:
     await node.ask(lambda cluster: cluster.execute_cypher(statement))
-
-
-@contextmanager
-def _held(owner: type, method: str) -> Iterator[list[asyncio.Event]]:
-    """Block all calls of a method until the block ends. Yields an event that releases each."""
-    called, calls = getattr(owner, method), []
-
-    async def late(*arguments: Any) -> Any:
-        calls.append(asyncio.Event())
-        await calls[-1].wait()
-        return await called(*arguments)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(owner, method, late)
-        yield calls
-    for call in calls:
-        call.set()

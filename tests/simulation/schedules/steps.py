@@ -6,8 +6,12 @@ Scenarios identify vertices by CID and change their property ``n``.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final
+
+import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, group_of
@@ -47,6 +51,7 @@ __all__ = [
     "execute",
     "hand_over",
     "hang_syncs",
+    "held",
     "leading",
     "led_by",
     "named",
@@ -209,6 +214,23 @@ class HeldUp:
             return await called(*arguments, **named)
 
         setattr(owner, method, late)
+
+
+@contextmanager
+def held(owner: type, method: str) -> Iterator[list[asyncio.Event]]:
+    """Block all calls of a method until the block ends. Yields an event that releases each."""
+    called, calls = getattr(owner, method), []
+
+    async def late(*arguments: Any) -> Any:
+        calls.append(asyncio.Event())
+        await calls[-1].wait()
+        return await called(*arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(owner, method, late)
+        yield calls
+    for call in calls:
+        call.set()
 
 
 # Client requests.

@@ -80,7 +80,7 @@ async def _unique_indexes(api: Api) -> dict[str, list[list[str]]]:
 async def _indexes(api: Api) -> list[dict[str, Any]]:
     answer = await api.request("GET", "/v1/indexes")
     indexes: list[dict[str, Any]] = answer.json()["indexes"]
-    return indexes
+    return [one for one in indexes if not one.get("for_relationships")]
 
 
 def _first_node(source: Source) -> NodeRow | None:

@@ -34,7 +34,7 @@ def show(url: str, *, as_json: bool) -> None:
     table.add_column("built", justify="right")
     for index in answer["indexes"]:
         done = f"{index['partitions_done']} of {index['partition_count']}"
-        kind = "unique" if index["unique"] else _kind(index).removeprefix("range")
+        kind = _kind(index).removeprefix("range") or ("unique" if index["unique"] else "")
         table.add_row(
             index["label"],
             ", ".join(index["properties"]),
@@ -48,6 +48,8 @@ def show(url: str, *, as_json: bool) -> None:
         for one, other in index["twins"]:
             same = " and ".join(index["properties"])
             console().print(f"{one} and {other} have the same {same}")
+        if violation := index.get("violation"):
+            console().print(violation, markup=False)
 
 
 def _kind(index: dict[str, Any]) -> str:
@@ -80,7 +82,9 @@ def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: flo
 def _find(url: str, label: str, names: Sequence[str], *, unique: bool) -> dict[str, Any]:
     for index in request(url, "GET", "/v1/indexes")["indexes"]:
         same = (index["label"], index["properties"], index["unique"])
-        if same == (label, sorted(names), unique) and (unique or _kind(index) == "range"):
+        if same == (label, sorted(names), unique) and (
+            not index.get("for_relationships") if unique else _kind(index) == "range"
+        ):
             found: dict[str, Any] = index
             return found
     raise CommandFailed(f"{label}.{','.join(names)} was dropped meanwhile")

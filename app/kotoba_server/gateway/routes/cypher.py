@@ -52,6 +52,7 @@ class _CypherInputs:
         "forbidden",
         "not_found",
         "already_exists",
+        "constraint_violated",
         "has_edges",
         "conflict",
         "terminated",

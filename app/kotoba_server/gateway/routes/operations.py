@@ -111,6 +111,7 @@ class _OperationInputs:
             "idempotency_key_reused",
             "not_found",
             "precondition_failed",
+            "constraint_violated",
             "has_edges",
             "conflict",
             *UNAVAILABLE,

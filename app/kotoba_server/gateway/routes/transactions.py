@@ -47,6 +47,7 @@ class _TransactionInputs:
         "idempotency_key_reused",
         "not_found",
         "precondition_failed",
+        "constraint_violated",
         "has_edges",
         "conflict",
         *UNAVAILABLE,

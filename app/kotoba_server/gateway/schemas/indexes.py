@@ -59,7 +59,7 @@ class DropParameters(BaseModel):
 
 
 class Index(ResponseModel):
-    """An index and its build progress."""
+    """An index or constraint, and its build progress."""
 
     label: str
     property: str
@@ -67,8 +67,8 @@ class Index(ResponseModel):
         Literal["building", "conflicted", "ready", "dropping", "gone"],
         Field(
             description="Queries use the index when it is `ready`. A dropped index is removed in "
-            "the background. `conflicted`: a unique index has duplicates (`twins`), "
-            "and becomes ready automatically once they are resolved."
+            "the background. `conflicted`: existing data violates a constraint (`twins`, "
+            "`violation`), which becomes ready automatically once the data is corrected."
         ),
     ]
     partitions_done: Annotated[
@@ -95,12 +95,19 @@ class Index(ResponseModel):
         str,
         Field(
             description="`range`, or for an index created in Cypher also `text`, `point` or "
-            "`lookup`. A lookup index has no label and no properties."
+            "`lookup`, and for a constraint `exists`, `type` or `key`. A lookup index has no label "
+            "and no properties."
         ),
     ] = "range"
     for_relationships: Annotated[
         bool, Field(description="It was created in Cypher for a relationship type.")
     ] = False
+    property_type: Annotated[
+        str | None, Field(description="The types that a `type` constraint allows.")
+    ] = None
+    violation: Annotated[
+        str | None, Field(description="An entity that blocks an existence, type or key constraint.")
+    ] = None
 
 
 class IndexesAnswer(ResponseModel):

@@ -22,6 +22,7 @@ from cluster_core.graph.indexes import (
     IndexState,
     content_labels,
     decode_definition,
+    is_constraint,
     value_key,
 )
 from cluster_core.graph.records import record_block, record_kind
@@ -51,7 +52,7 @@ class IndexConsistency:
             _same(where, "labels", _labels(view, now), _labels_wanted(content))
             for _, value in view.table(keys.INDEX):
                 definition = decode_definition(value)
-                if not definition.unique:  # see unique_ownership.py
+                if not is_constraint(definition):  # constraints have their own invariants
                     self._check_index(view, definition, now, content, where)
 
     def _check_index(

@@ -38,7 +38,7 @@ class UniqueOwnership:
         for view in partitions:
             for _, value in view.table(keys.INDEX):
                 definition = decode_definition(value)
-                if definition.unique:
+                if definition.unique and not definition.for_relationships:
                     indexes.setdefault(definition.id, []).append(definition)
         now = min(view.clock for view in partitions)
         horizon = max(view.replica.kept_since for view in partitions)

@@ -1,0 +1,39 @@
+"""Claims of edge keys across the attempts of one request (``graph/edge_keys.py``).
+
+The first attempt assumes that its keys are free. If one is not, the attempt ends in a conflict, and
+the next one takes the key from its current owner, provided that this edge no longer has it.
+"""
+
+from __future__ import annotations
+
+from cluster_core.graph.edge_keys import claimed_by_edges, displace_owners
+from cluster_core.graph.parts import Part
+from cluster_core.graph.unique import UniqueKey
+from cluster_core.txn.key_owners import KeyOwners
+
+__all__ = ["EdgeClaims"]
+
+_Parts = list[tuple[int, int, Part]]
+
+
+class EdgeClaims:
+    """The keys that a request's last attempt claimed for edges, and their last known owners."""
+
+    def __init__(self, lookup: KeyOwners, partition_count: int) -> None:
+        self.keys: list[UniqueKey] = []
+        self._lookup = lookup
+        self._partition_count = partition_count
+        self._owners: dict[UniqueKey, bytes] = {}
+
+    def complete(self, parts: _Parts) -> _Parts:
+        """Note the claims among the ``parts`` of an attempt, and displace the known owners."""
+        self.keys = claimed_by_edges(parts)
+        return (
+            displace_owners(parts, self._owners, self._partition_count) if self._owners else parts
+        )
+
+    async def look_up_owners(self, deadline: float) -> None:
+        """Prepare for another attempt. A lookup that fails only leads to another conflict."""
+        if self.keys:
+            found = await self._lookup.each(self.keys, deadline)
+            self._owners = {key: owner for key, owner in found.items() if isinstance(owner, bytes)}
