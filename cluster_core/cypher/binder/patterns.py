@@ -95,7 +95,7 @@ class _GraphBinder:
             message = "a shortest path needs exactly two nodes: shortestPath((a)-[*]-(b))"
             raise syntax_error("InvalidRelationshipPattern", message, pattern.start)
         selector, shortest = pattern.selector, pattern.shortest
-        if selector is not None and _is_one_shortest_link(pattern):
+        if selector is not None and _is_one_shortest_link(pattern, is_alone=is_alone):
             shortest = "all" if selector.groups else "one"
         elif selector is not None and selector.count is not None and pattern.relationships:
             if not is_alone:
@@ -198,14 +198,17 @@ class _GraphBinder:
             self.graph.conditions += conditions
 
 
-def _is_one_shortest_link(pattern: PathPattern) -> bool:
-    """Return True if the selector asks for just what a shortest-path function finds."""
-    return (
-        pattern.selector is not None
-        and pattern.selector.count == 1
-        and pattern.where is None
-        and _has_one_relationship(pattern)
-    )
+def _is_one_shortest_link(pattern: PathPattern, *, is_alone: bool) -> bool:
+    """Return True if the selector is served like a shortest-path function.
+
+    That search enumerates trails to reach a minimum length, but only it can join other patterns.
+    """
+    if pattern.selector is None or pattern.selector.count != 1 or pattern.where is not None:
+        return False
+    if not _has_one_relationship(pattern):
+        return False
+    least, _ = pattern.relationships[0].length or (1, 1)
+    return least <= 1 or not is_alone
 
 
 def _has_one_relationship(pattern: PathPattern) -> bool:

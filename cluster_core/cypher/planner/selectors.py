@@ -6,13 +6,21 @@ slots allow: on the ends, on a step, on the node between two segments, or on a c
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Graph, Link
 from cluster_core.cypher.binder.expressions import is_random, slots_of, substituted
-from cluster_core.cypher.parser.expressions import Expression, ListOf, Quantifier, Selector, Slot
+from cluster_core.cypher.parser.expressions import (
+    Call,
+    Expression,
+    ListOf,
+    Quantifier,
+    Selector,
+    Slot,
+)
 from cluster_core.cypher.planner.conditions import Pattern
 from cluster_core.cypher.planner.optimizer import best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
@@ -106,6 +114,8 @@ class _SelectionPlanner:
         far = link.left if backwards else link.right
         on_far = self._take({far})
         body = self._body_of(link)
+        if len(self.graph.links) > 1:  # those of a single link are in its body already
+            body = replace(body, conditions=[*body.conditions, *self._implied(body)])
         self.in_search += [*body.conditions, *on_far]
         self.builder.statement.count_hop(link)
         step = plan_step(body, backwards, self.builder, self.plan)
@@ -135,6 +145,17 @@ class _SelectionPlanner:
             on_one = Quantifier("all", Slot(own), ListOf([Slot(slot)]), condition)
             body.conditions.append(substituted(condition, {own: Slot(slot)}) or on_one)
         return body
+
+    def _implied(self, body: Graph) -> Iterator[Expression]:
+        """Yield what conditions on all nodes or relationships of the path demand of one step."""
+        members = {"nodes": body.nodes, "relationships": [it.slot for it in body.links]}
+        paths = [[Slot(it.slot)] for it in self.graph.paths if it.group is None]
+        for it in self.pending:
+            match it:
+                case Quantifier("all" | "none", _, Call(name, arguments)) if arguments in paths:
+                    is_local = self.unbound.isdisjoint(slots_of(it.condition))
+                    for slot in members.get(name, ()) if is_local and not is_random(it) else ():
+                        yield replace(it, source=ListOf([Slot(slot)]))
 
     def _test(self) -> Pipeline:
         if not self.pending:

@@ -150,6 +150,8 @@ async def test_a_pattern_of_one_relationship_uses_the_simple_operators(node, pat
         ("SHORTEST 3 (:Leaf)--+(b)", 30),  # no trail leads back to the leaf
         ("SHORTEST 2 GROUPS (:K {i: 2})--+(:Leaf)", 9),
         ("ANY (:K {i: 2})--+(:Leaf)--+(b)", 0),
+        ("ANY (:Leaf)--{12,}(:K {i: 2})", 1),
+        ("ANY (p = (:K {i: 2})--+()--(:Leaf) WHERE none(n IN nodes(p) WHERE n.i = 1))", 0),
         ("ANY (:Leaf) (()--()--())+ (b)", 10),
         ("ANY 2 (:Leaf)--{1,1000000000}(:City)", 0),
         ("ANY (:K {i: 2}) ((a)--(b))+ (:Leaf) WHERE size(a) > 2", 0),
