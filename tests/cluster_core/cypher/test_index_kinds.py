@@ -1,4 +1,4 @@
-"""Tests that composite and text indexes narrow their scans and never change a result."""
+"""Tests that composite, text and point indexes narrow their scans and never change a result."""
 
 import pytest
 import pytest_asyncio
@@ -18,6 +18,8 @@ CREATE = f"""
     UNWIND range($first, {COUNT - 1}, 2) AS i
     WITH {{
         i: i, shelf: i % 4, slot: i / 4, day: date('2020-01-01') + duration({{days: 2 * i}}),
+        at: CASE i % 2 WHEN 0 THEN point({{x: i / 4, y: i % 4}})
+            ELSE point({{longitude: i - 200, latitude: 60}}) END,
         title: CASE WHEN i < size($odd) THEN $odd[i] ELSE 'no ' + toString(i) + '.' END
     }} AS p
     CREATE (n:Indexed:Plain)-[r:Indexed]->(n)-[s:Plain]->(n) SET n = p, r = p, s = p"""
@@ -33,6 +35,7 @@ async def node():
             "CREATE INDEX FOR (n:Indexed) ON (n.title, n.i)",
             "CREATE TEXT INDEX FOR (n:Indexed) ON (n.title)",
             "CREATE INDEX FOR (n:Indexed) ON (n.day)",
+            "CREATE POINT INDEX FOR (n:Indexed) ON (n.at)",
             "CALL db.awaitIndexes()",
         ):
             await rows_of(node, statement)
@@ -59,6 +62,12 @@ async def node():
         ("x.title CONTAINS '\\u0000'", 1, 2 * COUNT),
         ("x.title ENDS WITH '17.'", 4, COUNT + 30),
         ("x.title ENDS WITH 'no 17'", 0, COUNT + 30),
+        ("x.at = point({x: 3, y: 2})", 1, 10),
+        ("point.withinBBox(x.at, point({x: 7, y: 1}), point({x: 9, y: 2}))", 3, 20),
+        ("point.distance(point({x: 30, y: 0}), x.at) <= 2", 6, 30),
+        ("2 > point.distance(x.at, point({x: 30, y: 0}))", 3, 30),
+        ("point.distance(x.at, point({longitude: 1, latitude: 60})) < 230000", 5, 20),
+        ("point.distance(x.at, point({longitude: 180, latitude: 60})) < 60000", 3, COUNT + 30),
     ],
 )
 async def test_an_index_finds_what_a_scan_finds(node, pattern, condition, count, scanned_max):

@@ -61,9 +61,9 @@ export function Contents() {
           </h2>
           <ul>
             {indexes.value.map((index) => (
-              <li key={`${index.label}.${index.properties.join()}.${index.unique}`}>
+              <li key={`${index.name}.${index.label}.${index.properties.join()}.${index.unique}`}>
                 <span class="name">
-                  {index.label}.{index.properties.join(", ")}
+                  {index.label ? `${index.label}.${index.properties.join(", ")}` : index.name}
                 </span>
                 <span class="count">{stateOf(index)}</span>
               </li>
