@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import csv
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from cluster_core.csv_input.errors import BadRecord
@@ -23,7 +24,57 @@ _CAUSES: Final = {
 """Plain causes for the messages of the parser."""
 _QUOTED_EMPTY: Final = "\ud800"
 """Stands for ``""``. Decoded UTF-8 never contains a surrogate."""
-_ESCAPE: Final = re.compile(r'\\(["\\])')
+_IN_QUOTES: Final = re.compile(r'""?')
+_IN_QUOTES_WITH_BACKSLASH: Final = re.compile(r'""?|\\["\\]')
+_UNESCAPED: Final = {'\\"': '""', "\\\\": "\\"}
+
+
+class _RecordLines:
+    """The parser's input. It bounds the length of the current record."""
+
+    def __init__(self, lines: Lines) -> None:
+        self.lines = lines
+        self.record_offset = 0
+
+    def __iter__(self) -> _RecordLines:
+        return self
+
+    def __next__(self) -> str:
+        lines = self.lines
+        text = next(lines)
+        if lines.offset - self.record_offset > lines.bytes_max:
+            raise BadRecord(
+                f"the row is longer than {lines.bytes_max >> 20} MiB; a quote may never be closed"
+            )
+        return text
+
+
+class _RewrittenLines:
+    """Marks quoted empty fields, and replaces backslash escapes."""
+
+    def __init__(self, lines: Iterator[str], delimiter: str, backslash_escapes: bool) -> None:
+        self._lines = lines
+        self._opening = re.compile(rf'(?<![^{re.escape(delimiter)}])"')
+        self._special = _IN_QUOTES_WITH_BACKSLASH if backslash_escapes else _IN_QUOTES
+        self._in_quotes = False
+
+    def __iter__(self) -> _RewrittenLines:
+        return self
+
+    def __next__(self) -> str:
+        text = next(self._lines)
+        if not self._in_quotes and '"' not in text:
+            return text
+        parts, end, opened_at = [], 0, -1
+        while found := (self._special if self._in_quotes else self._opening).search(text, end):
+            parts.append(text[end : found.start()])
+            if (token := found[0]) == '"':
+                if self._in_quotes and found.start() == opened_at:
+                    parts.append(_QUOTED_EMPTY)
+                self._in_quotes, opened_at = not self._in_quotes, found.end()
+            parts.append(_UNESCAPED.get(token, token))
+            end = found.end()
+        return "".join(parts) + text[end:]
 
 
 class Records:
@@ -33,21 +84,18 @@ class Records:
         csv.field_size_limit(ROW_BYTES_MAX)
         self.line = 0
         """The line on which the latest record begins."""
-        self._lines = lines
-        self._offset = 0
-        self._delimiter = delimiter
+        self._input = _RecordLines(lines)
+        self._parser = csv.reader(self._input, delimiter=delimiter, strict=True)
 
     def read(self) -> list[str] | None:
         """Return the next record, which is empty for a blank line, or None at the end.
 
         Raises BadRecord and Unreadable.
         """
-        lines = self._lines
-        self.line, self._offset = lines.number + 1, lines.offset
+        lines = self._input.lines
+        self.line, self._input.record_offset = lines.number + 1, lines.offset
         try:
-            # A parser that outlived the call would form a reference cycle with this object.
-            parser = csv.reader(iter(self._next_line, None), delimiter=self._delimiter, strict=True)
-            fields = next(parser, None)
+            fields = next(self._parser, None)
         except csv.Error as error:
             cause = next((why for text, why in _CAUSES.items() if text in str(error)), error)
             raise BadRecord(f"invalid CSV: {cause}") from None
@@ -57,18 +105,9 @@ class Records:
             raise BadRecord(NO_UTF8)
         return fields
 
-    def _next_line(self) -> str | None:
-        lines = self._lines
-        text = next(lines, None)
-        if lines.offset - self._offset > lines.bytes_max:
-            raise BadRecord(
-                f"the row is longer than {lines.bytes_max >> 20} MiB; a quote may never be closed"
-            )
-        return text
-
 
 class CypherRecords(Records):
-    r"""An empty field is null unless it is quoted.
+    r"""An empty field is null unless it is quoted. Reading cannot continue after an error.
 
     With ``backslash_escapes``, ``\"`` and ``\\`` inside quotes stand for their second character.
     Any other backslash is literal.
@@ -76,29 +115,11 @@ class CypherRecords(Records):
 
     def __init__(self, lines: Lines, delimiter: str, *, backslash_escapes: bool) -> None:
         super().__init__(lines, delimiter)
-        self._backslash_escapes = backslash_escapes
-        content = r'[^"\\]*(?:(?:""|\\.?)[^"\\]*)*' if backslash_escapes else r'[^"]*(?:""[^"]*)*'
-        self._quoted = re.compile(rf'(?<![^{re.escape(delimiter)}])"({content})("?)', re.DOTALL)
+        rewritten = _RewrittenLines(self._input, delimiter, backslash_escapes)
+        self._parser = csv.reader(rewritten, delimiter=delimiter, strict=True)
 
     def values(self) -> list[str | None] | None:
         """Like :meth:`read`, with nulls."""
         if (fields := self.read()) is None:
             return None
         return ["" if field == _QUOTED_EMPTY else field or None for field in fields]
-
-    def _next_line(self) -> str | None:
-        text = super()._next_line()
-        if text is None or not ('""' in text or (self._backslash_escapes and "\\" in text)):
-            return text
-        if self._lines.number == self.line:
-            return self._quoted.sub(self._rewritten, text)
-        # The line continues a quoted field. The added character keeps that from looking empty.
-        return self._quoted.sub(self._rewritten, f'"_{text}')[2:]
-
-    def _rewritten(self, field: re.Match[str]) -> str:
-        content, closing = field.groups()
-        if closing and not content:
-            content = _QUOTED_EMPTY
-        elif self._backslash_escapes:
-            content = _ESCAPE.sub(lambda it: '""' if it[1] == '"' else "\\", content)
-        return f'"{content}{closing}'
