@@ -201,6 +201,11 @@ async def test_functions_are_listed_by_origin_and_all_are_described(town):
         assert await value_of(town, statement) is is_apoc
 
 
+async def test_a_listing_can_be_filtered_by_a_column_that_it_does_not_show(town):
+    rows = await rows_of(town, "SHOW FUNCTIONS WHERE aggregating")
+    assert {category for _, category, _ in rows} == {"Aggregating"}
+
+
 async def test_a_signature_shows_the_default_arguments(town):
     statement = "SHOW PROCEDURES YIELD name, signature WHERE name = $name RETURN signature"
     shown = await value_of(town, statement, name="apoc.meta.schema")
