@@ -62,6 +62,9 @@ DEFINITIONS_MAX: Final = 64
 
 OVERLOAD_PAUSE_S: Final = 0.1
 
+VALIDATION_STEP_S: Final = 0.25
+"""A validation gives way this often, so that the drop of a failed constraint need not wait."""
+
 VIOLATION_PAUSE_S: Final = 1.0
 """Pause before a violating entity, which a user has to correct, is read again."""
 
@@ -257,10 +260,11 @@ class PartitionIndexes:
         A valid entity stays valid, because every write since BUILDING is checked.
         """
         cursor = self.cursors[constraint.id]
-        if cursor.paused_until > asyncio.get_running_loop().time():
-            return
+        now, step_end = asyncio.get_running_loop().time, within(VALIDATION_STEP_S)
         (kind,), label = cursor.kinds, constraint.label
         while not cursor.is_valid:
+            if not cursor.paused_until <= now() < step_end:
+                return
             entities = self.labelled(kind, label, cursor.valid_upto, ENTRIES_MAX)
             cursor.violation, cursor.is_valid = "", not entities
             for entity in entities:

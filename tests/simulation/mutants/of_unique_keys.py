@@ -113,10 +113,11 @@ def uses_only_local_index_definitions(patch: pytest.MonkeyPatch) -> None:
         operations: Iterable[PlacedOperation],
         partition_count: int,
         indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
+        edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
         *,
         again: bool = False,
     ) -> list[StateRequest]:
-        return wanted(operations, partition_count, indexes)
+        return wanted(operations, partition_count, indexes, edge_indexes)
 
     patch.setattr(atomic, "wanted", incurious)
 
@@ -159,7 +160,7 @@ def retries_ambiguous_merges(patch: pytest.MonkeyPatch) -> None:
 
 def reports_ambiguous_conflict_as_definite(patch: pytest.MonkeyPatch) -> None:
     """A taken key is reported as a definite failure although an earlier attempt may arrive."""
-    patch.setattr(delivery, "AlreadyExists", RetryError)
+    patch.setattr(delivery, "OBSTACLES", ())
 
 
 def checks_uniqueness_per_operation(patch: pytest.MonkeyPatch) -> None:

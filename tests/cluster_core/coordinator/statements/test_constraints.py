@@ -185,3 +185,13 @@ async def test_the_constraints_need_cluster_version_8(cluster, monkeypatch):
     monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: 7)
     for statement in (NAMED, VOYAGE):
         await refused(cluster, statement, "needs cluster version 8", InvalidRequest)
+
+
+async def test_a_violation_fails_only_its_own_batch(cluster):
+    await run(cluster, NAMED, VOYAGE)
+    batches = """
+        UNWIND [[1, 1], [null, 2], [3, 1], [4, 4]] AS row
+        CALL (row) { CREATE (:Ship {name: row[0]})-[:SAILS {no: row[1]}]->() }
+        IN TRANSACTIONS OF 1 ROW ON ERROR CONTINUE
+    """
+    assert await run(cluster, batches, "MATCH (s:Ship) RETURN s.name ORDER BY s.name") == [[1], [4]]
