@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import closing
 
 import pytest
 import pytest_asyncio
@@ -11,6 +12,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import AlreadyExists
+from cluster_core.graph.events import Change
 from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Date
 from cluster_core.scan.plan import Comparison, FindNodes
@@ -100,3 +102,11 @@ async def test_a_retry_gets_the_stored_points(node) -> None:
         (await node.execute_cypher(statement, idempotency_key="once")).rows for _ in range(2)
     ]
     assert (again[0].properties, again[1]) == ({"at": GRID[0]}, first[1])
+
+
+async def test_the_change_feed_has_stored_points(node) -> None:
+    events = node.subscribe_events(("Change",), labels=("Buoy",), entities=True, since=node.now())
+    with closing(events):
+        await rows_of(node, "CREATE (:Buoy {at: $at})", at=GRID[1])
+        change = await anext(one async for one in events if isinstance(one, Change))
+    assert change.entity.properties == {"at": GRID[1]}
