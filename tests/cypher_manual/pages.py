@@ -22,6 +22,8 @@ _BLOCK: Final = re.compile(
 )
 _CELL: Final = re.compile(r"(?:(?<=\s)(\d+\+[a-z<>^]*|[adm]))?(?<!\\)\|")
 """A cell separator. One with a column span begins the table's footer."""
+_DRAWN_CELL: Final = re.compile(r'\|((?:"[^"]*"|[^|])+)')
+"""A cell of a drawn table. A quoted string may contain the separator."""
 _FOOTER: Final = re.compile(r"\s*(Rows: \d|\d+ rows?\b)")
 _CALLOUT: Final = re.compile(r"//\s*<\d+>\s*$", re.MULTILINE)
 
@@ -85,4 +87,4 @@ def _drawn_table(body: str) -> Iterator[list[str]]:
     """Yield the rows of a table that is drawn in ASCII, as the Cypher shell prints it."""
     for line in body.splitlines():
         if line.startswith("|") and "No data returned" not in line:
-            yield [cell.strip() for cell in line.strip().strip("|").split("|")]
+            yield [cell.strip() for cell in _DRAWN_CELL.findall(line.strip())]
