@@ -62,18 +62,18 @@ def examples_in(text: str) -> list[Example]:
         elif name := re.search(r"filename=([^,]+)", attributes):
             files = files | {name[1]: body}
         elif "queryresult" in attributes and examples and examples[-1].columns is None:
-            read = _table if block["fence"].startswith("|") else _drawn_table
-            if table := list(read(body)):
+            is_drawn = block["fence"].startswith("-")
+            if table := list(_drawn_table(body) if is_drawn else _table(body, attributes)):
                 examples[-1].columns, *examples[-1].rows = table
     return examples
 
 
-def _table(body: str) -> Iterator[list[str]]:
+def _table(body: str, attributes: str) -> Iterator[list[str]]:
     """Yield the header and the rows of an AsciiDoc table, whose cells may span lines."""
     lines = body.strip().splitlines() or [""]
     width = len(_CELL.findall(" " + lines[0]))
-    if width == 1 and (span := re.search(r"^(\d+)\+d?\|", body, re.MULTILINE)):
-        width = int(span[1])  # one cell a line
+    if width == 1 and (declared := re.search(r"cols=(\d+)\*", attributes)):
+        width = int(declared[1])  # one cell a line
     parts, cells = _CELL.split(" " + body), []
     for marker, cell in zip(parts[1::2], parts[2::2], strict=True):
         if (marker and marker not in "am") or _FOOTER.match(cell):
