@@ -57,8 +57,6 @@ class Schema:
         """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
         if len(index.name) > NAME_MAX:
             raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
-        if index.unique and (blocking := await self._blocking_index(index, deadline)):
-            return blocking
         activity.builds_constraint = index.is_constraint
         try:
             declared, is_new = await self._table.declare(
@@ -87,20 +85,6 @@ class Schema:
                 await self.drop(index, deadline)
             raise _creation_failed(violation)
         return None if is_new else _as_index(declared)
-
-    async def _blocking_index(self, constraint: Index, deadline: float) -> Index | None:
-        """Return the range index on the schema of a constraint that does not exist yet."""
-        alike = [
-            _as_index(one)
-            for one in await self._table.newest(deadline, constraint.label)
-            if one.state < IndexState.DROPPING
-            and one.for_relationships == constraint.for_relationships
-            and sorted(properties_of(one)) == sorted(constraint.properties)
-        ]
-        if any(one.unique for one in alike):
-            return None
-        ranges = (one for one in alike if one.kind == "range")
-        return next((one for one in ranges if one.properties == constraint.properties), None)
 
     async def _await_build(
         self, declared: IndexDefinition, deadline: float, activity: Activity

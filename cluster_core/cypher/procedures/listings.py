@@ -136,10 +136,14 @@ SHOWN: Final = {
         _procedures,
         optional=1,
         takes_invocation=True,
-        brief=[*_PROCEDURE][:4],
+        brief=[*_PROCEDURE][:5],  # Neo4j's columns, and the signature that earlier releases gave
     ),
     "functions": Procedure(
-        "SHOW FUNCTIONS", {"isBuiltIn": _B}, _FUNCTION, _functions, brief=[*_FUNCTION][:3]
+        "SHOW FUNCTIONS",
+        {"isBuiltIn": _B},
+        _FUNCTION,
+        _functions,
+        brief=["name", "category", "description", "aggregating"],  # the last as in earlier releases
     ),
     "settings": Procedure(
         "SHOW SETTINGS", {"names": _S | _L}, _SETTING, _settings, optional=1, brief=[*_SETTING][:5]

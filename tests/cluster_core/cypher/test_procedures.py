@@ -194,6 +194,7 @@ async def test_functions_are_listed_by_origin_and_all_are_described(town):
         "name",
         "category",
         "description",
+        "aggregating",
     ]
     assert await rows_of(town, "SHOW ALL FUNCTIONS EXECUTABLE WHERE description = ''") == []
     for origin, is_apoc in (("BUILT IN", False), ("USER DEFINED", True)):
@@ -202,8 +203,8 @@ async def test_functions_are_listed_by_origin_and_all_are_described(town):
 
 
 async def test_a_listing_can_be_filtered_by_a_column_that_it_does_not_show(town):
-    rows = await rows_of(town, "SHOW FUNCTIONS WHERE aggregating")
-    assert {category for _, category, _ in rows} == {"Aggregating"}
+    rows = await rows_of(town, "SHOW FUNCTIONS WHERE NOT isBuiltIn")
+    assert {name.partition(".")[0] for name, *_ in rows} == {"apoc"}
 
 
 async def test_a_signature_shows_the_default_arguments(town):

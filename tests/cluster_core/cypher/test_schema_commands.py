@@ -113,7 +113,6 @@ async def test_show_filters(node, command, names):
         ("INDEX `a`` b` {} FOR (d:Dock) ON (d.depth)", "Constraint", True),
         ("CONSTRAINT `a`` b` {} FOR (d:Dock) REQUIRE d.depth IS UNIQUE", "Constraint", True),
         ("CONSTRAINT words {} FOR (d:Dock) REQUIRE d.depth IS UNIQUE", "Index", False),
-        ("CONSTRAINT {} FOR (d:Dock) REQUIRE (d.port, d.code) IS UNIQUE", "Index", False),
     ],
 )
 async def test_a_conflict_creates_nothing(node, statement, fault, is_optional):
@@ -127,6 +126,15 @@ async def test_a_conflict_creates_nothing(node, statement, fault, is_optional):
         with pytest.raises(SchemaError):
             await rows_of(node, f"CREATE {statement.format('IF NOT EXISTS')}")
     assert await rows_of(node, LISTED) == before
+
+
+async def test_a_uniqueness_constraint_may_follow_an_index_on_its_property(node):
+    await rows_of(node, "CREATE INDEX ordered FOR (b:Berth) ON (b.number)")
+    await rows_of(node, "CREATE CONSTRAINT single FOR (b:Berth) REQUIRE b.number IS UNIQUE")
+    listed = "SHOW INDEXES YIELD name, labelsOrTypes WHERE labelsOrTypes = ['Berth'] RETURN name"
+    assert sorted(await rows_of(node, listed)) == [["ordered"], ["single"]]
+    await rows_of(node, "DROP INDEX ordered")
+    await rows_of(node, "DROP CONSTRAINT single")
 
 
 @pytest.mark.parametrize(
