@@ -7,7 +7,7 @@
 - Writes: ``decompose`` splits an operation into ``parts`` by partition, and ``evaluate`` turns a
   part into key-value writes. ``update_folding``, ``decompose_transaction`` and
   ``evaluate_transaction`` extend this to multi-operation transactions.
-- Indexes and constraints: ``indexes``, ``unique``, ``key_ownership``, ``duplicate_edges``,
-  ``derived``.
+- Indexes and constraints: ``indexes``, ``constraints``, ``unique``, ``key_ownership``,
+  ``edge_keys``, ``duplicate_edges``, ``derived``.
 - Reads: ``entities``, ``read_set``, ``events``.
 """
