@@ -92,6 +92,10 @@ VALUES = {
     "text.replace('é été\\n', '\\\\bé|é$', '_')": "_ _t_\n",
     "text.regexGroups('a1 b', '([a-z])([0-9])?')": [["a1", "a", "1"], ["b", "b", None]],
     "convert.toJson({a: [1.5, null, date('2024-02-29')]})": '{"a":[1.5,null,"2024-02-29"]}',
+    "convert.toJson(point({x: 1, y: 2}))": '{"crs":"cartesian","x":1.0,"y":2.0,"z":null}',
+    "convert.toJson([point({longitude: 1, latitude: 2, height: 3})])": (
+        '[{"crs":"wgs-84-3d","latitude":2.0,"longitude":1.0,"height":3.0}]'
+    ),
     "convert.fromJsonList('[1, {\"a\": 2.0}]')": [1, {"a": 2.0}],
     "any.property({a: 1}, 'a')": 1,
     "meta.cypher.type([1, 2])": "LIST OF INTEGER",

@@ -19,6 +19,7 @@ from cluster_core.cypher.functions.signatures import FunctionContext, Meter
 from cluster_core.cypher.functions.strings import random_uuid
 from cluster_core.cypher.sizes import DEPTH_MAX, ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
+from cluster_core.graph.spatial import Point
 from cluster_core.graph.values import INT_MAX, INT_MIN
 
 __all__ = ["TABLE", "type_name"]
@@ -37,6 +38,14 @@ def _cypher_type(value: Datum) -> str:
         return type_name(value)
     names = set(map(type_name, value))
     return f"LIST OF {names.pop() if len(names) == 1 else 'ANY'}"
+
+
+def _point_entries(point: Point) -> dict[str, Datum]:
+    """Return APOC's JSON object for a point. In two dimensions, the third coordinate is null."""
+    x, y, z = (*point.coordinates, None)[:3]
+    if point.system.is_geographic:
+        return {"crs": point.system.name, "latitude": y, "longitude": x, "height": z}
+    return {"crs": point.system.name, "x": x, "y": y, "z": z}
 
 
 class _JsonWriter:
@@ -65,6 +74,8 @@ class _JsonWriter:
             return self._plain([value.nodes[0], *(it for step in steps for it in step)])
         if isinstance(value, Element):
             return self._element(value)
+        if kind is Point:
+            return _point_entries(value)
         return b64encode(value).decode() if kind is bytes else text_of(value)
 
     def _element(self, element: Element) -> Datum:
