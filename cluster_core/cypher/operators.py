@@ -19,7 +19,7 @@ from cluster_core.cypher.arithmetic import (
 )
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.temporal.components import component
-from cluster_core.cypher.values import Datum, Element, kind_of
+from cluster_core.cypher.values import Datum, Element, kind_of, lacks_properties
 from cluster_core.graph.spatial import Point
 from cluster_core.graph.temporal import Temporal
 from cluster_core.graph.values import Value, problem_of
@@ -86,7 +86,7 @@ def property_of(value: Datum, key: str) -> Datum:
     if value is None:
         return None
     if not isinstance(value, Temporal | Point):
-        raise type_error(f"{kind_of(value)} has no properties")
+        raise type_error(lacks_properties(kind_of(value)))
     try:
         found = value.component(key) if isinstance(value, Point) else component(value, key)
     except ValueError as error:

@@ -28,6 +28,7 @@ __all__ = [
     "Path",
     "Relationship",
     "kind_of",
+    "lacks_properties",
 ]
 
 Datum: TypeAlias = Any
@@ -247,6 +248,16 @@ KINDS: Final[dict[type, Kind]] = {
     Duration: Kind.DURATION,
     Point: Kind.POINT,
 }
+
+
+def lacks_properties(kind: Kind) -> str:
+    """Return the message for a property access on a value that has none."""
+    if kind is not Kind.LIST:
+        return f"{kind} has no properties"
+    return (
+        "a list has no properties: read those of its items, as in [x IN list | x.key]. A variable "
+        "of a repeated pattern is a list, and so is a row of LOAD CSV without WITH HEADERS"
+    )
 
 
 def kind_of(value: Datum) -> Kind:

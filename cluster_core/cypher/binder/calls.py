@@ -7,6 +7,7 @@ from cluster_core.cypher.binder.expressions import bind, bind_condition
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import require
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
+from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.parser.clauses import CallProcedure
 from cluster_core.cypher.parser.expressions import Expression, Parameter, Variable
 from cluster_core.cypher.parser.unsupported import advice_on
@@ -45,6 +46,8 @@ def bind_call(
 def _procedure(call: CallProcedure) -> Procedure:
     if call.name not in PROCEDURES:
         hint = advice_on(call.name) or suggestion(call.name, list(PROCEDURES))
+        if call.name.lower() in FUNCTIONS:
+            hint = ": it is a function, so use it in an expression, as after RETURN"
         message = f"there is no procedure {call.name}(){hint}"
         raise CypherError(
             "ProcedureError", "ProcedureNotFound", message, phase=COMPILE_TIME, offset=call.start
@@ -65,7 +68,10 @@ def _arguments(
             raise syntax_error("InvalidArgumentPassingMode", message, call.start)
         given = [Parameter(name, start=call.start) for name in needed]
     if not len(needed) <= len(given) <= len(procedure.takes):
-        message = f"wrong number of arguments for {procedure.signature}"
+        least, most = len(needed), len(procedure.takes)
+        count = str(most) if least == most else f"{least} to {most}"
+        names = ", ".join(procedure.takes)
+        message = f"{procedure.name}({names}) takes {count} argument(s), not {len(given)}"
         raise syntax_error("InvalidNumberOfArguments", message, call.start)
     return [
         require(bind(argument, scope), kind, scope.info, f"{procedure.name}()")

@@ -15,6 +15,7 @@ from cluster_core.cypher.parser.clauses import Subquery
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot, Variable
 from cluster_core.cypher.parser.token_stream import NESTING_MAX, too_deep
 from cluster_core.cypher.parser.unsupported import advice_on
+from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.values import Kind
 
 __all__ = [
@@ -84,6 +85,8 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     function = FUNCTIONS.get(call.name)
     if function is None:
         hint = advice_on(call.name) or suggestion(call.name, [*FUNCTIONS, *AGGREGATES])
+        if call.name in map(str.lower, PROCEDURES):
+            hint = ": it is a procedure, so use CALL … YIELD"
         raise syntax_error(
             "UnknownFunction", f"there is no function {call.name}(){hint}", call.start
         )

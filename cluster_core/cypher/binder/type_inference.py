@@ -16,7 +16,7 @@ from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression
-from cluster_core.cypher.values import Kind, kind_of
+from cluster_core.cypher.values import Kind, kind_of, lacks_properties
 
 __all__ = ["check_operands", "item_kind", "kind", "require"]
 
@@ -94,7 +94,7 @@ def check_operands(expression: Expression, info: StatementInfo) -> None:
                 raise CypherError(
                     "SyntaxError" if found is Kind.PATH else "TypeError",
                     "InvalidArgumentType",
-                    f"{found} has no properties",
+                    lacks_properties(found),
                     phase=COMPILE_TIME,
                     offset=subject.start,
                 )

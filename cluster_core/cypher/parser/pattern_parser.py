@@ -232,6 +232,8 @@ class PatternParser(TokenStream, ABC):
         if not self.accept("{"):
             return None
         least = self._bound()
+        if self.key == "..":
+            raise self.refusal("a quantifier separates its bounds with a comma, as in {1,3}")
         most = self._bound() if self.accept(",") else least
         self.expect("}")
         return least or 0, most

@@ -36,6 +36,7 @@ _NAMES: Final = {
     "apoc.load.": "use LOAD CSV or `kotoba import`",
     "apoc.": "only a part of APOC is available; SHOW FUNCTIONS and SHOW PROCEDURES list it",
     "gds.": "the Graph Data Science library is not available",
+    "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",
     "db.index.": "there are no indexes for text or vectors",

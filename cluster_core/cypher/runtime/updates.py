@@ -80,9 +80,10 @@ class Creation:
         except CypherError as error:
             raise _located(error, new) from None
         if self.merging and any(map(_has_null, properties.values())):
+            key = next(key for key, value in properties.items() if _has_null(value))
             message = (
-                "MERGE cannot match a property that is null, or a list that contains null: "
-                "set it with ON CREATE SET"
+                f"MERGE cannot match `{key[:100]}`, because its value is or contains null: "
+                "skip such rows, or set the property with ON CREATE SET"
             )
             raise _located(CypherError("SemanticError", "MergeReadOwnWrites", message), new)
         return properties

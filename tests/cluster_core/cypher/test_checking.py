@@ -80,9 +80,18 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("CALL apoc.periodic.commit('a', {})", "IN TRANSACTIONS"),
         ("RETURN apoc.bitwise.op(1, 2, 3)", "part of APOC"),
         ("CALL db.indexes()", "SHOW INDEXES"),
+        ("RETURN distance($a, $b)", "point.distance()"),
+        ("CALL apoc.coll.toSet([1])", "it is a function"),
+        ("RETURN db.relationshipTypes()", "it is a procedure"),
+        ("CALL apoc.periodic.iterate('a', 'b')", "config) takes 3 argument(s), not 2"),
+        ("MATCH (a)-->{1..3}(b) RETURN b", "with a comma"),
+        ("MATCH ((a)-->(b))+ RETURN a.x", "repeated pattern is a list"),
+        ("LOAD CSV FROM 'file:///a.csv' AS row RETURN row.x", "WITH HEADERS"),
     ],
 )
-async def test_unsupported_neo4j_syntax_gets_a_hint(statement: str, advice: str) -> None:
+async def test_unsupported_syntax_and_common_mistakes_get_a_hint(
+    statement: str, advice: str
+) -> None:
     with pytest.raises(CypherError) as caught:
         await prepare(statement, LimitConfig())
     assert advice in caught.value.detail

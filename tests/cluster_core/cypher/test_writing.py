@@ -87,6 +87,11 @@ async def test_a_failed_statement_writes_nothing(
     assert await value_of(node, VALUES) == [1, 2]
 
 
+async def test_merge_names_the_property_that_is_null(node: KotobaCluster) -> None:
+    with pytest.raises(CypherError, match="MERGE cannot match `code`"):
+        await node.execute_cypher("UNWIND [{Code: 1}] AS row MERGE ({v: 3, code: row.code})")
+
+
 async def test_batches_committed_before_a_failure_persist(node: KotobaCluster) -> None:
     with pytest.raises(CypherError):
         await node.execute_cypher(
