@@ -7,14 +7,14 @@ retry after a lost response.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, id_of
-from cluster_core.catalog.indexes import require_kinds, require_room_for
+from cluster_core.catalog.indexes import path_of, require_kinds, require_room_for
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
@@ -297,7 +297,8 @@ def begun(
         )
     if evaluation.mode.name != "open":
         raise evaluation.mode.refusal()
-    alive = (one for one in evaluation.definitions.values() if one.state < IndexState.DROPPING)
+    alive = [one for one in evaluation.definitions.values() if one.state < IndexState.DROPPING]
+    _require_compatible(alive, asked.indexes)
     if asked.initial and any(map(is_extended_constraint, alive)):
         raise InvalidRequest(
             "a bulk load enforces no constraint but the uniqueness of nodes: create the other "
@@ -306,6 +307,20 @@ def begun(
     mode, now = evaluation.mode.next("restoring"), draft.timestamp
     draft.enter(mode)
     return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
+
+
+def _require_compatible(
+    existing: Iterable[IndexDefinition], restored: Iterable[IndexDefinition]
+) -> None:
+    """Refuse a restore in which an existing constraint would displace a different one."""
+    rules = {target_of(one): (one.kind, one.property_type) for one in restored}
+    for one in existing:
+        rule = one.kind, one.property_type
+        if rules.get(target_of(one), rule) != rule:
+            raise InvalidRequest(
+                f"the backup has a different constraint on {path_of(one)}: drop the one of this "
+                "cluster, and restore again"
+            )
 
 
 def _forced(job: IngestJob, seen: Obstacle) -> IngestJob:

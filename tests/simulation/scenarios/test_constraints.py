@@ -102,6 +102,20 @@ def test_a_constraint_that_restored_data_violates_is_conflicted_until_it_is_corr
     play(1, scenario, nodes=1)
 
 
+@pytest.mark.parametrize(("saved", "existing"), [("KEY", "UNIQUE"), (":: INTEGER", ":: STRING")])
+def test_a_restore_that_would_lose_a_constraint_is_refused(saved: str, existing: str) -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        await cypher(world.nodes[0], f"CREATE CONSTRAINT FOR (p:Part) REQUIRE p.n IS {saved}")
+        await back_up(world)
+        other = (await empty_twin(world)).nodes[0]
+        await cypher(other, f"CREATE CONSTRAINT FOR (p:Part) REQUIRE p.n IS {existing}")
+        with pytest.raises(InvalidRequest, match=r"a different constraint on Part\.n"):
+            await restoring.begin(other)
+
+    play(1, scenario, nodes=1)
+
+
 def test_a_bulk_load_is_refused_under_a_constraint_that_it_cannot_enforce() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
