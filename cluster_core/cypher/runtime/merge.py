@@ -54,6 +54,8 @@ class Merge(OrderedStage):
         for row in rows:
             passing = run.passing_bytes
             if matches := await self._matches([row]):
+                if self.creation.dynamic:
+                    await self.creation.check_types(run, matches[0])
                 await self.on_match.apply(run, matches)
             else:
                 await self.creation.apply(run, [row])

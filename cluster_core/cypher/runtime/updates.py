@@ -71,6 +71,12 @@ class Creation:
                     await run.pause()
         await make_paths(self.paths, run, rows)
 
+    async def check_types(self, run: ExecutionContext, row: Row) -> None:
+        """Raise unless each dynamic relationship has one type. With none it would match any."""
+        for new, _ in self.elements:
+            if isinstance(new, NewRelationship) and new.dynamic:
+                _named(new, await self.dynamic[new.slot].value(run, row))
+
     def checked(
         self, run: ExecutionContext, new: NewNode | NewRelationship, given: Datum
     ) -> dict[str, Value]:

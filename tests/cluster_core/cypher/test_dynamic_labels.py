@@ -93,6 +93,14 @@ async def test_a_subquery_sees_the_dynamic_writes_of_earlier_rows(pattern, write
         assert await value_of(node, statement) == [False, True]
 
 
+async def test_merge_without_a_type_changes_no_existing_relationship():
+    async with single_node(CONFIG) as node:
+        await rows_of(node, "CREATE ()-[:R]->()")
+        with pytest.raises(InvalidRequest, match="exactly one type"):
+            await rows_of(node, "MERGE ()-[r:$($types)]->() ON MATCH SET r.seen = true", types=[])
+        assert await rows_of(node, "MATCH ()-[r]->() RETURN r.seen") == [[None]]
+
+
 def test_the_tree_has_a_nested_value_only_once():
     assert (
         repr(parse("RETURN n:A|$(toString(n:$(toString(n:!$(innermost)))))")).count(
