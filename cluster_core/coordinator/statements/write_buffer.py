@@ -167,7 +167,8 @@ class WriteBuffer:
         """Validate labels, and return them sorted and distinct."""
         if (checked := self._valid_labels.get(labels)) is None:
             check_operation(CreateNode(checked := tuple(sorted(set(labels))), {}), self._limits)
-            if len(self._valid_labels) < _VALIDATED_MAX:
+            is_short = len(labels) <= self._limits.label_count_max  # it may have duplicates
+            if is_short and len(self._valid_labels) < _VALIDATED_MAX:
                 self._valid_labels[labels] = checked
         return checked
 

@@ -21,6 +21,13 @@ from cluster_core.cypher.values import Datum, Kind, kind_of
 __all__ = ["CallInTransactions", "ProcedureCall"]
 
 _CALL_WORK: Final = 10
+_PREFETCHED_WORK_MAX: Final = 25
+"""A call with longer arguments is not prefetched, because a prefetch cannot pause between calls."""
+
+
+def _work_of(arguments: Iterable[Datum]) -> int:
+    """Return the work of one pass over the lists and maps among ``arguments``."""
+    return sum(len(it) for it in arguments if type(it) is list or type(it) is dict) // 4
 
 
 class _Invocation:
@@ -87,7 +94,7 @@ class ProcedureCall(Stage):
             _Invocation(run, self.procedure, self._yielded),
             run.passing_bytes,
         )
-        await run.spend(_CALL_WORK)
+        await run.spend(_CALL_WORK + _work_of(arguments))
         try:
             async with aclosing(self._pages(invocation, arguments)) as pages:
                 async for page in pages:
@@ -120,7 +127,10 @@ class ProcedureCall(Stage):
         passing = self.run.passing_bytes
         with suppress(CypherError):  # raised again when the failing row really runs
             columns = [await it.column(self.run, rows) for it in self.arguments]
-            calls = [self._coerced(list(it)) for it in zip(*columns, strict=True)]
+            given = zip(*columns, strict=True)
+            calls = [
+                self._coerced(list(it)) for it in given if _work_of(it) <= _PREFETCHED_WORK_MAX
+            ]
             await self.procedure.prefetch(self.run.store, calls)
         self.run.passing_bytes = passing
 

@@ -131,6 +131,7 @@ async def test_functions_load_the_elements_that_they_read(town):
         ("convert.fromJsonList('[9223372036854775808]')", CypherError),
         ("convert.fromJsonList(apoc.text.repeat('[', 100000))", CypherError),
         ("coll.fill('a', 1000000000)", TooLarge),
+        ("convert.toJson(apoc.coll.fill(date(), 70000))", TooLarge),
         ("text.repeat('ab', 1000000000)", TooLarge),
         ("text.rpad('', 1000000000)", TooLarge),
         ("text.join(apoc.coll.fill('', 10000), apoc.text.repeat('a', 100000))", TooLarge),

@@ -98,3 +98,26 @@ async def test_work_on_large_nodes_yields_the_event_loop(
             await asyncio.sleep(0)
         await running
     assert len(seen) > 10
+
+
+@pytest.mark.parametrize(
+    ("write", "name"),
+    [
+        ("CREATE (:$($labels))", "create_node"),
+        ("CREATE (n) REMOVE n:$($labels)", "set_labels"),
+        ("CALL apoc.create.node($labels, {}) YIELD node FINISH", "create_node"),
+        ("CALL apoc.merge.node($labels, {i: i}) YIELD node FINISH", "create_node"),
+    ],
+)
+async def test_work_on_a_long_list_of_labels_yields_the_event_loop(
+    node: KotobaCluster, write: str, name: str
+) -> None:
+    statement = f"UNWIND range(1, 20) AS i {write}"
+    with spy(write_buffer.WriteBuffer, name) as work:
+        running = asyncio.create_task(rows_of(node, statement, labels=["A"] * 10_000))
+        seen = set()
+        while not running.done():
+            seen.add(work.call_count)
+            await asyncio.sleep(0)
+        await running
+    assert len(seen) > 10

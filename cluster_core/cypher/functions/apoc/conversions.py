@@ -25,6 +25,8 @@ from cluster_core.graph.values import INT_MAX, INT_MIN
 __all__ = ["TABLE", "type_name"]
 
 _TYPE_NAMES: Final = {"DATETIME": "DATE_TIME", "LOCAL_DATETIME": "LOCAL_DATE_TIME"}
+_FORMATTED_BYTES: Final = 16 * ITEM_BYTES
+"""Counted for each value that JSON has no type for. It also bounds the time, at 5 µs for each."""
 
 
 def type_name(value: Datum) -> str:
@@ -74,6 +76,8 @@ class _JsonWriter:
             return self._plain([value.nodes[0], *(it for step in steps for it in step)])
         if isinstance(value, Element):
             return self._element(value)
+        self._size += _FORMATTED_BYTES
+        require_room(self._size)
         if kind is Point:
             return _point_entries(value)
         return b64encode(value).decode() if kind is bytes else text_of(value)
@@ -85,7 +89,7 @@ class _JsonWriter:
             shown |= {"type": "relationship", "label": element.type, **ends}
         elif isinstance(element, Node):
             shown |= {"type": "node", "labels": list(element.current_labels())}
-        self._size += 16 * ITEM_BYTES + weight(properties := element.current_properties())
+        self._size += _FORMATTED_BYTES + weight(properties := element.current_properties())
         require_room(self._size)
         return shown | {"properties": self._plain(properties)} if properties else shown
 
