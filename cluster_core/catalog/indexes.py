@@ -313,8 +313,8 @@ class IndexTable:
         version, model = self._router.cluster_version(), change.definition()
         before = _declared(evaluation, model)
         if before is None and not change.unique and (not change.kind or version < INDEX_KINDS):
-            twin = msgspec.structs.replace(model, for_relationships=not model.for_relationships)
-            before = _declared(evaluation, twin)
+            opposite = msgspec.structs.replace(model, for_relationships=not model.for_relationships)
+            before = _declared(evaluation, opposite)
         if before is not None and change.building is not None:
             is_meant = before.id == change.building and before.state is IndexState.BUILDING
             before = before if is_meant else None

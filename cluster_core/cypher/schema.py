@@ -138,10 +138,7 @@ def _conflict(wanted: Index, existing: Index) -> tuple[SchemaFault, str]:
         return fault, f"Conflicting constraint already exists: {required}."
     if existing.is_constraint:
         return fault, f"Constraint already exists: `{name}` is on the same properties."
-    same = f"{called} on the same {'properties' if existing.properties else 'entity type'}."
-    if wanted.is_constraint:
-        return fault, f"{same} A constraint cannot be created until the index has been dropped."
-    return fault, same
+    return fault, f"{called} on the same {'properties' if existing.properties else 'entity type'}."
 
 
 def _rule(index: Index) -> tuple[object, ...]:

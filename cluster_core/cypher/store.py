@@ -169,7 +169,7 @@ class Store(Protocol):
         ...
 
     def discard_statistics(self, label: str | None) -> None:
-        """Make this server sample a label and type anew, or all of them."""
+        """Make this server sample a label and type again, or all of them."""
         ...
 
     def steady_s(self) -> float:

@@ -18,6 +18,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, partition_of
 from cluster_core.coordinator.changefeed import feed
+from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.keyed_operations import MergeNode
 from cluster_core.graph.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
@@ -66,6 +67,7 @@ async def live(world: World) -> None:
         await node.ask(_commit_large_transactions)
         await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
     await _use_unique_keys(world)
+    await world.nodes[0].ask(_violate_a_constraint)
     await _back_up(world)
     await _follow_piece_by_piece(world)
     await _move_replicas(world)
@@ -245,6 +247,12 @@ async def _use_unique_keys(world: World) -> None:
         for name in "ann", "bob", "cho":
             merge = MergeNode(label="Person", key={"email": name})
             await node.ask(partial(KotobaCluster.execute_operation, operation=merge))
+
+
+async def _violate_a_constraint(cluster: KotobaCluster) -> None:
+    """Try a constraint that the data violates, which asks all servers for their violations."""
+    with pytest.raises(SchemaError, match="must have the property"):
+        await cluster.execute_cypher("CREATE CONSTRAINT FOR (p:Person) REQUIRE p.age IS NOT NULL")
 
 
 async def _follow_piece_by_piece(world: World) -> None:

@@ -60,7 +60,6 @@ async def run(runner, statement):
         (SCHEMA[4], EQUIVALENT, "An equivalent constraint already exists"),
         ("CREATE INDEX other FOR (n:A) ON (n.a)", INDEX_EXISTS, "already exists an index"),
         ("CREATE INDEX by_a FOR (n:B) ON (n.a)", INDEX_EXISTS, "an index called `by_a`"),
-        ("CREATE CONSTRAINT FOR (n:A) REQUIRE n.a IS UNIQUE", INDEX_EXISTS, "has been dropped"),
         ("CREATE INDEX one_key FOR (n:B) ON (n.a)", CONSTRAINT_EXISTS, "a constraint called"),
         (
             "CREATE CONSTRAINT FOR (n:U) REQUIRE n.key IS UNIQUE",

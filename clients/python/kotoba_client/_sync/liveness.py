@@ -3,7 +3,7 @@
 """HTTP transport on which a read without a timeout lasts as long as its server is alive.
 
 Only the server knows how long a Cypher statement may take: the timeout of ``IN TRANSACTIONS``
-starts anew for each batch. A client that gave up early would stop the statement halfway. So a
+starts again for each batch. A client that gave up early would stop the statement halfway. So a
 connection that has gone quiet probes ``/livez`` on another connection, and fails only when the
 server has answered neither for :data:`FROZEN_S`. TCP keep-alive detects a connection that is broken
 although its server is alive.
