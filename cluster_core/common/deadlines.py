@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Annotated, Any, Final, TypeVar
 
 from msgspec import Meta
@@ -74,6 +75,18 @@ class Expiry:
         self._watched.append((deadline, future))
         return future
 
+    def watch_shared(self, shared: asyncio.Future[_T], deadline: float) -> asyncio.Future[_T]:
+        """Like :meth:`watch`, but neither expiry nor cancellation affects ``shared``.
+
+        ``asyncio.shield`` would raise if its outer future expired in the turn in which the inner
+        one completed.
+        """
+        if shared.done():
+            return shared
+        own: asyncio.Future[_T] = shared.get_loop().create_future()
+        shared.add_done_callback(partial(_copy_outcome, own))
+        return self.watch(own, deadline)
+
     def _look(self) -> None:
         now = asyncio.get_running_loop().time()
         watched, self._watched = self._watched, []
@@ -84,6 +97,17 @@ class Expiry:
                 future.set_exception(self._late())
             else:
                 self.watch(future, deadline)
+
+
+def _copy_outcome(target: asyncio.Future[_T], source: asyncio.Future[_T]) -> None:
+    if target.done():
+        return
+    if source.cancelled():
+        target.cancel()
+    elif (error := source.exception()) is not None:
+        target.set_exception(error)
+    else:
+        target.set_result(source.result())
 
 
 EXPIRY_S: Final = 0.01

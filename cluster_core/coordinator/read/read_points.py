@@ -143,7 +143,7 @@ class Reads:
         """True if results read from ``snapshot`` may be returned; otherwise take a new one."""
         if snapshot.verified is None:
             return True
-        stands = await self._expiry.watch(asyncio.shield(snapshot.verified), deadline)
+        stands = await self._expiry.watch_shared(snapshot.verified, deadline)
         if not stands:
             self.rounds.too_slow()
         return stands

@@ -84,3 +84,20 @@ def test_each_future_expires_at_its_own_deadline_unless_it_is_done() -> None:
             assert done.result() == "in time"
 
     run(scenario())
+
+
+async def test_a_shared_future_may_complete_in_the_turn_in_which_its_waiter_expires():
+    loop, errors = asyncio.get_running_loop(), []
+    loop.set_exception_handler(lambda _, context: errors.append(context))
+    shared = loop.create_future()
+
+    def late():
+        shared.set_result(True)
+        return TimeoutError()
+
+    expiry = Expiry(late)
+    hasty, patient = expiry.watch_shared(shared, 0), expiry.watch_shared(shared, loop.time() + 600)
+    with pytest.raises(TimeoutError):
+        await hasty
+    assert await patient is True
+    assert not errors
