@@ -1,0 +1,84 @@
+"""Search structure: the contract that vector and full-text search implement.
+
+A structure knows nothing of entities, timestamps or transactions. It holds *entries*, the indexed
+content of entity versions, under *rows*: integers that its owner assigns in increasing order and
+never reuses. The owner decides which rows a snapshot sees, and passes that as a mask.
+
+An entry is searchable as soon as :meth:`Structure.add` returns. The structure searches it exactly
+until :meth:`Structure.maintain` has moved it into the library's index.
+
+Every method may block. The owner calls them outside the event loop unless their work is small.
+``add``, ``remove``, ``maintain`` and ``save`` never run concurrently with themselves, but any of
+them may run concurrently with the others and with searches, and neither ``add`` nor a search waits
+long for them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple, Protocol, TypeVar
+
+from cluster_core.columns.arrays import Array
+from cluster_core.graph.values import Value
+
+__all__ = ["Hits", "Structure"]
+
+Entry = TypeVar("Entry")
+Query = TypeVar("Query")
+
+
+class Hits(NamedTuple):
+    """Search results, best first. A negative row ``~i`` stands for the extra entry ``i``."""
+
+    rows: Array
+    scores: Array
+
+
+class Structure(Protocol[Entry, Query]):
+    """The searchable content of one index."""
+
+    @property
+    def size_bytes(self) -> int: ...
+
+    @property
+    def backlog(self) -> int:
+        """The number of additions and removals that :meth:`maintain` should process."""
+
+    def entry_of(self, properties: Mapping[str, Value]) -> Entry | None:
+        """Return the content to index, or None if the entity is left out. Never raises."""
+
+    def parse(self, query: Value) -> Query:
+        """Validate a user's query. Raises a client error that names what is wrong."""
+
+    def add(self, first_row: int, entries: Sequence[Entry]) -> None:
+        """Add entries under consecutive rows."""
+
+    def remove(self, rows: Array) -> None:
+        """Release rows that no search will see again."""
+
+    def maintain(self) -> None:
+        """Process a part of the backlog, in about a tenth of a second."""
+
+    def cost(self, query: Query, limit: int | None) -> int:
+        """Estimate the duration of a search in microseconds, to decide where it runs."""
+
+    def search(
+        self, query: Query, limit: int | None, is_visible: Array, extra: Sequence[Entry]
+    ) -> Hits:
+        """Return the best ``limit`` matches, or all, among the visible rows and ``extra``.
+
+        ``is_visible`` is indexed by row, and rows beyond it are invisible. However many rows are
+        invisible, fewer than ``limit`` hits mean that there are no more. ``extra`` holds entries
+        that only this search sees, such as a transaction's own writes. They are scored on the same
+        scale.
+        """
+
+    def save(self, folder: Path) -> None:
+        """Write at least the rows that were added before the call into an empty folder."""
+
+    def load(self, folder: Path, row_count: int) -> None:
+        """Fill an empty structure with the saved rows below ``row_count``.
+
+        The owner has verified the files' checksums. Raises ValueError if they are unusable.
+        """
