@@ -1,0 +1,89 @@
+"""Vector similarity, shared by Cypher's functions, the column cache and vector indexes.
+
+Vectors and scores have single precision, as in Neo4j. Each pair of vectors is scored by a dot
+product of its own, so a score does not depend on the batch that it is computed in, and BLAS starts
+no threads.
+"""
+
+from __future__ import annotations
+
+import math
+import struct
+from abc import ABC, abstractmethod
+from typing import ClassVar, Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+
+__all__ = ["COSINE", "EUCLIDEAN", "SIMILARITIES", "Similarity"]
+
+_NUMBERS: Final = frozenset({int, float})
+_FLOAT32_MAX: Final = float(np.finfo(np.float32).max)
+_NEARLY_PARALLEL: Final = 0.9999
+
+
+class Similarity(ABC):
+    """A similarity function. Scores range from 0 to 1, and identical vectors score exactly 1."""
+
+    name: ClassVar[str]
+    requirement: ClassVar[str]
+    """Describes a valid vector, for error messages."""
+
+    def vector_of(self, value: object) -> Array | None:
+        """Convert a value to the form that :meth:`scores` takes. Return None if it is invalid."""
+        if type(value) is not list or not value or not _NUMBERS.issuperset(map(type, value)):
+            return None
+        return self._prepared(np.frombuffer(struct.pack(f"{len(value)}d", *value)))
+
+    @abstractmethod
+    def _prepared(self, numbers: Array) -> Array | None: ...
+
+    @abstractmethod
+    def scores(self, matrix: Array, vector: Array) -> Array:
+        """Score each row of ``matrix`` against ``vector``."""
+
+
+class _Cosine(Similarity):
+    """``(1 + cos) / 2``. Vectors are kept at unit length."""
+
+    name = "cosine"
+    requirement = "a list of finite numbers with a finite, non-zero norm"
+
+    def _prepared(self, numbers: Array) -> Array | None:
+        with np.errstate(all="ignore"):
+            norm = math.sqrt(numbers.dot(numbers))
+        return (numbers / norm).astype(np.float32) if 0 < norm < math.inf else None
+
+    def scores(self, matrix: Array, vector: Array) -> Array:
+        cosines = np.vecdot(matrix, vector)
+        if len(close := (cosines > _NEARLY_PARALLEL).nonzero()[0]):
+            # The product of a unit vector with itself may be rounded to either side of 1.
+            cosines[close] = 1 - _squared_distances(matrix[close], vector) / 2
+        scores: Array = np.maximum((1 + cosines) / 2, 0)
+        return scores
+
+
+class _Euclidean(Similarity):
+    """``1 / (1 + distance ** 2)``."""
+
+    name = "euclidean"
+    requirement = "a list of numbers that are finite in single precision"
+
+    def _prepared(self, numbers: Array) -> Array | None:
+        return numbers.astype(np.float32) if np.abs(numbers).max() <= _FLOAT32_MAX else None
+
+    def scores(self, matrix: Array, vector: Array) -> Array:
+        with np.errstate(over="ignore"):
+            return 1 / (1 + _squared_distances(matrix, vector))
+
+
+def _squared_distances(matrix: Array, vector: Array) -> Array:
+    differences = matrix - vector
+    distances: Array = np.vecdot(differences, differences)
+    return distances
+
+
+COSINE: Final[Similarity] = _Cosine()
+EUCLIDEAN: Final[Similarity] = _Euclidean()
+SIMILARITIES: Final = {it.name: it for it in (COSINE, EUCLIDEAN)}

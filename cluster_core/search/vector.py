@@ -1,0 +1,175 @@
+"""Vector index: its settings, and the search structure over one property.
+
+Vectors of different lengths are kept in separate spaces (``vector_space.py``), and a query searches
+only the space of its own length.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from threading import Lock
+from typing import Final, cast
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.similarity import SIMILARITIES
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.values import Value
+from cluster_core.search.structure import Hits
+from cluster_core.search.vector_graph import GraphOptions
+from cluster_core.search.vector_space import VectorSpace
+
+__all__ = ["DIMENSIONS_MAX", "VectorStructure", "vector_config"]
+
+DIMENSIONS_MAX: Final = 4_096
+
+_DIMENSIONS: Final = "vector.dimensions"
+_SIMILARITY: Final = "vector.similarity_function"
+_QUANTIZATION: Final = "vector.quantization.enabled"
+_M: Final = "vector.hnsw.m"
+_EF_CONSTRUCTION: Final = "vector.hnsw.ef_construction"
+_DEFAULTS: Final[Mapping[str, Value]] = {
+    _SIMILARITY: "COSINE",
+    _QUANTIZATION: True,
+    _M: 16,
+    _EF_CONSTRUCTION: 100,
+}
+_INTEGERS_MAX: Final = {_DIMENSIONS: DIMENSIONS_MAX, _M: 512, _EF_CONSTRUCTION: 3_200}
+_SEARCH_US: Final = 30
+
+
+def vector_config(index_config: Mapping[str, Value]) -> dict[str, Value]:
+    """Validate the ``indexConfig`` of a vector index, and return it with its defaults."""
+    config = dict(_DEFAULTS)
+    for given, value in index_config.items():
+        name = given.lower()
+        if name in _INTEGERS_MAX:
+            if type(value) is not int or not 1 <= value <= _INTEGERS_MAX[name]:
+                raise InvalidRequest(f"`{name}` must be an integer from 1 to {_INTEGERS_MAX[name]}")
+        elif name == _SIMILARITY:
+            if type(value) is not str or value.lower() not in SIMILARITIES:
+                raise InvalidRequest(f"`{name}` must be 'cosine' or 'euclidean'")
+        elif name == _QUANTIZATION:
+            if type(value) is not bool:
+                raise InvalidRequest(f"`{name}` must be true or false")
+        else:
+            known = ", ".join([_DIMENSIONS, *_DEFAULTS])
+            raise InvalidRequest(f"a vector index has no setting `{given}`; it has {known}")
+        config[name] = value.upper() if type(value) is str else value
+    return dict(sorted(config.items()))
+
+
+class VectorStructure:
+    """A :class:`~cluster_core.search.structure.Structure` whose entries and queries are vectors."""
+
+    def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
+        (self._property,) = properties
+        config = vector_config(config)
+        self._dimensions = cast("int | None", config.get(_DIMENSIONS))
+        self._similarity = SIMILARITIES[str(config[_SIMILARITY]).lower()]
+        self._options = GraphOptions(
+            self._similarity,
+            bool(config[_QUANTIZATION]),
+            cast("int", config[_M]),
+            cast("int", config[_EF_CONSTRUCTION]),
+        )
+        self._spaces: dict[int, VectorSpace] = {}
+        self._removed: list[Array] = []
+        self._maintenance = Lock()
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(space.size_bytes for space in list(self._spaces.values()))
+
+    @property
+    def backlog(self) -> int:
+        additions = sum(space.backlog for space in list(self._spaces.values()))
+        return additions + sum(map(len, self._removed))
+
+    def entry_of(self, properties: Mapping[str, Value]) -> Array | None:
+        value = properties.get(self._property)
+        if type(value) is not list or not self._accepts(len(value)):
+            return None
+        return self._similarity.vector_of(value)
+
+    def parse(self, query: Value) -> Array:
+        if type(query) is list and not self._accepts(len(query)):
+            expected = self._dimensions or f"at most {DIMENSIONS_MAX}"
+            raise InvalidRequest(
+                f"the query vector has {len(query)} dimensions, but indexed vectors have {expected}"
+            )
+        if (vector := self._similarity.vector_of(query)) is None:
+            raise InvalidRequest(f"the query vector must be {self._similarity.requirement}")
+        return vector
+
+    def _accepts(self, dimensions: int) -> bool:
+        return dimensions <= DIMENSIONS_MAX and self._dimensions in (None, dimensions)
+
+    def add(self, first_row: int, entries: Sequence[Array]) -> None:
+        groups = defaultdict[int, list[int]](list)
+        for row, entry in enumerate(entries, first_row):
+            groups[len(entry)].append(row)
+        for dimensions, rows in groups.items():
+            self._space(dimensions).add(rows, [entries[row - first_row] for row in rows])
+
+    def _space(self, dimensions: int) -> VectorSpace:
+        if dimensions not in self._spaces:
+            self._spaces[dimensions] = VectorSpace(dimensions, self._options)
+        return self._spaces[dimensions]
+
+    def remove(self, rows: Array) -> None:
+        self._removed.append(np.array(rows, np.int64))
+
+    def maintain(self) -> None:
+        with self._maintenance:
+            self._apply_removals()
+            if behind := [space for space in list(self._spaces.values()) if space.backlog]:
+                max(behind, key=lambda space: space.backlog).maintain()
+
+    def _apply_removals(self) -> None:
+        if count := len(self._removed):
+            rows = np.concatenate(self._removed[:count])
+            for space in list(self._spaces.values()):
+                space.remove(rows)
+            del self._removed[:count]
+
+    def cost(self, query: Array, limit: int | None) -> int:
+        space = self._spaces.get(len(query))
+        return _SEARCH_US + (0 if space is None else space.cost(limit))
+
+    def search(
+        self, query: Array, limit: int | None, is_visible: Array, extra: Sequence[Array]
+    ) -> Hits:
+        rows, scores = EMPTY, np.zeros(0, np.float32)
+        if (space := self._spaces.get(len(query))) is not None:
+            rows, scores = space.search(query, limit, is_visible)
+        if own := [index for index, entry in enumerate(extra) if len(entry) == len(query)]:
+            matrix = np.stack([extra[index] for index in own])
+            rows = np.concatenate([rows, ~np.array(own)])
+            scores = np.concatenate([scores, self._similarity.scores(matrix, query)])
+        return _best(rows, scores, limit)
+
+    def save(self, folder: Path) -> None:
+        with self._maintenance:
+            self._apply_removals()
+            for dimensions, space in list(self._spaces.items()):
+                space.save(folder / str(dimensions))
+
+    def load(self, folder: Path, row_count: int) -> None:
+        try:
+            for file in sorted(folder.glob("*.vectors")):
+                self._space(int(file.stem)).load(folder / file.stem, row_count)
+        except (OSError, EOFError) as error:
+            raise ValueError(f"cannot read the vector index in {folder}: {error}") from error
+
+
+def _best(rows: Array, scores: Array, limit: int | None) -> Hits:
+    """Select the highest scores. Equal scores are ordered by row."""
+    if limit and len(scores) > 8 * limit:
+        chosen = (scores >= np.partition(scores, -limit)[-limit]).nonzero()[0]
+        rows, scores = rows.take(chosen), scores.take(chosen)
+    order = np.lexsort((rows, -scores))[:limit]
+    return Hits(rows.take(order), scores.take(order).astype(np.float64))

@@ -1,0 +1,187 @@
+"""Vector space: the vectors of one index that have the same number of dimensions.
+
+Every vector has a slot in a single-precision matrix, from which all scores are computed. A large
+space also has an HNSW graph, which proposes candidates. A vector is *pending* until it is in the
+graph, and pending vectors are always candidates.
+
+A slot is reused only after its row was removed, when no search sees that row. The row that takes
+its place is newer than every running search, so searches need no lock on the matrix.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from threading import Lock
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.matrix import Matrix
+from cluster_core.search.vector_graph import Graph, GraphOptions
+
+__all__ = ["SEARCH_WIDTH", "VectorSpace"]
+
+SEARCH_WIDTH: Final = 96
+"""The least number of neighbours that a search of the graph keeps (HNSW's ``ef``)."""
+_SEARCH_WIDTH_MAX: Final = 4_096
+"""A wider search would keep other searches waiting. An exact one takes its place."""
+_SPARE_CANDIDATES: Final = 10
+_GRAPH_FROM_US: Final = 300
+"""A space gets a graph once an exact search takes longer than this."""
+_STEPS_AT_A_TIME: Final = 25
+_BUSY_US: Final = 5_000
+_FREE: Final = np.iinfo(np.int64).max
+"""The row of an unused slot. It is beyond every mask."""
+
+
+def _exact_cost(count: int, dimensions: int) -> int:
+    """Estimate the microseconds that scoring ``count`` vectors takes."""
+    return count * (dimensions + 128) // 6_000
+
+
+class VectorSpace:
+    """The caller runs only one of ``remove``, ``maintain`` and ``save`` at a time."""
+
+    def __init__(self, dimensions: int, options: GraphOptions) -> None:
+        self._dimensions = dimensions
+        self._options = options
+        self._matrix = Matrix(dimensions)
+        self._graph: Graph | None = None
+        self._lock = Lock()
+        """Guards changes to the fields below."""
+        self._end = 0
+        self._rows: Array = EMPTY
+        """By slot."""
+        self._free: list[int] = []
+        self._pending: Array = EMPTY
+        """Slots. The array is replaced, never changed."""
+
+    def __len__(self) -> int:
+        return self._end - len(self._free)
+
+    @property
+    def size_bytes(self) -> int:
+        node_bytes = 0 if self._graph is None else self._graph.node_bytes
+        linked = self._end - len(self._pending)
+        return 4 * self._dimensions * self._end + self._rows.nbytes + node_bytes * linked
+
+    @property
+    def backlog(self) -> int:
+        is_small = _exact_cost(len(self), self._dimensions) <= _GRAPH_FROM_US
+        return 0 if is_small and self._graph is None else len(self._pending)
+
+    # Changes.
+
+    def add(self, rows: Sequence[int], vectors: Sequence[Array]) -> None:
+        with self._lock:
+            reused = [self._free.pop() for _ in range(min(len(rows), len(self._free)))]
+            end = self._end + len(rows) - len(reused)
+            slots = [*reused, *range(self._end, end)]
+            for slot, vector in zip(slots, vectors, strict=True):
+                self._matrix.put(slot, vector)
+            if end > len(self._rows):
+                self._rows = np.concatenate([self._rows, np.full(end, _FREE)])
+            self._rows[slots] = rows
+            self._end = end
+            self._pending = np.concatenate([self._pending, slots])
+
+    def remove(self, rows: Array) -> None:
+        """Remove those of ``rows`` that are in this space."""
+        slots = np.isin(self._rows[: self._end], rows).nonzero()[0]
+        if self._graph is not None:
+            self._graph.remove(slots[~np.isin(slots, self._pending)])
+        with self._lock:
+            self._rows[slots] = _FREE
+            self._pending = self._pending[~np.isin(self._pending, slots)]
+            self._free += slots.tolist()
+
+    def maintain(self) -> None:
+        """Move the oldest pending vectors into the graph."""
+        if self._graph is None:
+            self._graph = Graph(self._dimensions, self._options)
+        slots = np.sort(self._pending[: _STEPS_AT_A_TIME * self._graph.step_size])
+        self._graph.add(slots, self._matrix.take(slots))
+        with self._lock:
+            self._pending = self._pending[len(slots) :]
+
+    # Searches.
+
+    def cost(self, limit: int | None) -> int:
+        graph = self._graph
+        if graph is None or limit is None or not self._is_faster(graph, _width(limit), len(self)):
+            return _exact_cost(len(self), self._dimensions)
+        scoring = _exact_cost(len(self._pending) + 2 * limit, self._dimensions)
+        waiting = _BUSY_US if graph.is_busy else 0
+        return int(graph.candidate_us * _width(limit)) + scoring + waiting
+
+    def search(self, vector: Array, limit: int | None, is_visible: Array) -> tuple[Array, Array]:
+        """Return visible rows that include the best ``limit``, and their scores, in any order."""
+        slots = None if limit is None else self._candidates(vector, limit, is_visible)
+        if slots is None:
+            slots = self._visible(np.arange(self._end), is_visible)
+        return self._rows.take(slots), self._matrix.scores(self._options.similarity, slots, vector)
+
+    def _candidates(self, vector: Array, limit: int, is_visible: Array) -> Array | None:
+        """Search the graph, more widely if few rows are visible. None asks for an exact search."""
+        # Read first: a vector that enters the graph meanwhile is found twice rather than never.
+        pending, graph = self._pending, self._graph
+        if graph is None:
+            return None
+        visible = min(int(np.count_nonzero(is_visible)), len(self))
+        width, wanted = _width(limit) * len(self) // max(visible, 1), 2 * limit + _SPARE_CANDIDATES
+        while self._is_faster(graph, width, visible - len(pending)):
+            found = self._visible(graph.nearest(vector, width), is_visible)[:wanted]
+            if len(found) == wanted:
+                if len(pending):
+                    found = np.concatenate([found, self._visible(pending, is_visible)])
+                found.sort()
+                return found[np.concatenate([[True], found[1:] != found[:-1]])]
+            width *= 4
+        return None
+
+    def _is_faster(self, graph: Graph, width: int, count: int) -> bool:
+        """Return True if a search of the graph beats scoring ``count`` vectors."""
+        exact_us = _exact_cost(count, self._dimensions)
+        return 0 < width <= _SEARCH_WIDTH_MAX and graph.candidate_us * width < exact_us
+
+    def _visible(self, slots: Array, is_visible: Array) -> Array:
+        rows = self._rows.take(slots)
+        is_known = rows < len(is_visible)
+        visible: Array = slots[is_known][is_visible.take(rows[is_known])]
+        return visible
+
+    # Files.
+
+    def save(self, stem: Path) -> None:
+        """Write files whose names are ``stem`` and a suffix."""
+        with self._lock:
+            rows, pending = self._rows[: self._end].copy(), self._pending
+        np.save(stem.with_suffix(".rows.npy"), rows)
+        np.save(stem.with_suffix(".pending.npy"), pending)
+        with stem.with_suffix(".vectors").open("wb") as file:
+            for run in self._matrix.runs(np.arange(len(rows))):
+                file.write(run.data)
+        if self._graph is not None:
+            self._graph.save(stem.with_suffix(".usearch"))
+
+    def load(self, stem: Path, row_count: int) -> None:
+        rows, pending = (
+            np.load(stem.with_suffix(".rows.npy")),
+            np.load(stem.with_suffix(".pending.npy")),
+        )
+        with stem.with_suffix(".vectors").open("rb") as file:
+            for slot in range(len(rows)):
+                vector = np.frombuffer(file.read(4 * self._dimensions), np.float32)
+                self._matrix.put(slot, vector.reshape(self._dimensions))
+        if len(linked := np.setdiff1d((rows != _FREE).nonzero()[0], pending)):
+            self._graph = Graph(self._dimensions, self._options)
+            self._graph.load(stem.with_suffix(".usearch"), linked)
+        self._rows, self._end, self._pending = rows, len(rows), pending
+        self._free = (rows == _FREE).nonzero()[0].tolist()
+        self.remove(rows[(rows >= row_count) & (rows != _FREE)])
+
+
+def _width(limit: int) -> int:
+    return max(SEARCH_WIDTH, 3 * limit + _SPARE_CANDIDATES)

@@ -1,0 +1,202 @@
+"""The vector structure agrees with a brute-force search in double precision."""
+
+import math
+from concurrent.futures import ThreadPoolExecutor
+
+import numpy as np
+import pytest
+
+from cluster_core.errors import InvalidRequest
+from cluster_core.search.vector import VectorStructure, vector_config
+from cluster_core.search.vector_graph import Graph
+
+DIMENSIONS = 512
+COUNT = 3_200
+"""Enough for a graph."""
+
+
+def structure_of(similarity="cosine", **settings):
+    config = {f"vector.{name}": value for name, value in settings.items()}
+    return VectorStructure(["v"], {"vector.similarity_function": similarity, **config})
+
+
+def add(structure, first_row, vectors):
+    entries = [structure.entry_of({"v": list(map(float, it))}) for it in vectors]
+    structure.add(first_row, entries)
+
+
+def settle(structure):
+    while structure.backlog:
+        structure.maintain()
+
+
+def embeddings(count, seed=0):
+    basis = np.random.default_rng(0).standard_normal((8, DIMENSIONS)) / 50
+    return np.random.default_rng(seed + 1).standard_normal((count, 8)) @ basis
+
+
+def true_scores(similarity, vectors, query):
+    if similarity == "euclidean":
+        return 1 / (1 + ((vectors - query) ** 2).sum(axis=1))
+    return (1 + vectors @ query / np.linalg.norm(vectors, axis=1) / np.linalg.norm(query)) / 2
+
+
+def recall(structure, vectors, is_visible, similarity="cosine"):
+    found = 0
+    for query in embeddings(10, seed=99):
+        rows, scores = structure.search(structure.parse(query.tolist()), 10, is_visible, [])
+        expected = true_scores(similarity, vectors[: len(is_visible)], query)
+        assert len(set(rows.tolist())) == 10
+        assert is_visible[rows].all()
+        assert scores == pytest.approx(expected[rows], abs=1e-6)
+        assert scores.tolist() == sorted(scores, reverse=True)
+        found += np.isin(rows, np.argsort(-expected * is_visible)[:10]).sum()
+    return found / 100
+
+
+@pytest.fixture
+def graph_searches(monkeypatch):
+    """Makes the graph look cheap, so that a small one is used, and records its searches."""
+    widths, nearest, create = [], Graph.nearest, Graph.__init__
+
+    def cheap(self, *arguments):
+        create(self, *arguments)
+        self.candidate_us = 0.2
+
+    def recorded(self, vector, count):
+        widths.append(count)
+        return nearest(self, vector, count)
+
+    monkeypatch.setattr(Graph, "__init__", cheap)
+    monkeypatch.setattr(Graph, "nearest", recorded)
+    return widths
+
+
+def test_settings_are_normalized_and_get_defaults():
+    config = vector_config({"vector.dimensions": 3, "vector.similarity_function": "Euclidean"})
+    assert config == {
+        "vector.dimensions": 3,
+        "vector.hnsw.ef_construction": 100,
+        "vector.hnsw.m": 16,
+        "vector.quantization.enabled": True,
+        "vector.similarity_function": "EUCLIDEAN",
+    }
+    assert vector_config(config) == config
+    assert "vector.dimensions" not in vector_config({})
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        *(("vector.dimensions", it) for it in (0, 4097, 3.0, True, "3", None)),
+        ("vector.similarity_function", "dot"),
+        ("vector.quantization.enabled", 1),
+        ("vector.hnsw.m", 513),
+        ("vector.hnsw.ef_construction", 0),
+        ("fulltext.analyzer", "english"),
+    ],
+)
+def test_a_bad_setting_is_named(name, value):
+    with pytest.raises(InvalidRequest, match=name):
+        vector_config({name: value})
+
+
+@pytest.mark.parametrize(
+    ("similarity", "value"),
+    [
+        *(
+            (similarity, value)
+            for similarity in ("cosine", "euclidean")
+            for value in (None, "ab", [], [1], [1, "2"], [1, True], [1, math.nan], [math.inf, 1])
+        ),
+        ("cosine", [0, 0.0]),
+        ("euclidean", [1e39, 0]),
+    ],
+)
+def test_an_invalid_vector_is_left_out_and_refused_as_a_query(similarity, value):
+    structure = structure_of(similarity, dimensions=2)
+    assert structure.entry_of({"v": value}) is None
+    with pytest.raises(InvalidRequest, match="query vector"):
+        structure.parse(value)
+
+
+def test_only_vectors_of_the_querys_length_are_compared():
+    structure = structure_of("euclidean")
+    add(structure, 0, [[1, 4, 2], [4, 5], [2, 8, 3], [4, 5, 6]])
+    extra = [structure.entry_of({"v": it}) for it in ([1], [4, 5, 7])]
+    rows, scores = structure.search(structure.parse([4, 5, 6]), None, np.ones(3, bool), extra)
+    assert rows.tolist() == [~1, 2, 0]
+    assert scores.tolist() == [0.5, float(np.float32(1 / 23)), float(np.float32(1 / 27))]
+    assert not len(structure.search(structure.parse([1] * 4), 5, np.ones(4, bool), extra).rows)
+
+
+def test_a_vector_scores_exactly_one_against_itself():
+    structure, vectors = structure_of(), embeddings(50)
+    add(structure, 0, vectors)
+    for row, vector in enumerate(vectors):
+        hits = structure.search(structure.parse(vector.tolist()), 1, np.ones(50, bool), [])
+        assert (hits.rows.tolist(), hits.scores.tolist()) == ([row], [1.0])
+
+
+@pytest.mark.parametrize(
+    ("similarity", "is_quantized"), [("cosine", True), ("euclidean", True), ("cosine", False)]
+)
+def test_the_graph_finds_neighbours_under_any_mask(similarity, is_quantized, graph_searches):
+    settings = {"quantization.enabled": is_quantized, "hnsw.ef_construction": 32}
+    structure, vectors = structure_of(similarity, **settings), embeddings(COUNT + 300)
+    add(structure, 0, vectors[:COUNT])
+    settle(structure)
+    add(structure, COUNT, vectors[COUNT:])
+    rows = np.arange(len(vectors))
+    for is_visible in (rows >= 0, rows % 2 == 0, rows[:2_500] >= 0, vectors[:, 0] > 0):
+        graph_searches.clear()
+        assert recall(structure, vectors, is_visible, similarity) >= 0.95
+        assert graph_searches
+    assert recall(structure, vectors, rows % 300 == 0, similarity) == 1
+    assert not len(structure.search(structure.parse([1] * DIMENSIONS), 3, rows[:0] > 0, []).rows)
+
+
+def test_replaced_vectors_reuse_memory_while_searches_run(graph_searches):
+    structure, vectors = structure_of(**{"hnsw.ef_construction": 32}), embeddings(3 * COUNT)
+    add(structure, 0, vectors[:COUNT])
+    settle(structure)
+    size, step = structure.size_bytes, COUNT // 4
+    with ThreadPoolExecutor(1) as thread:
+        for first in range(COUNT, len(vectors), step):
+            structure.remove(np.arange(first - COUNT, first - COUNT + step))
+            settle(structure)
+            add(structure, first, vectors[first : first + step])
+            settling = thread.submit(settle, structure)
+            is_visible = np.arange(first + step) >= first + step - COUNT
+            assert recall(structure, vectors, is_visible) >= 0.95
+            settling.result()
+    assert recall(structure, vectors, is_visible) >= 0.95
+    assert graph_searches
+    assert structure.size_bytes == size
+
+
+def test_a_saved_structure_is_loaded_up_to_a_row(tmp_path, graph_searches):
+    saved, vectors = structure_of(**{"hnsw.ef_construction": 32}), embeddings(COUNT + 100)
+    add(saved, 0, vectors[:COUNT])
+    settle(saved)
+    add(saved, COUNT, vectors[COUNT:])
+    saved.remove(np.arange(50))
+    saved.save(tmp_path)
+
+    loaded, kept = structure_of(), COUNT - 200
+    loaded.load(tmp_path, kept)
+    assert loaded.backlog == 0
+    vectors[kept:] = embeddings(300, seed=5)
+    add(loaded, kept, vectors[kept:])
+    settle(loaded)
+    assert recall(loaded, vectors, np.arange(len(vectors)) >= 50) >= 0.95
+    assert graph_searches
+    everything = loaded.search(loaded.parse([1] * DIMENSIONS), None, np.ones(9_999, bool), [])
+    assert sorted(everything.rows) == list(range(50, len(vectors)))
+
+    for file in tmp_path.iterdir():
+        content = file.read_bytes()
+        file.write_bytes(content[: len(content) // 2])
+        with pytest.raises(ValueError):  # noqa: PT011
+            structure_of().load(tmp_path, kept)
+        file.write_bytes(content)
