@@ -42,6 +42,7 @@ __all__ = [
     "unique_indexes",
     "unique_key",
     "unique_keys",
+    "unused_key",
     "with_labels",
 ]
 
@@ -111,6 +112,11 @@ def unique_key(index: int, values: Iterable[Value]) -> UniqueKey | None:
             return None
         hashed += order_key(value)
     return name + sha256(hashed).digest()
+
+
+def unused_key(index: int) -> UniqueKey:
+    """Return a key of the index that no values hash to."""
+    return index.to_bytes(_INDEX_BYTES, "big") + bytes(sha256().digest_size)
 
 
 def unique_keys(

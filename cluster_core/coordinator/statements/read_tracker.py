@@ -24,7 +24,7 @@ from cluster_core.common.types import (
 )
 from cluster_core.graph.read_set import PredicateRead, Ranges, ReadSet
 from cluster_core.graph.records import EDGE, VERTEX
-from cluster_core.graph.unique import UniqueKey, partition_of_key
+from cluster_core.graph.unique import UniqueKey, partition_of_key, unused_key
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Direction, Where
 from cluster_core.scan.ranges import bounds_of, covering
 from cluster_core.storage import keys
@@ -88,9 +88,20 @@ class ReadTracker:
         self._enter(kind, [prefixes[home] + name[:ID_BYTES] for name, home in placed])
 
     def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
+        """Record lookups of keys that have no owner."""
         count = self._partition_count
         prefixes = _prefixes(keys.UNIQUE, count)
         self._enter(VERTEX, [prefixes[partition_of_key(key, count)] + key for key in wanted])
+
+    def unique_index(self, index: int, homes: Iterable[Partition]) -> None:
+        """Record lookups that found their owners, which the caller reads from ``homes``.
+
+        A key cannot lose its owner without a new version of that vertex, nor gain a second one
+        while its index is maintained. The key's partition thus need not take part in the commit.
+        The owner's checks the index instead, which it does for any key of it in the read set.
+        """
+        prefixes, key = _prefixes(keys.UNIQUE, self._partition_count), unused_key(index)
+        self._enter(VERTEX, [prefixes[home] + key for home in homes])
 
     def _enter(self, kind: int, user_keys: list[bytes]) -> None:
         if not self._covers_all(kind):

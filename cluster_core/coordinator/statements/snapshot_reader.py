@@ -265,9 +265,11 @@ class SnapshotReader:
         """Return the vertices that have one of these values in a unique index."""
         gather = await self._reading()
         sought = list(dict.fromkeys(filter(None, map(partial(unique_key, index.id), wanted))))
-        if self.read_tracker is not None:
-            self.read_tracker.unique_keys(sought)
-        owners = [one for one in await gather.owners(sought) if one is not None]
+        found = await gather.owners(sought)
+        owners = [one for one in found if one is not None]
+        if (tracker := self.read_tracker) is not None:
+            tracker.unique_keys(key for key, one in zip(sought, found, strict=True) if one is None)
+            tracker.unique_index(index.id, gather.homes(owners))
         vertices = await self.entities(VERTEX, owners, owners)
         return [one for one in vertices if isinstance(one, Vertex)]
 

@@ -16,6 +16,7 @@ from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.retry import RetryLoop
+from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.errors import Outdated
 from cluster_core.graph.read_set import ReadSet
 from cluster_core.replication import evaluation
@@ -27,6 +28,8 @@ from tests.simulation.harness.world import SIM_CONFIG, World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant, Whole
 from tests.simulation.runs import FORGETFUL, Plan
 from tests.simulation.schedules.statements import (
+    commit_after_a_dropped_constraint,
+    commit_after_a_key_changes_hands,
     commit_after_a_write,
     commit_after_an_unresolved_write,
     commit_beside_a_write_in_flight,
@@ -80,6 +83,24 @@ def validates_only_current_matches(patch: pytest.MonkeyPatch) -> None:
 def omits_absent_keys_from_read_set(patch: pytest.MonkeyPatch) -> None:
     """A lookup of an absent unique key is not recorded in the read set."""
     patch.setattr(ReadTracker, "unique_keys", _nothing)
+
+
+def omits_key_owners_from_read_set(patch: pytest.MonkeyPatch) -> None:
+    """A vertex that was found by its unique key is not recorded in the read set."""
+    owners = SnapshotReader.owners
+
+    async def untracked(self: SnapshotReader, *asked: Any) -> Any:
+        with pytest.MonkeyPatch.context() as meanwhile:
+            if self.read_tracker is not None:
+                meanwhile.setattr(self.read_tracker, "entities", _nothing)
+            return await owners(self, *asked)
+
+    patch.setattr(SnapshotReader, "owners", untracked)
+
+
+def trusts_a_dropped_constraint(patch: pytest.MonkeyPatch) -> None:
+    """The partition of a key's owner does not check that the unique index is still maintained."""
+    patch.setattr(ReadTracker, "unique_index", _nothing)
 
 
 def validates_without_in_flight_writes(patch: pytest.MonkeyPatch) -> None:
@@ -215,6 +236,16 @@ MUTANTS = [
     _seen_by(validates_only_current_matches, "and all that it has found", commit_after_a_write),
     _seen_by(
         omits_absent_keys_from_read_set, "so is a unique key that nobody had", commit_after_a_write
+    ),
+    _seen_by(
+        omits_key_owners_from_read_set,
+        "the owner of a unique key stands for the key in the read set",
+        commit_after_a_key_changes_hands,
+    ),
+    _seen_by(
+        trusts_a_dropped_constraint,
+        "it does so only while the unique index is maintained",
+        commit_after_a_dropped_constraint,
     ),
     _seen_by(
         validates_without_in_flight_writes,

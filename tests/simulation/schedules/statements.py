@@ -43,6 +43,8 @@ from tests.simulation.schedules.steps import (
 )
 
 __all__ = [
+    "commit_after_a_dropped_constraint",
+    "commit_after_a_key_changes_hands",
     "commit_after_a_write",
     "commit_after_an_unresolved_write",
     "commit_beside_a_write_in_flight",
@@ -56,6 +58,7 @@ __all__ = [
 
 _X: Final = "MATCH (x) WHERE elementId(x) = $x"
 _Y: Final = "MATCH (y) WHERE elementId(y) = $y"
+_BY_KEY: Final = "MATCH (p:Person {email: $x}) RETURN count(p)"
 HELD_S: Final = 0.3
 """Long enough for an unblocked write to finish, and shorter than every timeout."""
 
@@ -167,6 +170,34 @@ async def commit_after_a_write(world: World) -> None:
         written = await stage.alone(writing(stage))
         await asyncio.sleep(HELD_S)
         _require_before(await commit(), written, reading)
+
+
+async def _find_x_by_key(stage: _Stage) -> Callable[[], Awaitable[Timestamp | None]]:
+    name = cid_text(stage.x)
+    await _cypher(stage.node, f"MATCH (x) WHERE elementId(x) = '{name}' SET x:Person")
+    await stage.alone(UpdateNode(stage.x, {"email": name}))
+    return await stage.begin(_BY_KEY)
+
+
+async def commit_after_a_key_changes_hands(world: World) -> None:
+    """The owner of a unique key gives it up, in each of the ways that it can."""
+    ways = ("SET p.email = p.email + '.old'", "REMOVE p.email", "REMOVE p:Person", "DELETE p")
+    async for stage, way in _stages(world, ways):
+        commit = await _find_x_by_key(stage)
+        release = f"MATCH (p:Person {{email: '{cid_text(stage.x)}'}}) {way}"
+        written = await _cypher(world.nodes[1], release)
+        _require_before(await commit(), written.timestamp, way)
+
+
+async def commit_after_a_dropped_constraint(world: World) -> None:
+    """The constraint is dropped, and a second vertex gets the value that was looked up."""
+    async for stage, _ in _stages(world, [None]):
+        commit = await _find_x_by_key(stage)
+        (name,) = (await _cypher(stage.node, "SHOW CONSTRAINTS YIELD name")).rows[0]
+        await _cypher(stage.node, f"DROP CONSTRAINT `{name}`")
+        await asyncio.sleep(2)  # until every partition has dropped it
+        written = await stage.alone(CreateNode(("Person",), {"email": cid_text(stage.x)}))
+        _require_before(await commit(), written, _BY_KEY)
 
 
 async def commit_beside_a_write_in_flight(world: World) -> None:

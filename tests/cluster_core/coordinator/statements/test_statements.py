@@ -12,6 +12,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.types import partition_of
 from cluster_core.coordinator.statements import read_tracker, transactions
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.statements import Effects
@@ -64,6 +65,18 @@ async def test_concurrent_merges_create_one_node_and_lose_no_update(
     told = await asyncio.gather(*(rows(cluster, merge) for _ in range(8)))
     assert sorted(told) == [[[n]] for n in range(1, 9)]
     assert await count(cluster) == 1
+
+
+async def test_an_update_by_unique_key_involves_one_partition(cluster: KotobaCluster) -> None:
+    await rows(cluster, UNIQUE)
+    await rows(cluster, "UNWIND range(1, 12) AS n CREATE (:P {name: n})")
+    for name in range(1, 13):
+        transaction = cluster.begin_cypher()
+        await transaction.run("MATCH (p:P {name: $name}) SET p.seen = true", {"name": name})
+        tracker = transaction._store.snapshot_reader.read_tracker
+        (node,) = transaction._store.changes.touched.values()
+        assert [home for home, _ in tracker.read_set(0)] == [partition_of(node.id, 3)]
+        transaction.rollback()
 
 
 async def test_only_the_net_effect_is_written(cluster: KotobaCluster) -> None:
