@@ -44,10 +44,13 @@ class Kotoba:
         self.bulk_load(options)
         self.constrain("Customer")
 
-    def bulk_load(self, options: Sequence[str]) -> None:
-        """Start the servers, and run ``kotoba import --bulk`` with ``options``."""
+    def start(self) -> None:
         self._cluster.start()
         self._cluster.wait_ready(_WAIT_S)
+
+    def bulk_load(self, options: Sequence[str]) -> None:
+        """Start the servers, and run ``kotoba import --bulk`` with ``options``."""
+        self.start()
         command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
         command += ["--url", self._cluster.urls[0], "import", "--bulk", *options]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
@@ -67,8 +70,7 @@ class Kotoba:
         """Restart all servers; return the seconds until all have built their cache, if they do."""
         self._cluster.stop()
         began = time.monotonic()
-        self._cluster.start()
-        self._cluster.wait_ready(_WAIT_S)
+        self.start()
         is_built = self._has_cache and all(map(_wait_for_cache, self._servers))
         seconds = time.monotonic() - began
         self._cluster.wait_settled(_WAIT_S)
@@ -76,6 +78,9 @@ class Kotoba:
 
     def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
         return _execute(self._servers[0], text, parameters)
+
+    def execute_everywhere(self, text: str) -> list[Rows]:
+        return [_execute(server, text, {}) for server in self._servers]
 
     def write(self) -> None:
         """Commit one write, so that the next read needs a new snapshot."""

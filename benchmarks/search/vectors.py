@@ -1,0 +1,92 @@
+"""Vector search: the ten nearest of clustered vectors, beside usearch and beside numpy.
+
+usearch has its default precision, and the same graph settings and search width as the index.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import numpy as np
+from usearch.index import Index
+
+from benchmarks.search.bench import Bench, Measurement
+from cluster_core.columns.arrays import Array
+from cluster_core.search.vector_space import SEARCH_WIDTH
+
+__all__ = ["clustered", "run"]
+
+_VECTORS: Final = 100_000
+_DIMENSIONS: Final = 768
+_CLUSTERS: Final = 200
+_QUERIES: Final = 200
+_TOP: Final = 10
+_BATCH: Final = 500
+
+_LOAD: Final = "UNWIND $rows AS row CREATE (:Chunk {id: row.id, embedding: row.embedding})"
+_INDEX: Final = f"""CREATE VECTOR INDEX chunks FOR (n:Chunk) ON n.embedding
+    OPTIONS {{indexConfig: {{`vector.dimensions`: {_DIMENSIONS}}}}}"""
+_SEARCH: Final = f"""CALL db.index.vector.queryNodes('chunks', {_TOP}, $vector) YIELD node, score
+    RETURN node.id, score"""
+_SCAN: Final = f"""MATCH (n:Chunk)
+    RETURN n.id, vector.similarity.cosine(n.embedding, $vector) AS score
+    ORDER BY score DESC LIMIT {_TOP}"""
+
+
+def clustered(count: int, seed: int) -> Array:
+    """Return unit vectors around fixed centres, with as much noise as distance from the origin."""
+    centres = np.random.default_rng(0).standard_normal((_CLUSTERS, _DIMENSIONS), np.float32)
+    random = np.random.default_rng(seed)
+    vectors = random.standard_normal((count, _DIMENSIONS), np.float32)
+    vectors += centres[random.integers(_CLUSTERS, size=count)]
+    vectors /= np.linalg.norm(vectors, axis=1, keepdims=True)
+    return vectors
+
+
+def run(bench: Bench) -> Iterator[Measurement]:
+    sizes, database = bench.sizes(_VECTORS), bench.database
+    vectors = clustered(sizes[-1], seed=1)
+    library = Index(ndim=_DIMENSIONS, expansion_add=100, expansion_search=SEARCH_WIDTH)
+    database.start()
+    database.constrain("Chunk")
+    for size in sizes:
+        new, began = range(len(library), size), time.monotonic()
+        database.execute("DROP INDEX chunks IF EXISTS", {})
+        bench.load(_LOAD, ({"id": it, "embedding": vectors[it].tolist()} for it in new), _BATCH)
+        bench.say(f"Loaded {len(new):,} vectors in {time.monotonic() - began:.1f} s")
+        began = time.monotonic()
+        database.execute(_INDEX, {})
+        bench.wait_for_indexes()
+        bench.say(f"Indexed {size:,} vectors in {time.monotonic() - began:.1f} s")
+        library.add(np.array(new), vectors[new.start : size])
+        yield from _measure(bench, vectors[:size], library)
+
+
+def _measure(bench: Bench, vectors: Array, library: Index) -> Iterator[Measurement]:
+    queries, top = clustered(_QUERIES, seed=2), min(_TOP, len(vectors))
+    parameters = [{"vector": query} for query in queries.tolist()]
+
+    def ours(statement: str) -> Callable[[int], list[int]]:
+        execute = bench.database.execute
+        return lambda run: [row[0] for row in execute(statement, parameters[run % _QUERIES])]
+
+    def approximate(run: int) -> Array:
+        return library.search(queries[run % _QUERIES], top, threads=1).keys
+
+    def exact(run: int) -> Array:
+        return np.vecdot(vectors, queries[run % _QUERIES]).argpartition(-top)[-top:]
+
+    def recall(search: Callable[[int], Array | list[int]]) -> float:
+        return float(np.mean([np.isin(search(run), it) for run, it in enumerate(nearest)]))
+
+    nearest = list(map(exact, range(_QUERIES)))
+    note = f"recall {recall(ours(_SEARCH)):.3f}; usearch's {recall(approximate):.3f}"
+    point_read_ms = bench.point_read_ms("Chunk", len(vectors))
+    for name, statement, bare, remark in (
+        ("vector index, top 10", _SEARCH, approximate, note),
+        ("ORDER BY similarity, top 10", _SCAN, exact, "exact; beside numpy"),
+    ):
+        times = bench.median_ms(ours(statement)), bench.median_ms(bare)
+        yield Measurement(name, len(vectors), *times, point_read_ms, remark)
