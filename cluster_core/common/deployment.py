@@ -40,3 +40,6 @@ class Deployment(NamedTuple):
     settings: Callable[[], Sequence[Setting]]
     api_keys: Callable[[float], Awaitable[Sequence[_Key]]]
     """Takes a deadline, and returns the keys that have not been revoked."""
+    bolt_address: Callable[[], str | None]
+    is_writable: Callable[[], bool]
+    """Returns False on a standby, on a fenced primary and during a restore."""

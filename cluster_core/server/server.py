@@ -608,7 +608,13 @@ class Server:
             ),
             self.activity,
             CsvFiles(self.config.imports, self._http_get),
-            Deployment(self.initial_cluster.cluster_id, self._settings, self.api_keys.list),
+            Deployment(
+                self.initial_cluster.cluster_id,
+                self._settings,
+                self.api_keys.list,
+                lambda: self.member_directory.place_of(self.node_id).bolt_address,
+                lambda: self.mode().name == "open",
+            ),
         )
         return Statements(context)
 

@@ -1,4 +1,4 @@
-"""Recognizes Neo4j's administration commands, none of which is supported, to say why."""
+"""Recognizes Neo4j's unsupported administration commands, to say why they are refused."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ __all__ = ["refuse_administration"]
 _VERBS: Final = ("CREATE", "CREATE OR REPLACE", "DROP", "SHOW", "ALTER", "RENAME")
 _DATABASES: Final = ("DATABASE", "DATABASES", "COMPOSITE DATABASE", "ALIAS", "ALIASES")
 _USERS: Final = ("USER", "USERS", "CURRENT USER", "ROLE", "ROLES", "PRIVILEGE", "PRIVILEGES")
+_SHOWN: Final = (("USER", "DEFINED"), ("CURRENT", "USER"), ("DATABASE",), ("DATABASES",))
+"""The supported subjects of ``SHOW`` that begin like an unsupported one."""
 
 _COMMANDS: Final = {
-    "a cluster has one graph, and no commands for databases": (
+    "a cluster has one graph, and no commands that manage databases": (
         *product((*_VERBS, "START", "STOP"), _DATABASES),
-        *product(("SHOW DEFAULT", "SHOW HOME"), ("DATABASE",)),
     ),
     "there are no users, roles or privileges to manage: access is controlled by API keys": (
         *product((*_VERBS, "SHOW ALL", "SHOW POPULATED", "SHOW SUPPORTED"), _USERS),
@@ -37,7 +38,7 @@ _WORDS_MAX: Final = max(map(len, _BY_KEYS))
 
 def refuse_administration(parser: TokenStream) -> None:
     """Raise if such a command comes next. ``CREATE user = (…)`` names a path, and is not one."""
-    if parser.sees("SHOW", "USER", "DEFINED"):
+    if any(parser.sees("SHOW", *words) for words in _SHOWN):
         return
     keys = tuple(parser.keys[parser.position : parser.position + _WORDS_MAX + 1])
     for count in range(1, len(keys)):

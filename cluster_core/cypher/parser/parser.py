@@ -28,7 +28,7 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.parser.hint_parser import hints_of
 from cluster_core.cypher.parser.lexer import END, TOKENS_MAX
-from cluster_core.cypher.parser.listing_parser import shown_routines
+from cluster_core.cypher.parser.listing_parser import shown_deployment, shown_routines
 from cluster_core.cypher.parser.load_csv import load_csv
 from cluster_core.cypher.parser.preamble import preamble, use_clause
 from cluster_core.cypher.parser.schema_parser import schema_command, shown, shown_schema
@@ -257,7 +257,7 @@ class _Parser(ExpressionParser):
 
     def _show(self) -> Clause:
         self.take()
-        if listing := shown_schema(self) or shown_routines(self):
+        if listing := shown_schema(self) or shown_routines(self) or shown_deployment(self):
             return self._command(*listing)
         subject = shown(self)
         has_ids = subject in ("transactions", "settings") and self.key not in (

@@ -66,7 +66,7 @@ def shown(parser: ExpressionParser) -> str:
     parser.accept("ALL")
     if parser.key not in _SHOWN:
         raise parser.unexpected(
-            "INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS, SETTINGS or TRANSACTIONS"
+            "INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS, SETTINGS, DATABASES or TRANSACTIONS"
         )
     return _SHOWN[parser.take().key]
 

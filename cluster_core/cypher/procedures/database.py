@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import aclosing
+from functools import partial
 from typing import Final
 
 from cluster_core.common.activity import DATABASE
@@ -12,9 +14,9 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.arguments import present
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
 from cluster_core.cypher.store import Of, Search, Store
-from cluster_core.cypher.values import Kind
+from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["TABLE", "property_keys", "roles_of"]
+__all__ = ["SHOWN", "TABLE", "property_keys", "roles_of"]
 
 _KEYS_SAMPLED: Final = 200
 _LABELS_SAMPLED: Final = 200
@@ -74,6 +76,36 @@ async def _current_user(call: Invocation) -> Records:
     return [[call.store.client().username, await roles_of(call, None), []]]
 
 
+async def _shown_user(call: Invocation) -> Records:
+    return [[call.store.client().username, await roles_of(call, None), False, False, None]]
+
+
+async def _databases(columns: Mapping[str, Kind], store: Store, name: Datum = DATABASE) -> Records:
+    """Return one row, for this server. Columns that have no counterpart here are null."""
+    if present(name, "name").lower() != DATABASE:
+        return []
+    deployment = store.deployment()
+    is_writable = deployment.is_writable()
+    known: dict[str, Datum] = {
+        "name": DATABASE,
+        "type": "standard",
+        "aliases": [],
+        "access": "read-write" if is_writable else "read-only",
+        "databaseID": deployment.cluster_id,
+        "address": deployment.bolt_address(),
+        "role": "primary",
+        "writer": is_writable,
+        "requestedStatus": "online",
+        "currentStatus": "online",
+        "statusMessage": "",
+        "default": True,
+        "home": True,
+        "constituents": [],
+        "options": {},
+    }
+    return [[known.get(column) for column in columns]]
+
+
 async def _check_setting(store: Store, name: str | None, value: str | None) -> Records:
     for setting in store.deployment().settings():
         if setting.name == name:
@@ -131,3 +163,55 @@ TABLE: Final = (
         admin=True,
     ),
 )
+
+_DATABASE_BRIEF: Final = {
+    **dict.fromkeys(("name", "type"), _TEXT),
+    "aliases": Kind.LIST,
+    **dict.fromkeys(("access", "address", "role"), _TEXT),
+    "writer": Kind.BOOLEAN,
+    **dict.fromkeys(("requestedStatus", "currentStatus", "statusMessage"), _TEXT),
+    **dict.fromkeys(("default", "home"), Kind.BOOLEAN),
+    "constituents": Kind.LIST,
+}
+_DATABASE: Final = {
+    **_DATABASE_BRIEF,
+    **dict.fromkeys(("databaseID", "serverID", "store"), _TEXT),
+    **dict.fromkeys(("currentPrimariesCount", "currentSecondariesCount"), Kind.INTEGER),
+    **dict.fromkeys(("requestedPrimariesCount", "requestedSecondariesCount"), Kind.INTEGER),
+    **dict.fromkeys(("creationTime", "lastStartTime", "lastStopTime"), Kind.DATETIME),
+    **dict.fromkeys(("lastCommittedTxn", "replicationLag"), Kind.INTEGER),
+    "options": Kind.MAP,
+}
+_DEFAULT_DATABASE: Final = {
+    name: kind for name, kind in _DATABASE.items() if name not in ("default", "home")
+}
+
+SHOWN: Final = {
+    "databases": Procedure(
+        "SHOW DATABASES",
+        {"name": _TEXT},
+        _DATABASE,
+        partial(_databases, _DATABASE),
+        optional=1,
+        brief=[*_DATABASE_BRIEF],
+    ),
+    "default database": Procedure(
+        "SHOW DEFAULT DATABASE",
+        {},
+        _DEFAULT_DATABASE,
+        partial(_databases, _DEFAULT_DATABASE),
+        brief=[name for name in _DATABASE_BRIEF if name in _DEFAULT_DATABASE],
+    ),
+    "user": built_in(
+        "SHOW CURRENT USER",
+        {},
+        {
+            "user": _TEXT,
+            "roles": Kind.LIST,
+            **dict.fromkeys(("passwordChangeRequired", "suspended"), Kind.BOOLEAN),
+            "home": _TEXT,
+        },
+        _shown_user,
+        "",
+    ),
+}

@@ -7,6 +7,7 @@ from typing import Final
 from cluster_core.cypher.procedures import database, indexes, schema
 from cluster_core.cypher.procedures.apoc import create, merge, meta, paths, periodic, refactor
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
+from cluster_core.cypher.procedures.apoc import util as apoc_util
 from cluster_core.cypher.procedures.signatures import Procedure
 
 __all__ = ["PROCEDURES", "register", "unregister"]
@@ -15,7 +16,7 @@ PROCEDURES: Final[dict[str, Procedure]] = {
     procedure.name: procedure
     for subject in (
         *(database, indexes, schema),
-        *(apoc_schema, create, merge, meta, paths, periodic, refactor),
+        *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
     )
     for procedure in subject.TABLE
 }
