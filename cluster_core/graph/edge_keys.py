@@ -28,7 +28,14 @@ from cluster_core.graph.records import (
     record_labels,
     record_properties,
 )
-from cluster_core.graph.unique import UniqueKey, edge_owner, index_of, is_edge_owner, unique_keys
+from cluster_core.graph.unique import (
+    UniqueKey,
+    describe_key,
+    edge_owner,
+    index_of,
+    is_edge_owner,
+    unique_keys,
+)
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 
@@ -100,16 +107,18 @@ def require_lacks_key(part: LacksKey, view: View) -> None:
     if found is not None and part.key in keys_of_edge(view, found[1]):
         index = view.definition(index_of(part.key))
         assert index is not None
-        raise duplicate_edge(record_entity(part.digest, found[1]), index)
+        raise duplicate_edge(
+            record_entity(part.digest, found[1]), index, record_properties(found[1])
+        )
 
 
-def duplicate_edge(existing: Digest, index: IndexDefinition) -> ConstraintViolated:
+def duplicate_edge(
+    existing: Digest, index: IndexDefinition, values: Mapping[str, Value] | None
+) -> ConstraintViolated:
     """Build the error for a duplicate. Programs match its first words, which are Neo4j's."""
     cid, names = cid_text(existing), list(index.unique)
-    quoted = ", ".join(f"`{name}`" for name in names)
-    noun = "property" if len(names) == 1 else "properties"
     detail = (
-        f"Relationship({cid}) already exists with type `{index.label}` and {noun} {quoted}, "
-        "which must be unique"
+        f"Relationship({cid}) already exists with type `{index.label}` and "
+        f"{describe_key(names, values)}, which must be unique"
     )
     return ConstraintViolated(detail, existing=cid, label=index.label, properties=names)

@@ -17,6 +17,7 @@ A unique index on a relationship type has the same keys, which edges own (``edge
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterable, Mapping
 from hashlib import sha256
 from types import MappingProxyType
@@ -25,13 +26,14 @@ from typing import Final, TypeVar
 from cluster_core.common.types import ID_BYTES, EntityId, Name, partition_of
 from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState, maintained
 from cluster_core.graph.ordering import order_key
-from cluster_core.graph.values import Value
+from cluster_core.graph.values import Value, value_to_json
 
 __all__ = [
     "DROPPED",
     "NO_UNIQUE_INDEXES",
     "UniqueIndexes",
     "UniqueKey",
+    "describe_key",
     "edge_indexes",
     "edge_owner",
     "index_of",
@@ -49,6 +51,7 @@ __all__ = [
 UniqueKey = bytes
 """The index id (4 bytes) and the hash of the values (32 bytes)."""
 
+_LITERAL_MAX: Final = 100
 _INDEX_BYTES: Final = 4
 
 _T = TypeVar("_T")
@@ -129,6 +132,17 @@ def unique_keys(
             if key := unique_key(index, map(properties.get, names)):
                 found.add(key)
     return found
+
+
+def describe_key(names: Collection[str], values: Mapping[str, Value] | None = None) -> str:
+    """Name a key in an error, in Neo4j's words: "property `name` = 'Ada'". Long values are cut."""
+    parts = [f"`{it}`" if values is None else f"`{it}` = {_literal(values[it])}" for it in names]
+    return f"{'property' if len(parts) == 1 else 'properties'} {', '.join(parts)}"
+
+
+def _literal(value: Value) -> str:
+    text = repr(value) if type(value) is str else json.dumps(value_to_json(value))
+    return text if len(text) <= _LITERAL_MAX else f"{text[:_LITERAL_MAX]}…"
 
 
 def edge_owner(edge: Name, source: Name) -> bytes:

@@ -33,6 +33,7 @@ from cluster_core.errors import (
     Terminated,
     Unreachable,
 )
+from cluster_core.graph.unique import describe_key
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized, problem_document
 
@@ -168,9 +169,8 @@ def _unique_violation(fields: dict[str, Any]) -> str:
     start = f"Node({fields['existing']}) already exists with label"
     if "label" not in fields:
         return f"{start} and properties that must be unique"
-    names = ", ".join(f"`{name}`" for name in fields["properties"])
-    noun = "property" if len(fields["properties"]) == 1 else "properties"
-    return f"{start} `{fields['label']}` and {noun} {names}, which must be unique"
+    key = fields.get("key") or describe_key(fields["properties"])
+    return f"{start} `{fields['label']}` and {key}, which must be unique"
 
 
 def _code_of(error: KotobaError, *, commits: bool) -> _Code:

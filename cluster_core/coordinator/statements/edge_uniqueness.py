@@ -67,8 +67,9 @@ class EdgeUniqueness:
         for some in in_chunks(edges, _EDGES_PER_TURN) if indexes else ():
             for key, existing in await self._duplicates(some, indexes):
                 index = definitions.pop(index_of(key), None)
+                # The local catalog may be stale.
                 if index and await self._catalog.current(index, self._snapshot_reader.deadline):
-                    raise duplicate_edge(existing, index)  # the local catalog may be stale
+                    raise duplicate_edge(existing, index, self._claims[key].properties)
             await asyncio.sleep(0)
         return indexes
 

@@ -20,6 +20,7 @@ from cluster_core.coordinator.statements.results import (
     stamp,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.uniqueness import name_duplicate
 from cluster_core.coordinator.statements.write_sets import as_operations, commit_item
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
@@ -29,6 +30,7 @@ from cluster_core.cypher.sizes import limiting_values
 from cluster_core.cypher.statements import CypherResult, Program, Table
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
+    AlreadyExists,
     Conflict,
     HistoryCollected,
     KotobaError,
@@ -275,6 +277,8 @@ class RetryLoop:
                 self._is_in_doubt |= error.extra.pop("unsure", False)
                 self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
+                if isinstance(error, AlreadyExists):
+                    name_duplicate(error, store.changes.touched.values())
                 has_long_lists = error.extra.get("wide", False)
                 if error.extra.get("other_indexes"):
                     item = await as_operations(store)

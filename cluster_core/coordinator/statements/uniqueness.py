@@ -8,7 +8,8 @@ also detects duplicates that concurrent transactions created.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
@@ -16,17 +17,19 @@ from cluster_core.common.types import Digest, id_of
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer
 from cluster_core.cypher.values import Element, Node
+from cluster_core.errors import AlreadyExists
 from cluster_core.graph.key_ownership import key_taken
 from cluster_core.graph.unique import (
     UniqueIndexes,
     UniqueKey,
+    describe_key,
     index_of,
     unique_indexes,
     unique_keys,
 )
 from cluster_core.scan.scatter_gather import in_chunks
 
-__all__ = ["UniquenessCheck"]
+__all__ = ["UniquenessCheck", "name_duplicate"]
 
 _NODES_PER_TURN: Final = 250
 
@@ -58,7 +61,9 @@ class UniquenessCheck:
         for some in in_chunks(nodes, _NODES_PER_TURN):
             if duplicate := await self._find_duplicate(some, indexes):
                 key, owner = duplicate
-                raise key_taken(owner, definitions[index_of(key)])
+                error = key_taken(owner, definitions[index_of(key)])
+                name_duplicate(error, [self._claims[key]])
+                raise error
             await asyncio.sleep(0)
 
     async def _find_duplicate(
@@ -80,6 +85,18 @@ class UniquenessCheck:
             if owner is not None and id_of(owner) not in self._changes.touched:
                 return key, owner
         return None
+
+
+def name_duplicate(error: AlreadyExists, changed: Iterable[Element]) -> None:
+    """Add the duplicate values to ``error`` as ``key``, if only one changed node can have them.
+
+    A partition cannot name them, because it stores only their hash.
+    """
+    label, names = error.extra.get("label"), error.extra.get("properties", ())
+    nodes = (it for it in changed if isinstance(it, Node) and label in (it.labels or ()))
+    match [*islice(nodes, 2)]:
+        case [Node(properties=dict(values), deleted=False)] if values.keys() >= {*names}:
+            error.extra["key"] = describe_key(names, values)
 
 
 def _keys_of(node: Node, indexes: UniqueIndexes) -> set[UniqueKey]:

@@ -130,9 +130,14 @@ async def test_show_indexes_reports_the_entity_type(session):
     ]
 
 
-async def test_a_unique_violation_names_label_and_property(session):
-    with pytest.raises(ConstraintError, match="already exists with label `U` and property `key`"):
+async def test_a_unique_violation_names_label_property_and_value(session):
+    with pytest.raises(ConstraintError, match="exists with label `U` and property `key` = 1,"):
         await run(session, "CREATE (:U {key: 1})")
+    with pytest.raises(ConstraintError, match="exists with label `U` and property `key`,"):
+        await run(session, "CREATE (:U {key: 9}), (:U {key: 1})")
+    transaction = await session.begin_transaction()
+    with pytest.raises(ConstraintError, match="and properties `a` = 'x', `b` = true,"):
+        await run(transaction, "UNWIND ['w', 'x', 'x'] AS a CREATE (:Pair {a: a, b: true})")
 
 
 @pytest.mark.parametrize(

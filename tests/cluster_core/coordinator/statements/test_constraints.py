@@ -173,7 +173,7 @@ async def test_statements_move_the_keys_of_relationships(cluster, count):
     )
     delete = "MATCH (old:Port) DETACH DELETE old"
     await run(cluster, create, VOYAGE)
-    await refused(cluster, create, "already exists with type `SAILS` and property `no`")
+    await refused(cluster, create, "already exists with type `SAILS` and property `no` = ")
     await refused(cluster, "MATCH ()-[v:SAILS]->() SET v.no = 0", "already exists|two edges")
     await run(cluster, "MATCH ()-[v:SAILS]->() SET v.no = v.no + 1")
     await run(cluster, delete, create, f"{delete} WITH count(*) AS deleted {create}")
