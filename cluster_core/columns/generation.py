@@ -84,6 +84,8 @@ class Generation:
         """By vertex number: True if an edge in the tail starts or ends there."""
         self.batch_rows = 0
         """The number of rows whose property values may be in memory at once."""
+        self.derived_bytes_max = 0
+        """The memory that the tables left for derived structures, at the last :meth:`shrink`."""
         self.readers: Final[WeakSet[object]] = WeakSet()
         """The views that are open on this generation."""
         self.wanted_indexes: Final[list[WantedIndex]] = []
@@ -118,6 +120,7 @@ class Generation:
 
     def shrink(self, size_bytes: int) -> int:
         """Evict derived structures until the generation fits ``size_bytes``. Return its size."""
+        self.derived_bytes_max = size_bytes - self.table_bytes
         excess = self.size_bytes - size_bytes
         while len(self._derived) > (0 if excess > 0 else DERIVED_MAX):
             excess -= self._derived.popitem(last=False)[1].size_bytes

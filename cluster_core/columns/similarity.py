@@ -48,7 +48,7 @@ class _Cosine(Similarity):
     """``(1 + cos) / 2``. Vectors are kept at unit length."""
 
     name = "cosine"
-    requirement = "a list of finite numbers with a finite, non-zero norm"
+    requirement = "a list of numbers with a finite, non-zero norm"
 
     def _prepared(self, numbers: Array) -> Array | None:
         with np.errstate(all="ignore"):
@@ -68,7 +68,7 @@ class _Euclidean(Similarity):
     """``1 / (1 + distance ** 2)``."""
 
     name = "euclidean"
-    requirement = "a list of numbers that are finite in single precision"
+    requirement = "a non-empty list of numbers that are finite in single precision"
 
     def _prepared(self, numbers: Array) -> Array | None:
         return numbers.astype(np.float32) if np.abs(numbers).max() <= _FLOAT32_MAX else None

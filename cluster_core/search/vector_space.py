@@ -23,7 +23,7 @@ from cluster_core.search.vector_graph import Graph, GraphOptions
 
 __all__ = ["SEARCH_WIDTH", "VectorSpace"]
 
-SEARCH_WIDTH: Final = 96
+SEARCH_WIDTH: Final = 64
 """The least number of neighbours that a search of the graph keeps (HNSW's ``ef``)."""
 _SEARCH_WIDTH_MAX: Final = 4_096
 """A wider search would keep other searches waiting. An exact one takes its place."""

@@ -17,6 +17,7 @@ from cluster_core.cypher.functions import (
     load_csv,
     numbers,
     points,
+    similarity,
     strings,
     times,
 )
@@ -43,5 +44,5 @@ FUNCTIONS: Final[dict[str, Function]] = {
     for subject in (conversions, elements, lists, load_csv, numbers, points, strings, times)
     for function in subject.TABLE
 }
-FUNCTIONS.update((function.name.lower(), function) for function in apoc.TABLE)
+FUNCTIONS.update((it.name.lower(), it) for it in (*similarity.TABLE, *apoc.TABLE))
 AGGREGATES: Final[dict[str, Aggregate]] = {each.name.lower(): each for each in aggregates.TABLE}

@@ -5,13 +5,12 @@ from __future__ import annotations
 import decimal
 import math
 from collections.abc import Callable
-from operator import mul
 from typing import Final
 
 from cluster_core.cypher.arithmetic import divide, integer
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.values import Datum, Kind
+from cluster_core.cypher.values import Kind
 
 __all__ = ["TABLE"]
 
@@ -50,30 +49,6 @@ def _round(number: float, places: int = 0, mode: str | None = None) -> float:
     return float(rounded) + 0.0
 
 
-def _similarity(name: str, of: Callable[[list[float], list[float]], float]) -> Function:
-    """Build a vector similarity function. Results range from 0 to 1; identical vectors give 1."""
-
-    def similarity(one: list[Datum], other: list[Datum]) -> float:
-        if not one or len(one) != len(other) or not {int, float}.issuperset(map(type, one + other)):
-            raise argument_error("vectors must be non-empty lists of numbers of equal length")
-        return of(one, other)
-
-    return Function(f"vector.similarity.{name}", (Kind.LIST,) * 2, Kind.FLOAT, body=similarity)
-
-
-def _cosine(one: list[float], other: list[float]) -> float:
-    lengths = math.hypot(*one) * math.hypot(*other)
-    if not 0 < lengths < math.inf:
-        raise argument_error("cosine similarity needs vectors with a finite, non-zero norm")
-    product: float = sum(map(mul, one, other))
-    return min(max((1 + product / lengths) / 2, 0.0), 1.0)
-
-
-def _euclidean(one: list[float], other: list[float]) -> float:
-    distance = math.dist(one, other)
-    return 1 / (1 + distance * distance)
-
-
 _N: Final = Kind.NUMBER
 
 TABLE: Final = (
@@ -99,6 +74,4 @@ TABLE: Final = (
         needs_context=True,
         random=True,
     ),
-    _similarity("cosine", _cosine),
-    _similarity("euclidean", _euclidean),
 )

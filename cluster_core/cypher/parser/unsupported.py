@@ -35,6 +35,7 @@ _NAMES: Final = {
     "apoc.periodic.": "use apoc.periodic.iterate(), or CALL { … } IN TRANSACTIONS",
     "apoc.load.": "use LOAD CSV or `kotoba import`",
     "apoc.": "only a part of APOC is available; SHOW FUNCTIONS and SHOW PROCEDURES list it",
+    "gds.similarity.": "use vector.similarity.cosine() or vector.similarity.euclidean()",
     "gds.": "the Graph Data Science library is not available",
     "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",

@@ -8,6 +8,7 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
@@ -15,6 +16,7 @@ from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime import evaluators, kernels, vectorized
 from cluster_core.cypher.runtime.closures import Closure, closure_of, label_test, reader_of
 from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
+from cluster_core.cypher.runtime.similarity import Argument, VectorSimilarity
 
 __all__ = ["conjunction", "evaluator_of", "optional_evaluator"]
 
@@ -145,7 +147,18 @@ def _on_columns(expression: Expression, parts: dict[int, Evaluator]) -> Evaluato
         return vectorized.PropertyRead(*common, expression.key)
     if isinstance(expression, expressions.HasLabels):
         return vectorized.LabelTest(*common, label_test(expression.labels))
+    if isinstance(expression, expressions.Call) and expression.name in BY_FUNCTION:
+        one, other = (_argument(it, parts[id(it)]) for it in expression.arguments)
+        general = vectorized.Operation(*common)
+        return VectorSimilarity(BY_FUNCTION[expression.name], (one, other), general)
     return vectorized.Operation(*common)
+
+
+def _argument(expression: Expression, evaluator: Evaluator) -> Argument:
+    match expression:
+        case expressions.Property(Slot(index), key):
+            return Argument(evaluator, index, key)
+    return Argument(evaluator)
 
 
 def _kernel_of(expression: Expression) -> kernels.Kernel | None:
@@ -160,8 +173,9 @@ def _kernel_of(expression: Expression) -> kernels.Kernel | None:
 
 
 def _has_kernel(expression: Expression) -> bool:
-    is_coalesce = isinstance(expression, expressions.Call) and expression.name == "coalesce"
-    return is_coalesce or isinstance(expression, _STRUCTURAL) or _kernel_of(expression) is not None
+    if isinstance(expression, expressions.Call) and expression.name in ("coalesce", *BY_FUNCTION):
+        return True
+    return isinstance(expression, _STRUCTURAL) or _kernel_of(expression) is not None
 
 
 def _is_random(expression: Expression) -> bool:

@@ -56,6 +56,8 @@ async def test_labels_and_properties_are_changed_by_element_or_id(node):
         await rows_of(node, f"MATCH (n)-[r]->() CALL {call} FINISH")
     found = await rows_of(node, "MATCH (n)-[r]->() RETURN labels(n), [n.a, n.b, n.c, n.v], r.w")
     assert repr(found) == "[[['B', 'C'], [None, 2, 3, [1.0, 0.5]], 4]]"
+    setting = "MATCH (n) CALL db.create.setVectorProperty(n, 'v', [2]) YIELD node RETURN node.v"
+    assert repr(await value_of(node, setting)) == "[2.0]"
 
 
 @pytest.mark.parametrize(
@@ -72,6 +74,7 @@ async def test_labels_and_properties_are_changed_by_element_or_id(node):
         "apoc.merge.relationship(n, 'R', {}, {}, null)",
         "apoc.refactor.mergeNodes([n], {properties: 'keep'})",
         "db.create.setNodeVectorProperty(n, 'v', ['a'])",
+        "db.create.setRelationshipVectorProperty(null, 'v', [1])",
     ],
 )
 async def test_a_bad_argument_fails_the_whole_statement(node, call):

@@ -74,6 +74,11 @@ async def _set_vector(call: Invocation, element: Datum, key: Datum, vector: Datu
     return []
 
 
+async def _set_node_vector(call: Invocation, node: Datum, key: Datum, vector: Datum) -> Records:
+    await _set_vector(call, node, key, vector)
+    return [(node,)]
+
+
 _S, _L, _M = Kind.STRING, Kind.LIST, Kind.MAP
 _NODE: Final = {"node": Kind.NODE}
 _REL: Final = {"rel": Kind.RELATIONSHIP}
@@ -129,5 +134,12 @@ TABLE: Final = (
             f"Stores a list of numbers as floats in a property of a {noun}.",
         )
         for noun, kind in (("node", Kind.NODE), ("relationship", Kind.RELATIONSHIP))
+    ),
+    _writing(
+        "db.create.setVectorProperty",
+        {"node": Kind.NODE, "key": _S, "vector": _L},
+        _NODE,
+        _set_node_vector,
+        "Like db.create.setNodeVectorProperty, and returns the node.",
     ),
 )

@@ -1,0 +1,34 @@
+"""Vector similarity functions. They give the same scores as a vector index."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.columns.similarity import SIMILARITIES, Similarity
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.signatures import Function, Meter
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["BY_FUNCTION", "TABLE"]
+
+BY_FUNCTION: Final = {f"vector.similarity.{name}": it for name, it in SIMILARITIES.items()}
+
+_CALL_WORK: Final = 20
+
+
+def _function(name: str, similarity: Similarity) -> Function:
+    def score(meter: Meter, one: list[Datum], other: list[Datum]) -> float:
+        meter.charge(_CALL_WORK)
+        first, second = similarity.vector_of(one), similarity.vector_of(other)
+        if first is None or second is None:
+            raise argument_error(f"each argument of {name}() must be {similarity.requirement}")
+        if len(one) != len(other):
+            raise argument_error(
+                f"{name}() needs vectors of equal length, not {len(one)} and {len(other)}"
+            )
+        return float(similarity.scores(first[None], second)[0])
+
+    return Function(name, (Kind.LIST, Kind.LIST), Kind.FLOAT, body=score, is_metered=True)
+
+
+TABLE: Final = tuple(_function(name, similarity) for name, similarity in BY_FUNCTION.items())
