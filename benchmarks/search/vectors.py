@@ -76,7 +76,7 @@ def _measure(bench: Bench, vectors: Array, library: Index) -> Iterator[Measureme
         return library.search(queries[run % _QUERIES], top, threads=1).keys
 
     def exact(run: int) -> Array:
-        return np.vecdot(vectors, queries[run % _QUERIES]).argpartition(-top)[-top:]
+        return np.argpartition(vectors @ queries[run % _QUERIES], -top)[-top:]
 
     def recall(search: Callable[[int], Array | list[int]]) -> float:
         return float(np.mean([np.isin(search(run), it) for run, it in enumerate(nearest)]))

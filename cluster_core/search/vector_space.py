@@ -135,9 +135,8 @@ class VectorSpace:
             found = self._visible(graph.nearest(vector, width), is_visible)[:wanted]
             if len(found) == wanted:
                 if len(pending):
-                    found = np.concatenate([found, self._visible(pending, is_visible)])
-                found.sort()
-                return found[np.concatenate([[True], found[1:] != found[:-1]])]
+                    return np.union1d(found, self._visible(pending, is_visible))
+                return np.sort(found)
             width *= 4
         return None
 
