@@ -1,0 +1,233 @@
+"""Analyzers, under Neo4j's names: they split text into words and normalize the words.
+
+The standard tokenizer follows the main word boundary rules of Unicode (UAX #29). Stemming, folding
+and the stop words of languages other than English are tantivy's. Tokenizing is not: its regular
+expression tokenizer starts with a cold automaton for every text.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+from typing import Final
+
+from cluster_core.errors import InvalidRequest
+from cluster_core.search.text.entries import GAP
+
+__all__ = ["ANALYZERS", "Analyzer", "analyzer_named"]
+
+_MAX_WORD: Final = 255
+"""Longer words are split."""
+_MAX_KEYWORD: Final = 16_000
+"""Longer keywords are cut, since tantivy drops a term of about 64 KiB."""
+
+_ENGLISH_STOP_WORDS: Final = frozenset(
+    re.findall(
+        r"\w+",
+        "a an and are as at be but by for if in into is it no not of on or such that the their "
+        "then there these they this to was will with",
+    )
+)
+
+_HAN: Final = "\u3005-\u3007\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U000323af"
+_HIRAGANA: Final = "\u3041-\u3096\u309d-\u309f"
+_KATAKANA: Final = "\u30a1-\u30fa\u30fc-\u30ff\u31f0-\u31ff\uff66-\uff9f"
+_HANGUL: Final = "\u1100-\u11ff\u3131-\u318e\uac00-\ud7a3"
+_EMOJI: Final = "\u2600-\u27bf\U0001f300-\U0001f3fa\U0001f400-\U0001faff"
+
+_SURROGATE: Final = re.compile("[\ud800-\udfff]")
+_CONTROL_OR_SPACE: Final = re.compile("[\x00-\x20]")
+_SPACE_IN_WORD: Final = "\x1f"
+"""Replaces a space in a keyword. It sorts like one."""
+
+
+@cache
+def _marks() -> str:
+    """Return the combining marks, for which Python's ``re`` has no class."""
+    characters = map(chr, range(0x300, 0x10000))
+    return "".join(c for c in characters if unicodedata.category(c)[0] == "M")
+
+
+@cache
+def _word_pattern(is_ascii: bool) -> re.Pattern[str]:
+    """Match words. Some punctuation joins two letters (``o'neil``) or two digits (``3.14``)."""
+    if is_ascii:
+        joint = r"[.':](?<=[A-Za-z].)(?=[A-Za-z])|[.',;](?<=\d.)(?=\d)"
+        return re.compile(rf"\w+(?:(?:{joint})\w+)*", re.ASCII)
+    unspaced = _HAN + _HIRAGANA + _KATAKANA
+    letter, part = rf"[^\W\d_{unspaced}]", rf"[^\W{unspaced}]"
+    joint = rf"[.':\u2019\u00b7](?<={letter}.)(?={letter})|[.',;\u2019](?<=\d.)(?=\d)"
+    word = rf"{part}+(?:[{_marks()}]+{part}*|(?:{joint}){part}+)*"
+    return re.compile(rf"{word}|[{_KATAKANA}]+|[{_HAN}{_HIRAGANA}{_EMOJI}]")
+
+
+def _standard(text: str) -> list[str]:
+    words: list[str] = _word_pattern(text.isascii()).findall(text)
+    return [word for word in words if word.strip("_")] if "_" in text else words
+
+
+def _letters(text: str) -> list[str]:
+    return re.findall(r"[^\W\d_]+", text)
+
+
+def _whitespace(text: str) -> list[str]:
+    return _CONTROL_OR_SPACE.sub(" ", text).split()
+
+
+def _keyword(text: str) -> list[str]:
+    return [_CONTROL_OR_SPACE.sub(_SPACE_IN_WORD, text[:_MAX_KEYWORD])] if text else []
+
+
+def _bigrams(text: str) -> list[str]:
+    """Split Chinese, Japanese and Korean into overlapping pairs, and other text into words."""
+    parts = re.split(
+        f"([{_HAN}{_HIRAGANA}{_KATAKANA}{_HANGUL}]+)", unicodedata.normalize("NFKC", text).lower()
+    )
+    words = _standard(parts[0])
+    for run, rest in zip(parts[1::2], parts[2::2], strict=True):
+        words += [run[at : at + 2] for at in range(max(len(run) - 1, 1))]
+        words += _standard(rest)
+    return words
+
+
+def _addresses(text: str) -> list[str]:
+    """Keep URLs and e-mail addresses whole, and split other text into words."""
+    url = r"(?:https?|ftp)://[^\s\x00-\x1f<>\"]*[\w/]"
+    email = r"(?<![\w.+-])[\w.+-]+@[\w-]+(?:\.[\w-]+)+"
+    parts = re.split(f"({url}|{email})", text)
+    return [
+        word for at, part in enumerate(parts) for word in ([part] if at % 2 else _standard(part))
+    ]
+
+
+@cache
+def _library_filter(name: str, *arguments: str) -> Callable[[str], list[str]]:
+    """Return one of tantivy's token filters, as a function of words separated by spaces."""
+    import tantivy
+
+    builder = tantivy.TextAnalyzerBuilder(tantivy.Tokenizer.whitespace())
+    return builder.filter(getattr(tantivy.Filter, name)(*arguments)).build().analyze
+
+
+@dataclass(frozen=True, slots=True)
+class Analyzer:
+    """A tokenizer and its filters, in the order in which they apply."""
+
+    description: str
+    tokenize: Callable[[str], list[str]] = _standard
+    lowercases: bool = True
+    folds: bool = False
+    affixes: str = ""
+    """A pattern for elided articles and possessive endings, which are removed."""
+    stop_words: frozenset[str] = frozenset()
+    stop_language: str = ""
+    stem_language: str = ""
+
+    def words(self, text: str) -> list[str]:
+        """Return the words of a text, with a gap in place of each stop word.
+
+        >>> ANALYZERS["english"].words("Ada's engines")
+        ['ada', 'engin']
+        """
+        words = self.tokenize(self._cased(text))
+        if not words or self.tokenize is _keyword:
+            return words
+        if len(text) > _MAX_WORD and max(map(len, words)) > _MAX_WORD:
+            words = [w[at : at + _MAX_WORD] for w in words for at in range(0, len(w), _MAX_WORD)]
+        if self.folds:
+            words = _library_filter("ascii_fold")(" ".join(words))
+        if self.affixes:
+            words = re.sub(self.affixes, "", " ".join(words).replace("\u2019", "'")).split()
+        if self.stop_words:
+            words = [GAP if word in self.stop_words else word for word in words]
+        if self.stop_language:
+            kept = set(_library_filter("stopword", self.stop_language)(" ".join(words)))
+            words = [word if word in kept else GAP for word in words]
+        if self.stem_language:
+            stems = _library_filter("stemmer", self.stem_language)(" ".join(words))
+            words = [stem or GAP for stem in stems]
+        return words
+
+    def normalize(self, text: str) -> str:
+        """Normalize a part of a wildcard, fuzzy or range term, which is not split or stemmed."""
+        text = _CONTROL_OR_SPACE.sub(_SPACE_IN_WORD, self._cased(text))
+        return "".join(_library_filter("ascii_fold")(text)) if self.folds else text
+
+    def _cased(self, text: str) -> str:
+        if self.stem_language == "turkish":
+            text = text.replace("I", "\u0131")
+        if text.isascii():
+            return text.lower() if self.lowercases else text
+        text = _SURROGATE.sub("\ufffd", text)
+        if not self.lowercases:
+            return text
+        # One character at a time: str.lower expands a dotted I, and has a final form of sigma.
+        return text.replace("\u0130", "i").lower().replace("\u03c2", "\u03c3")
+
+
+def _language(name: str, affixes: str = "", *, has_stop_words: bool = True) -> Analyzer:
+    stop_words = "without" if has_stop_words else "including"
+    return Analyzer(
+        f"{name.title()} word stems, {stop_words} stop words.",
+        affixes=affixes,
+        stop_language=name if has_stop_words else "",
+        stem_language=name,
+    )
+
+
+_ADDRESSES: Final = Analyzer(
+    "Like standard, but URLs and e-mail addresses are single words.",
+    _addresses,
+    stop_words=_ENGLISH_STOP_WORDS,
+)
+
+ANALYZERS: Final[dict[str, Analyzer]] = {
+    "standard-no-stop-words": Analyzer("The default. Lowercase words, including stop words."),
+    "standard": Analyzer(
+        "Lowercase words, without English stop words.", stop_words=_ENGLISH_STOP_WORDS
+    ),
+    "standard-folding": Analyzer(
+        "Like standard, and accented letters become ASCII.",
+        folds=True,
+        stop_words=_ENGLISH_STOP_WORDS,
+    ),
+    "simple": Analyzer("Lowercase runs of letters.", _letters),
+    "stop": Analyzer(
+        "Like simple, without English stop words.", _letters, stop_words=_ENGLISH_STOP_WORDS
+    ),
+    "whitespace": Analyzer("Splits at whitespace. Case-sensitive.", _whitespace, lowercases=False),
+    "keyword": Analyzer("The whole text is one word. Case-sensitive.", _keyword, lowercases=False),
+    "cjk": Analyzer(
+        "Like standard, with pairs of Chinese, Japanese and Korean characters.",
+        _bigrams,
+        stop_words=_ENGLISH_STOP_WORDS,
+    ),
+    **dict.fromkeys(("email", "url", "url_or_email"), _ADDRESSES),
+    "english": Analyzer(
+        "English word stems, without stop words.",
+        affixes=r"'s(?!\S)",
+        stop_words=_ENGLISH_STOP_WORDS,
+        stem_language="english",
+    ),
+    "french": _language("french", r"(?<!\S)(?:[cdjlmnst]|(?:jus|lors|puis|quoi)?qu)'"),
+    "italian": _language("italian", r"(?<!\S)(?:[cdlmstv]|un|(?:a|da|de|ne|su)(?:ll|gl))'"),
+    "brazilian": _language("portuguese"),
+    **{name: _language(name) for name in ("danish", "finnish", "norwegian", "swedish")},
+    **{name: _language(name) for name in ("dutch", "german", "hungarian")},
+    **{name: _language(name) for name in ("portuguese", "russian", "spanish")},
+    **{
+        name: _language(name, has_stop_words=False)
+        for name in ("arabic", "greek", "romanian", "tamil", "turkish")
+    },
+}
+
+
+def analyzer_named(name: object) -> Analyzer:
+    if isinstance(name, str) and name in ANALYZERS:
+        return ANALYZERS[name]
+    raise InvalidRequest(
+        f"There is no full-text analyzer {name!r:.80}. Use one of: {', '.join(sorted(ANALYZERS))}."
+    )

@@ -1,0 +1,35 @@
+"""The packed form of analyzed text.
+
+A property's words are one string, with a space on both sides of each word. That is compact,
+``str.count`` finds a word's frequency in it, and tantivy's whitespace tokenizer reads it. Analyzers
+never put a space or one of the markers below into a word.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+__all__ = ["FILLER", "GAP", "PROBE", "Entry", "length_of", "pack", "unpack"]
+
+Entry: TypeAlias = tuple[str, ...]
+"""The packed words of each indexed property, which is called a field."""
+
+GAP: Final = "\x01"
+"""Takes the position of a stop word, or separates the strings of a list."""
+FILLER: Final = "\x02"
+PROBE: Final = "\x03"
+"""Words that occur only in tantivy's documents. See ``inverted_index.py``."""
+
+
+def pack(words: Sequence[str]) -> str:
+    return f" {'  '.join(words)} " if words else ""
+
+
+def unpack(text: str) -> list[str]:
+    return text[1:-1].split("  ") if text else []
+
+
+def length_of(text: str) -> int:
+    """Count the words of packed text, without gaps."""
+    return (text.count(" ") >> 1) - text.count(GAP)

@@ -1,0 +1,181 @@
+"""The tantivy index, which finds the candidates of a query.
+
+A query is translated so that tantivy matches *at least* the entries that ``scoring.py`` matches,
+and gives each *at least* its exact score. A search can therefore stop reading candidates once their
+scores fall below its worst hit. Boosts replace tantivy's word statistics by the snapshot's.
+
+The index is in memory, so it opens no file. A writer exists only during an update: an idle index
+has no threads and no buffers.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+import tantivy
+from tantivy import Occur, Query
+
+from cluster_core.columns.arrays import Array
+from cluster_core.search.text import patterns
+from cluster_core.search.text.entries import FILLER, GAP, PROBE, Entry
+from cluster_core.search.text.query import (
+    Boolean,
+    Boost,
+    Fuzzy,
+    Node,
+    Pattern,
+    Phrase,
+    Prefix,
+    Term,
+)
+from cluster_core.search.text.scoring import K1, boosted
+from cluster_core.search.text.statistics import Weights, idf
+
+__all__ = ["Candidates", "InvertedIndex", "Reader"]
+
+_WRITER_BYTES: Final = 15_000_000
+"""The smallest buffer that tantivy accepts."""
+_MAX_FILLERS: Final = 32
+_PROBE_ROW: Final = -1
+
+
+class Candidates(NamedTuple):
+    rows: Array
+    bound: float
+    """No other candidate scores higher."""
+    total: int
+
+
+class InvertedIndex:
+    """The writing side. Updates must not overlap."""
+
+    def __init__(self, field_count: int) -> None:
+        self._names = [f"f{field}" for field in range(field_count)]
+        builder = tantivy.SchemaBuilder()
+        builder.add_integer_field("row", indexed=True, fast=True)
+        for name in self._names:
+            builder.add_text_field(name, tokenizer_name="packed")
+        self._schema = builder.build()
+        self._index = tantivy.Index(self._schema)
+        self._index.config_reader("manual")
+        words = tantivy.TextAnalyzerBuilder(tantivy.Tokenizer.whitespace())
+        without_gaps = words.filter(tantivy.Filter.custom_stopword([GAP]))
+        self._index.register_tokenizer("packed", without_gaps.build())
+        self.update([(_PROBE_ROW, (PROBE,) * field_count)], [], [0.0] * field_count)
+
+    def update(
+        self, added: Sequence[tuple[int, Entry]], removed: list[int], lengths: Sequence[float]
+    ) -> Reader:
+        """Apply changes and return a reader of the result. ``lengths`` are the fields' averages."""
+        # tantivy averages a field's length over all documents, even those without the field.
+        # Filling missing fields keeps its average near the exact one, and so its scores.
+        fillers = [f"{FILLER} " * min(round(length), _MAX_FILLERS) for length in lengths]
+        writer = self._index.writer(_WRITER_BYTES, 1)
+        try:
+            for row, entry in added:
+                document = tantivy.Document()
+                document.add_integer("row", row)
+                for name, text, filler in zip(self._names, entry, fillers, strict=True):
+                    document.add_text(name, text or filler)
+                writer.add_document(document)
+            if removed:
+                writer.delete_documents_by_query(Query.term_set_query(self._schema, "row", removed))
+            writer.commit()
+        finally:
+            writer.wait_merging_threads()
+        self._index.reload()
+        return Reader(self._index.searcher(), self._schema, self._names)
+
+
+class Reader:
+    """An immutable state of the index, which any number of threads may search."""
+
+    def __init__(
+        self, searcher: tantivy.Searcher, schema: tantivy.Schema, names: list[str]
+    ) -> None:
+        self._searcher = searcher
+        self._schema = schema
+        self._names = names
+        self.size = searcher.num_docs
+        probes = [self._probe(name) for name in names]
+        self._documents = probes[0]["N"]
+        self._average_lengths = [probe["avgdl"] for probe in probes]
+
+    def candidates(self, query: Query, count: int) -> Candidates:
+        """Return the best ``count`` candidates."""
+        result: Any = self._searcher.search(query, min(count, self.size))
+        hits = result.hits
+        found = self._searcher.fast_field_values("row", [address for _, address in hits])
+        rows = np.array([row for row in found if row != _PROBE_ROW], np.int64)
+        return Candidates(rows, hits[-1][0] if hits else 0.0, result.count)
+
+    def translate(self, node: Node, weights: Weights, boost: float = 1.0) -> Query:
+        if isinstance(node, Term):
+            return self._weighted(self._term(node), [node], weights, boost)
+        if isinstance(node, Boost):
+            return self.translate(node.node, weights, boosted(boost, node.factor))
+        if isinstance(node, Boolean):
+            clauses = [(Occur.Must, self.translate(n, weights, boost)) for n in node.must]
+            clauses += [(Occur.Should, self.translate(n, weights, boost)) for n in node.should]
+            clauses += [(Occur.MustNot, self._term(term)) for term in _terms(node.must_not)]
+            return Query.boolean_query(clauses)
+        if isinstance(node, Phrase):
+            if node.slop:  # tantivy measures slop differently.
+                return self.translate(Boolean([*node.terms], [], []), weights, boost)
+            words: list[Any] = list(zip(node.offsets, (t.word for t in node.terms), strict=True))
+            phrase = Query.phrase_query(self._schema, self._names[node.terms[0].field], words)
+            return self._weighted(phrase, node.terms, weights, boost)
+        return Query.const_score_query(self._scan(node), boost)
+
+    def _term(self, term: Term) -> Query:
+        return Query.term_query(self._schema, self._names[term.field], term.word, "freq")
+
+    def _weighted(self, query: Query, terms: list[Term], weights: Weights, boost: float) -> Query:
+        field, exact, own = terms[0].field, 0.0, 0.0
+        for term in terms:
+            exact += weights.idfs[term]
+            own += idf(self._searcher.doc_freq(self._names[field], term.word), self._documents)
+        # A greater average length raises a score by at most the same factor.
+        slack = max(weights.average_lengths[field] / self._average_lengths[field], 1)
+        return Query.boost_query(query, boost * slack * exact / (own * (K1 + 1)))
+
+    def _scan(self, node: Node) -> Query:
+        if isinstance(node, Fuzzy):
+            name = self._names[node.field]
+            return Query.fuzzy_term_query(self._schema, name, node.word, node.edits)
+        if isinstance(node, Prefix):
+            name = self._names[node.field]
+            return Query.fuzzy_term_query(self._schema, name, node.prefix, 0, prefix=True)
+        if isinstance(node, Pattern):
+            name = self._names[node.field]
+            try:
+                return Query.regex_query(self._schema, name, node.regex)
+            except ValueError:  # tantivy's automata have at most 1,000 states.
+                return Query.regex_query(self._schema, name, f"{patterns.ANY}*")
+        return Query.all_query()
+
+    def _probe(self, name: str) -> dict[str, float]:
+        """Read tantivy's statistics of a field, which only the explanation of a score reveals."""
+        query = Query.term_query(self._schema, name, PROBE)
+        [(_, address)] = self._searcher.search(query, 1).hits
+        pending, values = [json.loads(query.explain(self._searcher, address).to_json())], {}
+        while pending:
+            part = pending.pop()
+            values[part["description"].partition(",")[0]] = part["value"]
+            pending += part.get("details", ())
+        return values
+
+
+def _terms(nodes: list[Node]) -> Iterator[Term]:
+    """Yield the terms that are enough to match one of the nodes.
+
+    Only those can exclude candidates: the translation of other nodes may match too much.
+    """
+    for node in nodes:
+        if isinstance(node, Term):
+            yield node
+        elif isinstance(node, Boolean) and not node.must and not node.must_not:
+            yield from _terms(node.should)

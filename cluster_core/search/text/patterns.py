@@ -1,0 +1,102 @@
+"""Tests of single words: Lucene's regular expressions and wildcards, ranges, and edit distance.
+
+Expressions are translated to the syntax that RE2 and tantivy share. Neither backtracks.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Final
+
+__all__ = ["ANY", "compile_regex", "is_within", "literal", "range_regex", "translate_regex"]
+
+ANY: Final = "(?s:.)"
+
+_MAX_PROGRAM_BYTES: Final = 1 << 17
+_CLASSES: Final = {"d": "0-9", "w": "0-9A-Za-z_", "s": r"\x{1f}"}
+_OPERATORS: Final = {".": ANY, "@": f"(?:{ANY}*)", "(": "(?:"} | {c: c for c in ")|*+?"}
+_PIECE: Final = re.compile(r'\[(?:\\.|[^\]\\])+\]|"[^"]*"|\{\d+(?:,\d*)?\}|\\.|.', re.DOTALL)
+_CLASS_ITEM: Final = re.compile(r"(\\.|.)(?:-(\\.|.))?", re.DOTALL)
+
+
+def literal(text: str) -> str:
+    return "".join(rf"\x{{{ord(character):x}}}" for character in text)
+
+
+def translate_regex(source: str, normalize: Callable[[str], str]) -> str:
+    """Translate a regular expression. Raises ValueError if it is malformed or unsupported."""
+    return "".join(_piece(piece, normalize) for piece in _PIECE.findall(source))
+
+
+def _piece(piece: str, normalize: Callable[[str], str]) -> str:
+    if piece in _OPERATORS:
+        return _OPERATORS[piece]
+    if piece in "&~#<":
+        raise ValueError(f"the operator {piece} is not supported (write \\{piece} to match it)")
+    if piece in '["{':
+        raise ValueError(f"{piece} is not closed properly")
+    if piece[0] == "{":
+        return piece
+    if piece[0] == "[":
+        negation = "^" if piece[1] == "^" else ""
+        items = _CLASS_ITEM.findall(piece[1 + len(negation) : -1])
+        return f"[{negation}{''.join(_class_item(a, z, normalize) for a, z in items)}]"
+    if piece[0] == "\\" and piece[-1].lower() in _CLASSES:
+        return f"[{'^' if piece[-1].isupper() else ''}{_CLASSES[piece[-1].lower()]}]"
+    return f"(?:{literal(normalize(piece[1:-1] if piece[0] == chr(34) else piece[-1]))})"
+
+
+def _class_item(first: str, last: str, normalize: Callable[[str], str]) -> str:
+    if last:
+        return f"{literal(normalize(first[-1]))}-{literal(normalize(last[-1]))}"
+    if first[0] == "\\" and first[-1] in _CLASSES:
+        return _CLASSES[first[-1]]
+    return literal(normalize(first[-1]))
+
+
+def compile_regex(regex: str) -> tuple[Callable[[str], object], int]:
+    """Return a test for whole words, and the size of its automaton. Raises ValueError."""
+    import re2
+
+    options = re2.Options()
+    options.max_mem = _MAX_PROGRAM_BYTES
+    options.log_errors = False
+    try:
+        compiled = re2.compile(regex, options)
+    except re2.error as error:
+        reason = error.args[0]
+        reason = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
+        raise ValueError(reason.partition(":")[0]) from None
+    return compiled.fullmatch, compiled.programsize
+
+
+def range_regex(low: str | None, high: str | None) -> str:
+    """Return an expression that matches at least the words from ``low`` to ``high``."""
+    low, high, shared = low or "\x00", high or "\U0010ffff", 0
+    while shared < min(len(low), len(high)) - 1 and low[shared] == high[shared]:
+        shared += 1
+    first, last = sorted((low[shared], high[shared]))
+    return f"{literal(low[:shared])}[{literal(first)}-{literal(last)}]{ANY}*"
+
+
+def is_within(one: str, other: str, edits: int) -> bool:
+    """Test the edit distance of two words. Swapping two neighbours is one edit.
+
+    >>> is_within("graph", "garph", 1), is_within("graph", "grip", 1)
+    (True, False)
+    """
+    if edits == 0 or abs(len(one) - len(other)) > edits:
+        return one == other
+    at, shortest = 0, min(len(one), len(other))
+    while at < shortest and one[at] == other[at]:
+        at += 1
+    if at == shortest:
+        return True
+    one, other, edits = one[at:], other[at:], edits - 1
+    return (
+        is_within(one[1:], other[1:], edits)
+        or is_within(one[1:], other, edits)
+        or is_within(one, other[1:], edits)
+        or (one[:2] == other[1::-1] and is_within(one[2:], other[2:], edits))
+    )

@@ -1,0 +1,144 @@
+"""Exact evaluation of a query over entries: the definition of matches and scores.
+
+Terms and phrases score by BM25 in Lucene's form, in 32-bit floats. Other clauses score 1. Every
+match scores above 0, so 0 stands for no match.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.search.text.entries import GAP, Entry, length_of, unpack
+from cluster_core.search.text.patterns import is_within
+from cluster_core.search.text.query import (
+    Boolean,
+    Boost,
+    Fuzzy,
+    Node,
+    Pattern,
+    Phrase,
+    Prefix,
+    Term,
+)
+from cluster_core.search.text.statistics import Weights
+
+__all__ = ["K1", "boosted", "score"]
+
+K1: Final = 1.2
+_B: Final = 0.75
+_EXACT_LENGTHS: Final = 40
+
+
+def score(root: Node, entries: Sequence[Entry], weights: Weights) -> Array:
+    return _Scorer(entries, weights).score(root, 1.0)
+
+
+def boosted(boost: float, factor: float) -> float:
+    """Combine nested boosts, within bounds that keep every score finite and above 0."""
+    return min(max(boost * factor, 1e-9), 1e9)
+
+
+def _rounded(length: int) -> int:
+    """Round a length down to the one-byte scale on which Lucene and tantivy store it."""
+    shift = (length - 24).bit_length() - 4
+    return 24 + ((length - 24) >> shift << shift)
+
+
+class _Scorer:
+    def __init__(self, entries: Sequence[Entry], weights: Weights) -> None:
+        self._entries = entries
+        self._weights = weights
+        self._inverse_norms: dict[int, Array] = {}
+
+    def score(self, node: Node, boost: float) -> Array:
+        if isinstance(node, Term):
+            field, needle = node.field, f" {node.word} "
+            counts = [entry[field].count(needle) for entry in self._entries]
+            return self._bm25(field, counts, boost * self._weights.idfs[node])
+        if isinstance(node, Boolean):
+            return self._boolean(node, boost)
+        if isinstance(node, Boost):
+            return self.score(node.node, boosted(boost, node.factor))
+        if isinstance(node, Phrase):
+            field = node.terms[0].field
+            frequencies = [_phrase_frequency(node, entry[field]) for entry in self._entries]
+            weight = sum(self._weights.idfs[term] for term in node.terms)
+            return self._bm25(field, frequencies, boost * weight)
+        return np.array(self._matches(node), np.float32) * np.float32(boost)
+
+    def _matches(self, node: Node) -> list[bool]:
+        if isinstance(node, Prefix):
+            needle = f" {node.prefix}"
+            return [needle in entry[node.field] for entry in self._entries]
+        if isinstance(node, Pattern):
+            return self._has_word(node.field, node.accepts)
+        if isinstance(node, Fuzzy):
+            return self._has_word(node.field, lambda word: is_within(word, node.word, node.edits))
+        return [True] * len(self._entries)
+
+    def _has_word(self, field: int, accepts: Callable[[str], object]) -> list[bool]:
+        test = cache(lambda word: word != GAP and bool(accepts(word)))
+        return [any(map(test, unpack(entry[field]))) for entry in self._entries]
+
+    def _boolean(self, node: Boolean, boost: float) -> Array:
+        total: Array = np.zeros(len(self._entries))
+        for child in node.should:
+            total += self.score(child, boost)
+        for child in node.must:
+            scores = self.score(child, boost)
+            total += np.where(scores > 0, scores, -np.inf)
+        for child in node.must_not:
+            total[self.score(child, 1.0) > 0] = 0
+        return (np.maximum(total, 0) if node.must else total).astype(np.float32)
+
+    def _bm25(self, field: int, frequencies: Sequence[float], weight: float) -> Array:
+        if not any(frequencies):
+            return np.zeros(len(frequencies), np.float32)
+        if field not in self._inverse_norms:
+            lengths = [length_of(entry[field]) for entry in self._entries]
+            if max(lengths) > _EXACT_LENGTHS:
+                lengths = [_rounded(n) if n > _EXACT_LENGTHS else n for n in lengths]
+            ratios = _B * np.array(lengths, np.float32) / self._weights.average_lengths[field]
+            self._inverse_norms[field] = 1 / (K1 * (1 - _B + ratios))
+        saturation = 1 + np.array(frequencies, np.float32) * self._inverse_norms[field]
+        scores: Array = weight - weight / saturation
+        return scores
+
+
+def _phrase_frequency(phrase: Phrase, text: str) -> float:
+    """Count a phrase's occurrences. One that is off by ``n`` positions counts ``1 / (1 + n)``."""
+    if not all(f" {term.word} " in text for term in phrase.terms):
+        return 0
+    places: dict[str, list[int]] = {term.word: [] for term in phrase.terms}
+    for at, word in enumerate(unpack(text)):
+        if word in places:
+            places[word].append(at)
+    words = [(term.word, at) for term, at in zip(phrase.terms, phrase.offsets, strict=True)]
+    anchors = words if phrase.slop else words[:1]
+    starts = sorted({at - offset for word, offset in anchors for at in places[word]})
+    distances = (_distance(words, places, start, phrase.slop) for start in starts)
+    frequency = sum(1 / (1 + min(distance, 1000)) for distance in distances if distance is not None)
+    return min(frequency, *map(len, places.values()))
+
+
+def _distance(
+    words: list[tuple[str, int]], places: dict[str, list[int]], start: int, slop: int
+) -> int | None:
+    """Return how far the words lag behind a phrase at ``start``, if within ``slop``.
+
+    At least one word must be in its place, so that an occurrence counts for one start only.
+    """
+    used: dict[str, int] = {}
+    lags = []
+    for word, offset in words:
+        at = used[word] = bisect_left(places[word], start + offset, used.get(word, -1) + 1)
+        if at == len(places[word]) or (lag := places[word][at] - start - offset) > slop:
+            return None
+        lags.append(lag)
+    return None if min(lags) else max(lags)

@@ -1,0 +1,131 @@
+"""Collection statistics for BM25, over the rows that a snapshot sees.
+
+The counts follow the searches: each one first adds and subtracts the rows by which its visibility
+mask differs from the previous one. So a score depends on the snapshot alone, not on the versions
+that a server still holds.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.search.text.entries import GAP, Entry, length_of, unpack
+from cluster_core.search.text.query import Term
+
+__all__ = ["Statistics", "Weights", "idf"]
+
+
+def idf(frequency: int, documents: float) -> float:
+    """Return the inverse document frequency of a word that ``frequency`` documents contain."""
+    return math.log(1 + (max(documents - frequency, 0) + 0.5) / (frequency + 0.5))
+
+
+class Weights(NamedTuple):
+    """The statistics that one search needs."""
+
+    idfs: dict[Term, float]
+    average_lengths: list[float]
+
+
+class Statistics:
+    """Counts for each field, over the entries of a list that the owner fills. Not thread-safe."""
+
+    def __init__(self, field_count: int, entries: Sequence[Entry | None]) -> None:
+        self._entries = entries
+        self._is_counted: Array = np.zeros(0, np.bool_)
+        self._documents = [0] * field_count
+        self._lengths = [0] * field_count
+        self._frequencies: list[Counter[str]] = [Counter() for _ in range(field_count)]
+        self._unaligned: Array = EMPTY
+
+    @property
+    def vocabulary_size(self) -> int:
+        return sum(map(len, self._frequencies))
+
+    @property
+    def backlog(self) -> int:
+        """The number of rows by which the counts still differ from the last mask."""
+        return len(self._unaligned)
+
+    def frequency(self, term: Term) -> int:
+        return self._frequencies[term.field].get(term.word, 0)
+
+    def average_lengths(self) -> list[float]:
+        return [n / max(count, 1) for n, count in zip(self._lengths, self._documents, strict=True)]
+
+    def include(self, first_row: int) -> None:
+        """Count the new entries, which start at a row."""
+        if len(self._entries) > len(self._is_counted):
+            grown = np.zeros(len(self._entries) * 3 // 2, np.bool_)
+            grown[: len(self._is_counted)] = self._is_counted
+            self._is_counted = grown
+        for row in range(first_row, len(self._entries)):
+            self._toggle(row)
+
+    def exclude(self, rows: Iterable[int]) -> None:
+        """Stop counting rows, before the owner drops their entries."""
+        for row in rows:
+            if self._is_counted[row]:
+                self._toggle(row)
+
+    def follow(self, is_visible: Array) -> None:
+        """Make a mask the goal of :meth:`align`."""
+        count = len(self._entries)
+        shared = min(count, len(is_visible))
+        rows = (self._is_counted[:shared] != is_visible[:shared]).nonzero()[0]
+        if shared < count:
+            rows = np.concatenate((rows, self._is_counted[shared:count].nonzero()[0] + shared))
+        self._unaligned = rows
+
+    def align(self, characters: int) -> None:
+        """Move the counts towards the last mask, by about this much text."""
+        done = 0
+        while characters > 0 and done < len(self._unaligned):
+            characters -= self._toggle(int(self._unaligned[done])) + 16
+            done += 1
+        self._unaligned = self._unaligned[done:]
+
+    def weights(self, terms: Iterable[Term], extra: Sequence[Entry]) -> Weights:
+        """Return the statistics of the counted rows and ``extra`` together."""
+        documents, lengths = self._documents.copy(), self._lengths.copy()
+        for entry in extra:
+            for field, text in enumerate(entry):
+                documents[field] += bool(text)
+                lengths[field] += length_of(text)
+        idfs = {}
+        for term in terms:
+            frequency = self.frequency(term)
+            if extra:
+                needle = f" {term.word} "
+                frequency += sum(needle in entry[term.field] for entry in extra)
+            idfs[term] = idf(frequency, documents[term.field])
+        return Weights(idfs, [n / c if c else 1.0 for n, c in zip(lengths, documents, strict=True)])
+
+    def _toggle(self, row: int) -> int:
+        """Add a row to the counts, or subtract it if it is counted. Return its size."""
+        entry = self._entries[row]
+        if entry is None:
+            return 0
+        sign = -1 if self._is_counted[row] else 1
+        self._is_counted[row] = sign > 0
+        for field, text in enumerate(entry):
+            if not text:
+                continue
+            self._documents[field] += sign
+            self._lengths[field] += sign * length_of(text)
+            frequencies, words = self._frequencies[field], set(unpack(text))
+            words.discard(GAP)
+            if sign > 0:
+                frequencies.update(words)
+                continue
+            for word in words:
+                frequencies[word] -= 1
+                if not frequencies[word]:
+                    frequencies.pop(word)
+        return sum(map(len, entry))

@@ -1,0 +1,162 @@
+"""The full-text structure: tantivy's path against the exact one, removal, and saved copies."""
+
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+import numpy as np
+import pytest
+
+from cluster_core.search.text import TextStructure
+from cluster_core.search.text import structure as module
+
+WORDS = [
+    "the",
+    "of",
+    *(a + b + c for a in "bcé" for b in ("a", "ab", "ba") for c in ("", "b", "tt")),
+]
+FREQUENCIES = [1 / rank for rank in range(1, len(WORDS) + 1)]
+
+
+def new():
+    return TextStructure(["a", "b"], {"fulltext.analyzer": "standard"})
+
+
+def phrase(rng, count):
+    return " ".join(rng.choices(WORDS, FREQUENCIES, k=count))
+
+
+def random_entries(rng, count):
+    structure, entries = new(), []
+    while len(entries) < count:
+        document = {"a": phrase(rng, rng.choice([0, 2, 5, 9, 90]))}
+        if rng.random() < 0.3:
+            document["b"] = [phrase(rng, 3), phrase(rng, rng.randint(0, 70))]
+        if entry := structure.entry_of(document):
+            entries.append(entry)
+    return entries
+
+
+def random_query(rng, depth=0):
+    def clause():
+        word, other = rng.choices(WORDS, k=2)
+        forms = [word] * 5 + [
+            f'"{phrase(rng, rng.randint(2, 3))}"{rng.choice(["", "", "~1", "~3"])}',
+            f"{word}~{rng.randint(1, 2)}",
+            rng.choice([f"{word[:2]}*", f"?{word[1:]}", f"/{word}|.b+/", "*"]),
+            f"[{word} TO {other}}}",
+        ]
+        if depth < 2:
+            forms.append(f"({random_query(rng, depth + 1)})")
+        prefix = rng.choice(["", "", "", "+", "-"]) + rng.choice(["", "", "a:", "b:"])
+        return prefix + rng.choice(forms) + rng.choice(["", "", "^3", "^0.2"])
+
+    return rng.choice([" ", " ", " AND "]).join(clause() for _ in range(rng.randint(1, 3)))
+
+
+def drain(structure):
+    while structure.backlog:
+        structure.maintain()
+
+
+def scores(structure, text, is_visible, limit=None, extra=()):
+    hits = structure.search(structure.parse(text), limit, is_visible, extra)
+    return dict(zip(hits.rows.tolist(), hits.scores.tolist(), strict=True))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_results_depend_only_on_the_visible_entries(seed, monkeypatch):
+    monkeypatch.setattr(module, "SMALL_INDEX", 0)
+    rng = random.Random(seed)
+    entries = random_entries(rng, 240)
+    is_visible = np.array([rng.random() < (0.9, 0.5, 0.15)[seed] for _ in entries[:230]])
+    library, exact = new(), new()
+    for row in range(0, 240, 20):
+        library.add(row, entries[row : row + 20])
+        library.remove(np.flatnonzero(~is_visible[:row])[::3])
+        if row < 200:
+            library.maintain()
+    visible = np.flatnonzero(is_visible).tolist()
+    for row in visible:
+        exact.add(row, [entries[row]])
+    for _ in range(100):
+        text, extra = random_query(rng), entries[: rng.choice([0, 3])]
+        expected = scores(exact, text, is_visible, None, extra)
+        assert scores(library, text, is_visible, None, extra) == expected, text
+        best = scores(library, text, is_visible, 3, extra)
+        assert best.items() <= expected.items(), text
+        assert list(best.values()) == pytest.approx(list(expected.values())[:3], rel=0.01), text
+
+
+def test_an_extra_entry_scores_as_it_will_once_added():
+    entries, structure = random_entries(random.Random(0), 50), new()
+    entries.append(structure.entry_of({"a": "ba ca"}))
+    structure.add(0, entries[:50])
+    drain(structure)
+    before = scores(structure, "ba ca", np.ones(50, bool), extra=entries[50:])
+    structure.add(50, entries[50:])
+    before[50] = before.pop(~0)
+    assert scores(structure, "ba ca", np.ones(51, bool)) == before
+
+
+def test_maintenance_completes_a_large_correction_of_the_statistics(monkeypatch):
+    entries, structure, small = random_entries(random.Random(0), 100), new(), new()
+    structure.add(0, entries)
+    small.add(0, entries[:20])
+    drain(structure)
+    monkeypatch.setattr(module, "ALIGN_CHARACTERS", 500)
+    is_visible = np.ones(20, bool)
+    expected = scores(small, "ba", is_visible)
+    assert scores(structure, "ba", is_visible).keys() == expected.keys()
+    assert structure.backlog
+    drain(structure)
+    assert scores(structure, "ba", is_visible) == expected
+
+
+def test_a_search_without_a_limit_returns_every_match_and_removal_frees_memory():
+    structure = new()
+    structure.add(0, [structure.entry_of({"a": f"ba w{n}"}) for n in range(1500)])
+    drain(structure)
+    assert list(scores(structure, "ba", np.ones(1500, bool))) == list(range(1500))
+    assert list(scores(structure, "ba", np.arange(1500) == 1400, 5)) == [1400]
+    size = structure.size_bytes
+    structure.remove(np.arange(1500))
+    drain(structure)
+    assert scores(structure, "*:*", np.zeros(1500, bool)) == {}
+    assert structure.size_bytes < size / 10
+
+
+def test_searches_see_every_row_once_while_it_moves_into_the_library():
+    structure = new()
+
+    def write():
+        for row in range(0, 400, 40):
+            structure.add(row, [structure.entry_of({"a": "ba"})] * 40)
+            added.append(row + 40)
+            structure.maintain()
+
+    added = [0]
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write)
+        while not writing.done():
+            count = added[-1]
+            hits = structure.search(structure.parse("ba"), None, np.ones(count, bool), [])
+            assert hits.rows.tolist() == list(range(count))
+        writing.result()
+
+
+def test_a_saved_copy_loads_up_to_a_row_and_an_unusable_one_is_refused(tmp_path):
+    structure, loaded = new(), new()
+    structure.add(0, random_entries(random.Random(0), 60))
+    structure.remove(np.arange(5))
+    structure.save(tmp_path)
+    loaded.load(tmp_path, 50)
+    drain(loaded)
+    is_visible = np.arange(60) >= 5
+    assert scores(loaded, "ba ca", is_visible) == scores(structure, "ba ca", is_visible[:50]) != {}
+    for other, folder, row_count in [
+        (new(), tmp_path, 61),
+        (new(), tmp_path / "missing", 1),
+        (TextStructure(["a", "b"], {}), tmp_path, 1),
+    ]:
+        with pytest.raises(ValueError, match="saved full-text index"):
+            other.load(folder, row_count)
