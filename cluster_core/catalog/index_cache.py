@@ -9,7 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from hashlib import sha256
 
-from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState, encode_definition
+from cluster_core.graph.indexes import (
+    IndexDefinition,
+    Indexes,
+    IndexState,
+    encode_definition,
+    name_of,
+)
 from cluster_core.graph.unique import UniqueIndexes, with_labels
 
 __all__ = ["IndexCache"]
@@ -24,6 +30,8 @@ class IndexCache:
         """The indexes that are being built or dropped."""
         self.unique_on_edges: set[int] = set()
         """The ids of the unique indexes on relationship types."""
+        self.searches: dict[str, IndexDefinition] = {}
+        """The search indexes by name, except those that are being dropped."""
         self._by_label: dict[str, dict[int, IndexDefinition]] = {}
         self._maintained: tuple[Indexes, UniqueIndexes] = ({}, {})
         self._fingerprint = 0
@@ -62,6 +70,8 @@ class IndexCache:
         self._by_label.setdefault(definition.label, {})[definition.id] = definition
         if definition.unique and definition.for_relationships:
             self.unique_on_edges.add(definition.id)
+        if definition.search is not None and definition.state < IndexState.DROPPING:
+            self.searches[name_of(definition)] = definition
         if definition.state is not IndexState.READY:
             self.changing[definition.id] = definition
         self._note_change(definition)
@@ -72,6 +82,8 @@ class IndexCache:
             return
         self.changing.pop(index, None)
         self.unique_on_edges.discard(index)
+        if definition.search is not None and self.searches.get(name_of(definition)) is definition:
+            del self.searches[name_of(definition)]
         del self._by_label[definition.label][index]
         if not self._by_label[definition.label]:
             del self._by_label[definition.label]

@@ -84,6 +84,7 @@ class IndexProgress:
         self._partition_count = partition_count
         self._handlers: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {
             "index.progress": self._serve_states,
+            "index.declared": self._serve_declared,
             "index.scanned": self._serve_scanned,
             "index.twins": self._serve_duplicates,
             "index.violations": self._serve_violations,
@@ -195,6 +196,13 @@ class IndexProgress:
                         if index in states and states[index][0] >= IndexState.DROPPING
                     )
 
+    async def await_forgotten(self, index: int, deadline: float) -> None:
+        """Wait until every server's catalog has dropped an index, unless one is slow or down."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(LIFT_WAIT_S, left_ms(deadline) / 2_000)):
+                while any(await self._ask_all("index.declared", [index], _decode_ids)):  # noqa: ASYNC110
+                    await asyncio.sleep(LIFT_POLL_S)
+
     async def _done(
         self, changing: Sequence[IndexDefinition]
     ) -> dict[int, dict[GroupId, Timestamp]]:
@@ -248,6 +256,13 @@ class IndexProgress:
             states[group] = {one.id: (one.state, one.since) for one in definitions}
             await time_slice.spend(len(values))
         return _encode(states)
+
+    async def _serve_declared(self, peer: NodeId, body: bytes) -> bytes:
+        """Return those of the given indexes that the local catalog has, and has not dropped."""
+        get, ids = self._engine.get, _decode_ids(body)
+        values = filter(None, (get(DATA, keys.index_definition(META_GROUP, one)) for one in ids))
+        found = map(decode_definition, values)
+        return _encode([one.id for one in found if one.state < IndexState.DROPPING])
 
     async def _serve_scanned(self, peer: NodeId, body: bytes) -> bytes:
         return _encode(self.scanned_here())

@@ -29,6 +29,7 @@ from cluster_core.common.versions import (
     CONSTRAINTS,
     INDEX_KINDS,
     MANY_INDEXES,
+    SEARCH_INDEXES,
     require_version,
 )
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
@@ -36,6 +37,7 @@ from cluster_core.graph.cid import cid_text
 from cluster_core.graph.indexes import (
     IndexDefinition,
     IndexState,
+    SearchSchema,
     decode_definition,
     is_constraint,
     is_extended_constraint,
@@ -70,6 +72,8 @@ OLD_INDEXES_MAX: Final = 64
 ADVANCE_EVERY_S: Final = 0.1
 """Interval between progress polls. None are sent while no index is changing."""
 
+APPLIED_POLL_S: Final = 0.005
+
 LAST_INDEX_STATE: Final = b"index-id"
 """Name of the meta group's state that holds the last index id assigned."""
 
@@ -97,6 +101,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     """Empty for a range index, whether it was declared for nodes or for relationships."""
     composite: tuple[str, ...] = ()
     property_type: str = ""
+    search: SearchSchema | None = None
 
     def definition(self) -> IndexDefinition:
         """Return the index that this change is about, without id and time."""
@@ -112,6 +117,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
             kind=self.kind or "range",
             composite=self.composite,
             property_type=self.property_type,
+            search=self.search,
         )
 
 
@@ -145,6 +151,8 @@ class IndexTable:
         self._config = config
         self._engine = engine
         self.progress = IndexProgress(router, engine, partition_count)
+        self.has_searches = asyncio.Event()
+        """Set once a search index has been declared."""
         self._cache = IndexCache()
         self._cached: Replica | None = None
         meta.serve("index.change", self._serve_change)
@@ -167,6 +175,11 @@ class IndexTable:
                     self._cache.remove(index)
             replica.changed_indexes.clear()
         return self._cache
+
+    @property
+    def has_replica(self) -> bool:
+        """False while the local catalog is unreadable, and therefore appears empty."""
+        return self._meta.replica is not None
 
     def known(self) -> tuple[IndexDefinition, ...]:
         """Return all local definitions: the same object until they change."""
@@ -200,6 +213,14 @@ class IndexTable:
         alive = (one for one in on_label if one.state < IndexState.DROPPING)
         return next((one for one in alive if one.id == declared.id), None)
 
+    async def search_named(self, name: str, deadline: float) -> IndexDefinition | None:
+        """Return a search index. One that only the leader knows is awaited in the local catalog."""
+        while (found := self.cache().searches.get(name)) is None:
+            if name not in IndexCache(await self.newest(deadline, "")).searches:
+                return None
+            await asyncio.sleep(APPLIED_POLL_S)
+        return found
+
     # Client requests.
 
     async def declare(
@@ -213,6 +234,7 @@ class IndexTable:
         for_relationships: bool = False,
         kind: str = "",
         property_type: str = "",
+        search: SearchSchema | None = None,
     ) -> tuple[IndexDefinition, bool]:
         """Declare an index and start its backfill. Returns its definition, and whether it is new.
         If the same index or one with this ``name`` exists, that is returned and nothing changes.
@@ -221,9 +243,10 @@ class IndexTable:
         Raises InvalidRequest for names that no entity can have, and TooLarge at ``indexes_max``.
         """
         if kind != "lookup":
-            _check_names(label, names, self._config.limits)
+            for one in (label,) if search is None else search.labels:
+                _check_names(one, names, self._config.limits)
         change = msgspec.structs.replace(
-            _named(label, names, unique, kind),
+            _named(label, names, unique, kind, search),
             name=name,
             for_relationships=for_relationships,
             property_type=property_type,
@@ -241,18 +264,24 @@ class IndexTable:
         unique: bool = False,
         for_relationships: bool = False,
         kind: str = "",
+        search: SearchSchema | None = None,
         wait: bool = False,
     ) -> IndexStatus:
         """Drop an index: queries stop using it, and its entries are deleted. Raises NotFound.
 
-        With ``wait``, the partitions get a few seconds to stop enforcing a constraint.
+        With ``wait``, the partitions get a few seconds to stop enforcing a constraint, and the
+        servers to forget a search index.
         """
         change = msgspec.structs.replace(
-            _named(label, names, unique, kind), drop=True, for_relationships=for_relationships
+            _named(label, names, unique, kind, search),
+            drop=True,
+            for_relationships=for_relationships,
         )
         dropped = (await self._change(change, deadline)).definition
         if wait and is_constraint(dropped):
             await self.progress.await_lifted(dropped.id, deadline)
+        if wait and search is not None:
+            await self.progress.await_forgotten(dropped.id, deadline)
         return self.progress.status(dropped)
 
     async def cancel_build(self, index: IndexDefinition, deadline: float) -> None:
@@ -271,11 +300,11 @@ class IndexTable:
         return status
 
     async def statuses(self, deadline: float) -> list[IndexStatus]:
-        """Return the status of all declared indexes, sorted by label and property."""
-        return [status for _, status in await self.declared(deadline)]
+        """Return the status of all but the search indexes, sorted by label and property."""
+        return [status for one, status in await self.declared(deadline) if one.search is None]
 
     async def declared(self, deadline: float) -> list[tuple[IndexDefinition, IndexStatus]]:
-        """As :meth:`statuses`, each with its definition."""
+        """Return every definition with its status, in the order of :meth:`statuses`."""
         found = sorted(await self.newest(deadline), key=lambda it: (it.label, it.property, it.id))
         return list(zip(found, await self.progress.statuses(found), strict=True))
 
@@ -361,6 +390,8 @@ class IndexTable:
         looks = Ticker(ADVANCE_EVERY_S)
         while True:
             await looks.next()
+            if self.cache().searches:
+                self.has_searches.set()
             try:
                 await self._advance()
             except KotobaError as error:
@@ -414,6 +445,8 @@ def require_kinds(indexes: Collection[IndexDefinition], cluster_version: int) ->
     """Raise InvalidRequest if an older server, which would misread an index, may be a member."""
     if any(map(is_extended_constraint, indexes)):
         require_version(cluster_version, CONSTRAINTS, "this kind of constraint")
+    if any(one.search is not None for one in indexes):
+        require_version(cluster_version, SEARCH_INDEXES, "a vector or full-text index")
     if not all(map(is_plain, indexes)):
         require_version(cluster_version, INDEX_KINDS, "a composite, text, point or lookup index")
 
@@ -460,12 +493,18 @@ def _has_node_keys(index: IndexDefinition) -> bool:
     return bool(index.unique) and not index.for_relationships
 
 
-def _named(label: str, names: Collection[str], unique: bool, kind: str) -> _Change:
+def _named(
+    label: str, names: Collection[str], unique: bool, kind: str, search: SearchSchema | None = None
+) -> _Change:
     """Build the change for an index on ``names``. Raises InvalidRequest."""
     if kind == "lookup":
         return _Change("", "", kind=kind)
     if not names or len(set(names)) < len(names):
         raise invalid([{"where": "properties", "why": "must be distinct and not empty"}])
+    if search is not None:
+        if len(set(search.labels)) < len(search.labels):
+            raise invalid([{"where": "labels", "why": "must be distinct"}])
+        return _Change("", "", kind=kind, composite=tuple(names), search=search)
     if len(names) > 1 and not (unique or kind):
         why = "an index is on one property, unless it is unique or created in Cypher"
         raise invalid([{"where": "properties", "why": why}])
@@ -481,7 +520,8 @@ def path_of(index: IndexDefinition) -> str:
     if index.kind == "lookup":
         return "types" if index.for_relationships else "labels"
     names = ", ".join(properties_of(index))
-    return f"{index.label}.{names if names == index.property else f'({names})'}"
+    label = index.label if index.search is None else "|".join(index.search.labels)
+    return f"{label}.{names if names == index.property else f'({names})'}"
 
 
 def _check_names(label: str, names: Collection[str], limits: LimitConfig) -> None:

@@ -127,6 +127,8 @@ class StorageConfig:
     """
     column_cache_bytes_max: int = 1 << 30
     """Size of the column cache (``columns/``), which serves Cypher reads. 0 disables it."""
+    search_index_bytes_max: int = 1 << 30
+    """Memory for all vector and full-text indexes (``search/``). One that does not fit fails."""
     reopen_after_ms: int = 500
     """Delay between attempts to reopen the store after a full disk; backs off to ten times."""
     scrub_bytes_per_s: int = 8 << 20

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.status import BackupJobStatus, TaskStatus
 
-__all__ = ["BUCKETS_S", "ColumnCacheMetrics", "Durations", "ServerMetrics"]
+__all__ = ["BUCKETS_S", "ColumnCacheMetrics", "Durations", "SearchMetrics", "ServerMetrics"]
 
 BUCKETS_S: Final = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
 """Bucket bounds, from an in-memory response or a fast fsync to the default write timeout."""
@@ -44,6 +44,18 @@ class ColumnCacheMetrics:
     """The graph did not fit the budget when the cache was last built."""
 
 
+@dataclass(slots=True)
+class SearchMetrics:
+    """The state and the counters of the vector and full-text indexes."""
+
+    size_bytes: int = 0
+    searches: int = 0
+    builds: int = 0
+    """Builds from the store, including those for one old snapshot."""
+    too_large: int = 0
+    """The number of indexes that do not fit the budget."""
+
+
 class ServerMetrics(NamedTuple):
     """A snapshot of one server's metrics. Counters start with the process."""
 
@@ -70,3 +82,4 @@ class ServerMetrics(NamedTuple):
     backups: Sequence[BackupJobStatus] = ()
     tasks: Sequence[TaskStatus] = ()
     columns: ColumnCacheMetrics = ColumnCacheMetrics()
+    search: SearchMetrics = SearchMetrics()

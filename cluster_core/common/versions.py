@@ -30,6 +30,9 @@ MANY_INDEXES: Final = 8
 INDEX_KINDS: Final = 8
 """Composite, text, point and lookup indexes; indexes on a label and on a type of one name."""
 
+SEARCH_INDEXES: Final = 8
+"""Vector and full-text indexes."""
+
 POINTS: Final = 8
 """Points in blocks and in messages (``graph/point_gate.py``)."""
 

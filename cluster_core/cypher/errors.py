@@ -19,6 +19,7 @@ __all__ = [
     "ErrorType",
     "NeedsImplicitTransaction",
     "Phase",
+    "ProcedureCallFailed",
     "SchemaError",
     "SchemaFault",
     "StatementTimedOut",
@@ -107,6 +108,13 @@ class StillConnected(CypherError):
     def __init__(self) -> None:
         message = "a node that still has relationships cannot be deleted: use DETACH DELETE"
         super().__init__("ConstraintVerificationFailed", "DeleteConnectedNode", message)
+
+
+class ProcedureCallFailed(CypherError):
+    """A procedure cannot do what its arguments ask for."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__("ProcedureError", "ProcedureCallFailed", message)
 
 
 SchemaFault = Literal[

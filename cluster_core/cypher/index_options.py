@@ -1,17 +1,20 @@
 """The ``OPTIONS`` of ``CREATE INDEX`` and ``CREATE CONSTRAINT``.
 
-They tune Neo4j's index implementations. Here they are validated and have no effect.
+They configure a vector or full-text index. For other kinds they are validated and have no effect.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import Final
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.values import Datum
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.indexes import SearchSchema
+from cluster_core.search.kinds import normalized_config
 
-__all__ = ["PROVIDERS", "check_options"]
+__all__ = ["PROVIDERS", "check_options", "search_schema"]
 
 PROVIDERS: Final = {
     "range": ("range-1.0",),
@@ -20,6 +23,8 @@ PROVIDERS: Final = {
     "text": ("text-2.0", "text-1.0"),
     "point": ("point-1.0",),
     "lookup": ("token-lookup-1.0",),
+    "vector": ("vector-2.0", "vector-1.0"),
+    "fulltext": ("fulltext-1.0",),
 }
 """Neo4j's index providers for each kind that has an index. The first is the default."""
 
@@ -33,15 +38,33 @@ _POINT_DIMENSIONS: Final = {
 
 def check_options(kind: str, options: Datum) -> None:
     """Raise a CypherError unless an index or constraint of ``kind`` takes ``options``."""
-    providers = PROVIDERS.get(kind, ())
-    given = _entries("OPTIONS", options, ("indexProvider", "indexConfig") if providers else ())
-    if "indexprovider" in given and given["indexprovider"] not in providers:
-        raise argument_error(f"indexProvider must be {' or '.join(map(repr, providers))} here")
+    given = _options(kind, options)
     settings = _POINT_DIMENSIONS if kind == "point" else {}
     for name, corner in _entries("indexConfig", given.get("indexconfig", {}), settings).items():
         types = list(map(type, corner)) if isinstance(corner, list) else []
         if len(types) != settings[name] or not {int, float}.issuperset(types):
             raise argument_error(f"`{name}` must be a list of {settings[name]} numbers")
+
+
+def search_schema(kind: str, labels: Sequence[str], options: Datum) -> SearchSchema:
+    """Return the schema of a vector or full-text index. Raises a CypherError for bad options."""
+    given = _options(kind, options)
+    if not isinstance(config := given.get("indexconfig", {}), Mapping):
+        raise argument_error("indexConfig must be a map")
+    try:
+        settings: dict[str, Any] = normalized_config(kind, config)
+    except InvalidRequest as error:
+        raise argument_error(error.detail) from None
+    provider = given.get("indexprovider", PROVIDERS[kind][0])
+    return SearchSchema(tuple(labels), provider, tuple(sorted(settings.items())))
+
+
+def _options(kind: str, options: Datum) -> dict[str, Datum]:
+    providers = PROVIDERS.get(kind, ())
+    given = _entries("OPTIONS", options, ("indexProvider", "indexConfig") if providers else ())
+    if "indexprovider" in given and given["indexprovider"] not in providers:
+        raise argument_error(f"indexProvider must be {' or '.join(map(repr, providers))} here")
+    return given
 
 
 def _entries(what: str, value: Datum, known: Collection[str]) -> dict[str, Datum]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from cluster_core.cypher.errors import SchemaError, SchemaFault, argument_error
+from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.cypher.index_options import check_options
+from cluster_core.cypher.index_creation import checked_name, create_index
 from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import Constant, MapOf, Parameter
 from cluster_core.cypher.statements import Access, PlanStep, Program, Table
-from cluster_core.cypher.store import Index, Store
+from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 
 __all__ = ["SchemaProgram"]
@@ -48,10 +48,9 @@ class SchemaProgram:
             if self._arguments is not None:
                 table = await self._arguments.run(store, parameters, function_context, governor)
                 given, options = table.rows[0]
-                name = None if command.name is None else _checked_name(given)
+                name = None if command.name is None else checked_name(given)
             if isinstance(command, CreateIndex):
-                check_options(command.kind, options)
-                await _create(command, name or "", store)
+                await create_index(command, name or "", options, store)
             else:
                 await _drop(command, name or "", store)
         step = "Create" if isinstance(command, CreateIndex) else "Drop"
@@ -71,31 +70,6 @@ def _arguments(command: CreateIndex | DropIndex) -> Query | None:
     return Query([[Projection(True, False, False, items, [], None, None, None)]])
 
 
-def _checked_name(name: Datum) -> str:
-    if not isinstance(name, str) or not name or "\0" in name:
-        raise argument_error("the name of an index or a constraint must be a non-empty string")
-    return name
-
-
-async def _create(command: CreateIndex, name: str, store: Store) -> None:
-    wanted = Index(
-        command.label,
-        tuple(command.properties),
-        command.kind in ("unique", "key"),
-        name,
-        for_relationships=command.for_relationships,
-        kind=command.kind,
-        property_type=command.property_type,
-    )
-    existing = await store.create_index(wanted)
-    if existing is None:
-        return
-    is_acceptable = _is_acceptable(wanted, existing)
-    if not (is_acceptable and command.if_not_exists):
-        fault, message = _conflict(wanted, existing)
-        raise SchemaError(fault, message + " Add IF NOT EXISTS to accept it." * is_acceptable)
-
-
 async def _drop(command: DropIndex, name: str, store: Store) -> None:
     named = [index for index in await store.indexes() if index.name == name]
     for index in named:
@@ -111,37 +85,3 @@ async def _drop(command: DropIndex, name: str, store: Store) -> None:
         raise SchemaError("IndexDropFailed", f"{message} Use DROP CONSTRAINT.")
     message = f"Unable to drop index called `{name}`. There is no such index."
     raise SchemaError("IndexDropFailed", f"{message} SHOW INDEXES lists them.")
-
-
-def _is_acceptable(wanted: Index, existing: Index) -> bool:
-    """Return True if ``IF NOT EXISTS`` takes ``existing`` in place of ``wanted``."""
-    if not wanted.is_constraint:
-        return existing.unique or not existing.is_constraint
-    is_alike = wanted.name == existing.name or _rule(wanted) == _rule(existing)
-    return existing.is_constraint and is_alike
-
-
-def _conflict(wanted: Index, existing: Index) -> tuple[SchemaFault, str]:
-    """Programs match the first words of these messages, which are therefore Neo4j's."""
-    name, noun = existing.name, "constraint" if existing.is_constraint else "index"
-    fault: SchemaFault = "ConstraintAlreadyExists" if noun == "constraint" else "IndexAlreadyExists"
-    called = f"There already exists {'an' if noun == 'index' else 'a'} {noun} called `{name}`"
-    if _rule(wanted) == _rule(existing) and (wanted.name or wanted.default_name) == name:
-        return (
-            "EquivalentSchemaRuleAlreadyExists",
-            f"An equivalent {noun} already exists, `{name}`.",
-        )
-    if wanted.name == name:
-        return fault, f"{called}. Choose another name."
-    if wanted.property_type != existing.property_type:
-        required = f"`{name}` requires {existing.property_type}"
-        return fault, f"Conflicting constraint already exists: {required}."
-    if existing.is_constraint:
-        return fault, f"Constraint already exists: `{name}` is on the same properties."
-    return fault, f"{called} on the same {'properties' if existing.properties else 'entity type'}."
-
-
-def _rule(index: Index) -> tuple[object, ...]:
-    """Return the parts that equivalent indexes or constraints have in common."""
-    properties = sorted(index.properties) if index.unique else list(index.properties)
-    return index.kind, index.for_relationships, index.label, properties, index.property_type

@@ -32,7 +32,7 @@ from cluster_core.common.types import Digest, EntityId
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import default_name
+from cluster_core.graph.indexes import SearchSchema, default_name
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
 
@@ -42,6 +42,7 @@ __all__ = [
     "Cardinality",
     "GraphStatistics",
     "Index",
+    "IndexQuery",
     "Links",
     "Of",
     "Search",
@@ -96,10 +97,20 @@ class Index(NamedTuple):
     """``label`` is a relationship type."""
     population_percent: float = 100.0
     kind: str = "range"
-    """range, text, point or lookup; for a constraint unique, key, exists or type."""
+    """range, text, point, lookup, vector or fulltext; or unique, key, exists or type."""
     property_type: str = ""
     """The normalized name of the type that a type constraint requires."""
     id: int = 0
+    search: SearchSchema | None = None
+    """Set for a vector or full-text index, whose ``label`` is empty."""
+    failure: str = ""
+    """The reason why a search index has the state ``failed``."""
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        if self.search is not None:
+            return self.search.labels
+        return (self.label,) if self.label else ()
 
     @property
     def is_constraint(self) -> bool:
@@ -107,7 +118,20 @@ class Index(NamedTuple):
 
     @property
     def default_name(self) -> str:
-        return default_name(self.kind, self.label, self.properties, self.for_relationships)
+        label = "_".join(self.labels)
+        return default_name(self.kind, label, self.properties, self.for_relationships)
+
+
+class IndexQuery(NamedTuple):
+    """A query of the vector or full-text index ``name``, which must be of this kind."""
+
+    name: str
+    kind: str
+    of: Of
+    query: Value
+    skip: int = 0
+    limit: int | None = None
+    analyzer: str | None = None
 
 
 class Cardinality(Protocol):
@@ -233,6 +257,16 @@ class Store(Protocol):
 
     async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
         """For each integer id (:mod:`cluster_core.cypher.ids`), the elements that have it."""
+        ...
+
+    def search(
+        self, query: IndexQuery, keep: Callable[[int], None]
+    ) -> AsyncGenerator[list[tuple[Element, float]], None]:
+        """Yield pages of hits with their scores, best first. Nodes may be unloaded.
+
+        ``keep`` counts the bytes that are held. Raises ProcedureCallFailed for a missing index and
+        for an invalid query.
+        """
         ...
 
     # Expansion.

@@ -7,7 +7,9 @@ index has several properties, whose keys are concatenated. Entries are versioned
 an index can serve any snapshot at which it was complete.
 
 Range, text and point indexes have the same entries. A *lookup* index only names the label index: no
-entity has its empty label, so it has no entries of its own.
+entity has its empty label, so it has no entries of its own. A *search* index, vector or full-text,
+has the empty label too, so neither writes nor the planners see it. Its labels are in its
+:class:`SearchSchema`, and each server derives its content (``search/``).
 
 A definition is stored in the meta group, which records the declaration, and in each partition's
 log, which records that partition's progress. There its state only moves forward::
@@ -39,10 +41,12 @@ from cluster_core.storage import keys
 __all__ = [
     "NO_INDEXES",
     "PRESENT",
+    "SEARCH_KINDS",
     "VALUE_BYTES_MAX",
     "IndexDefinition",
     "IndexState",
     "Indexes",
+    "SearchSchema",
     "content_labels",
     "decode_definition",
     "default_name",
@@ -89,6 +93,17 @@ class IndexState(IntEnum):
     GONE = 4
 
 
+SEARCH_KINDS: Final = ("vector", "fulltext")
+
+
+class SearchSchema(msgspec.Struct, frozen=True, gc=False):
+    """The labels or relationship types of a search index, and its normalized options."""
+
+    labels: tuple[str, ...]
+    provider: str
+    config: tuple[tuple[str, bool | int | float | str | None], ...]
+
+
 class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """Definition of a property index, a unique index (``unique.py``) or a property constraint
     (``constraints.py``). An ``id`` is never reused.
@@ -111,11 +126,14 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     (``catalog/key_claims.py``).
     """
     kind: str = "range"
-    """range, text, point or lookup; or the rule of a property constraint: exists, type or key."""
+    """range, text, point, lookup, vector or fulltext; or the rule of a property constraint: exists,
+    type or key.
+    """
     composite: tuple[str, ...] = ()
-    """The properties in the declared order, if there are several."""
+    """The properties in the declared order, if there are several or this is a search index."""
     property_type: str = ""
     """The types that a type constraint allows, such as ``INTEGER | LIST<STRING NOT NULL>``."""
+    search: SearchSchema | None = None
 
 
 _BASIC_FIELDS: Final = IndexDefinition.__struct_fields__.index("kind")
@@ -166,7 +184,8 @@ def target_of(index: IndexDefinition) -> tuple[object, ...]:
     A key excludes a uniqueness constraint on the same properties, and a type excludes other types.
     """
     kind = "unique" if index.unique else index.kind
-    return index.label, kind, index.for_relationships, index.unique, indexed_by(index)
+    label = index.label if index.search is None else frozenset(index.search.labels)
+    return label, kind, index.for_relationships, index.unique, indexed_by(index)
 
 
 def indexed_by(index: IndexDefinition) -> IndexedBy:
@@ -181,7 +200,8 @@ def is_plain(index: IndexDefinition) -> bool:
 def name_of(index: IndexDefinition) -> str:
     kind = "unique" if index.unique and index.kind == "range" else index.kind
     names = properties_of(index)
-    return index.name or default_name(kind, index.label, names, index.for_relationships)
+    label = index.label if index.search is None else "_".join(index.search.labels)
+    return index.name or default_name(kind, label, names, index.for_relationships)
 
 
 def default_name(kind: str, label: str, properties: Sequence[str], for_relationships: bool) -> str:
@@ -196,7 +216,8 @@ def maintained(definitions: Iterable[IndexDefinition]) -> Indexes:
     """Return the property indexes that writes must maintain: those BUILDING or READY."""
     by_label: dict[str, list[tuple[IndexedBy, int]]] = {}
     for definition in sorted(definitions, key=lambda it: (it.property, it.id)):
-        if not is_constraint(definition) and definition.state < IndexState.DROPPING:
+        has_entries = definition.search is None and not is_constraint(definition)
+        if has_entries and definition.state < IndexState.DROPPING:
             found = by_label.setdefault(definition.label, [])
             found.append((indexed_by(definition), definition.id))
     return {label: tuple(found) for label, found in by_label.items()}

@@ -187,6 +187,9 @@ class Evaluation:
         ids += [index for index, _ in self.unique_indexes.get(label, ())]
         ids += [index for index, _ in self.edge_indexes.get(label, ())]
         ids += [one.id for one in self.constraints.get(label, ()) if not one.unique]
+        if not label:
+            searches = (one for one in self.definitions.values() if one.search is not None)
+            ids += [one.id for one in searches if one.state < IndexState.DROPPING]
         return [self.definitions[index] for index in ids]
 
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:

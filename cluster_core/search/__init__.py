@@ -4,5 +4,7 @@ Like the column cache, a search index is derived data. Only its definition is re
 server builds the index for the whole graph, so scores need no merging between servers.
 
 - ``structure.py`` is the contract between an index's versioned rows and the library that searches
-  them.
+  them. ``kinds.py`` chooses the implementation.
+- ``rows.py`` has the versioned rows, ``saved.py`` their copies on disk, and ``workers.py`` the
+  threads. :mod:`cluster_core.coordinator.search` fills them.
 """

@@ -48,8 +48,11 @@ class Structure(Protocol[Entry, Query]):
     def entry_of(self, properties: Mapping[str, Value]) -> Entry | None:
         """Return the content to index, or None if the entity is left out. Never raises."""
 
-    def parse(self, query: Value) -> Query:
-        """Validate a user's query. Raises a client error that names what is wrong."""
+    def parse(self, query: Value, analyzer: str | None = None) -> Query:
+        """Validate a user's query. Raises a client error that names what is wrong.
+
+        Only a full-text query can name an ``analyzer``, which replaces that of the index.
+        """
 
     def add(self, first_row: int, entries: Sequence[Entry]) -> None:
         """Add entries under consecutive rows."""

@@ -95,7 +95,7 @@ class VectorStructure:
             return None
         return self._similarity.vector_of(value)
 
-    def parse(self, query: Value) -> Array:
+    def parse(self, query: Value, analyzer: str | None = None) -> Array:
         if type(query) is list and not self._accepts(len(query)):
             expected = self._dimensions or f"at most {DIMENSIONS_MAX}"
             raise InvalidRequest(

@@ -54,6 +54,7 @@ from cluster_core.jobs.archive.targets import Targets, open_store
 from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.replication.snapshots import SNAPSHOT
+from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.bootstrap import JOIN, admit, enter
 from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
@@ -123,6 +124,8 @@ class Lifecycle:
         self.raise_format: Callable[[int], None] = self._raise_format
         """Closes the data folder to releases before a cluster version; replaced in simulation."""
         self._folder = data_dir if open_engine is None else None
+        self.search_runtime = SearchRuntime(self._folder and Path(self._folder) / "search")
+        """Replaced in simulation."""
         self._peers = list(peers)
         self._advertise = advertise
         self._peer_address = peer_address
@@ -447,6 +450,7 @@ class Lifecycle:
             on_removed=self._leave,
             http_get=self._http_get,
             settings=self._settings,
+            search_runtime=self.search_runtime,
         )
         self._api_keys = self._node.api_keys
         self._diagnostics = Diagnostics(

@@ -22,7 +22,7 @@ from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
 from cluster_core.common.ports import (
     Engine,
     HttpGet,
@@ -74,6 +74,7 @@ from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import ScatterGather
+from cluster_core.search.workers import SearchRuntime, Workers
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.events import EventReporter
 from cluster_core.server.housekeeping import Housekeeping
@@ -95,6 +96,7 @@ from cluster_core.txn.sweep import Sweep
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 if TYPE_CHECKING:
+    from cluster_core.coordinator.search.indexes import SearchIndexes
     from cluster_core.coordinator.statements.statements import Statements
 
 __all__ = ["Server"]
@@ -135,6 +137,7 @@ class Server:
         first_number: int = 0,
         http_get: HttpGet | None = None,
         settings: Callable[[], Sequence[Setting]] = tuple,
+        search_runtime: SearchRuntime = SearchRuntime(),  # noqa: B008 (it is immutable)
     ) -> None:
         known = identity.known
         assert known is not None
@@ -154,6 +157,7 @@ class Server:
         self._transport = transport
         self._http_get = http_get
         self._settings = settings
+        self._search_folder, self._has_threads = search_runtime
         self._random = random
         self._wall = wall
         self._on_storage_error = on_storage_error
@@ -395,6 +399,7 @@ class Server:
         )
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
         self.column_metrics = ColumnCacheMetrics()
+        self.search_metrics = SearchMetrics()
         self.replacements = Replacements(
             meta, self.members, self.placements, self.reads, clock, self.initial_cluster.cluster_id
         )
@@ -602,7 +607,7 @@ class Server:
             ColumnCache(
                 self._versions,
                 self.host,
-                lambda: self.mode().turn + self.comparison.quarantine_changes,
+                self._history_epoch,
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
             ),
@@ -615,8 +620,36 @@ class Server:
                 lambda: self.member_directory.place_of(self.node_id).bolt_address,
                 lambda: self.mode().name == "open",
             ),
+            self.searches,
         )
         return Statements(context)
+
+    @cached_property
+    def searches(self) -> SearchIndexes:
+        """The vector and full-text indexes, which are imported on first use too."""
+        from cluster_core.coordinator.search.feed import VersionFeed
+        from cluster_core.coordinator.search.indexes import SearchIndexes
+        from cluster_core.search.saved import SavedCopies
+
+        folder, cluster = self._search_folder, self.initial_cluster
+        return SearchIndexes(
+            self.indexes,
+            VersionFeed(self._versions, self.queries, self.host, self._history_epoch),
+            Workers(has_threads=self._has_threads),
+            None if folder is None else SavedCopies(folder, (cluster.cluster_id, cluster.lost)),
+            self.search_metrics,
+            self.config.storage.search_index_bytes_max,
+        )
+
+    async def _run_searches(self) -> None:
+        """Maintain the search indexes, once there are any or their saved copies are left over."""
+        if self._search_folder is None or not self._search_folder.exists():
+            await self.indexes.has_searches.wait()
+        await self.searches.run()
+
+    def _history_epoch(self) -> int:
+        """Return a number that grows when history may have changed outside the change log."""
+        return self.mode().turn + self.comparison.quarantine_changes
 
     # Start and stop.
 
@@ -640,6 +673,7 @@ class Server:
             "API keys": self.api_keys.run,
             "index starter": self._index_builder.run_starts,
             "index builder": self._index_builder.run,
+            "search indexes": self._run_searches,
             "replica placement": self._local_replicas.run,
             "replica mover": self._replica_mover.run,
             "restore": self.restores.driver.run,
@@ -700,6 +734,8 @@ class Server:
         await self.feed.close()
         if "statements" in vars(self):
             await self.statements.columns.close()
+        if "searches" in vars(self):
+            await self.searches.close()
         await self.reads.close()
         await self._resolver.close()
         await self.participant.close()

@@ -12,6 +12,7 @@ from cluster_core.cypher.errors import (
     CypherError,
     ErrorType,
     NeedsImplicitTransaction,
+    ProcedureCallFailed,
     SchemaError,
     StatementTimedOut,
 )
@@ -179,6 +180,8 @@ def _code_of(error: KotobaError, *, commits: bool) -> _Code:
     if isinstance(error, SchemaError):
         blame = "DatabaseError" if error.fault.endswith("Failed") else "ClientError"
         return _Code(f"{blame}.Schema.{error.fault}", _RULE)
+    if isinstance(error, ProcedureCallFailed):
+        return _Code("ClientError.Procedure.ProcedureCallFailed", _DATA)
     if isinstance(error, CypherError):
         return _OF_STATEMENTS[error.type]
     if error.extra.get("name") == "timeout_ms":  # the transaction was open for too long

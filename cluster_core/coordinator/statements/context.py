@@ -16,6 +16,7 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.cid_assignment import Origin
 from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
 from cluster_core.coordinator.statements.column_cache import ColumnCache
@@ -46,6 +47,7 @@ class StatementContext:
     activity: ClusterActivity
     csv_files: CsvFiles
     deployment: Deployment
+    searches: SearchIndexes
     governor: ResourceGovernor = field(default_factory=ResourceGovernor)
     accounts: WeakSet[MemoryAccount] = field(default_factory=WeakSet)
     """The memory accounts of the large write transactions."""

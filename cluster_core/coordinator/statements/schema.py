@@ -10,6 +10,7 @@ from typing import Final
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.time_slice import TimeSlice
+from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity import Activity
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index
@@ -38,8 +39,9 @@ LAST_POLL_MS: Final = 250
 class Schema:
     """Adapts the cluster's index table to Cypher's view of indexes."""
 
-    def __init__(self, table: IndexTable) -> None:
+    def __init__(self, table: IndexTable, searches: SearchIndexes) -> None:
         self._table = table
+        self._searches = searches
 
     def ready(self, labels: Iterable[str]) -> list[Index]:
         """Return the ready indexes on ``labels`` that this server knows."""
@@ -48,7 +50,10 @@ class Schema:
     async def declared(self, deadline: float) -> list[Index]:
         indexes, time_slice = [], TimeSlice(_INDEXES_PER_TURN)
         for one, status in await self._table.declared(deadline):
-            if one.state < IndexState.DROPPING:
+            if one.state < IndexState.DROPPING and one.search is not None:
+                state, percent, failure = self._searches.population(one)
+                indexes.append(_as_index(one, state, percent)._replace(failure=failure))
+            elif one.state < IndexState.DROPPING:
                 indexes.append(_as_index(one, status.state, status.population_percent))
             await time_slice.spend(1)
         return indexes
@@ -68,6 +73,7 @@ class Schema:
                 for_relationships=index.for_relationships,
                 kind=_stored_kind(index),
                 property_type=index.property_type,
+                search=index.search,
             )
             violation = None
             if is_constraint(declared):
@@ -128,6 +134,7 @@ class Schema:
                 unique=index.unique,
                 for_relationships=index.for_relationships,
                 kind=_stored_kind(index),
+                search=index.search,
                 wait=True,
             )
             return True
@@ -164,4 +171,5 @@ def _as_index(definition: IndexDefinition, state: str = "ready", percent: float 
         "unique" if definition.unique and not has_rule(definition) else definition.kind,
         definition.property_type,
         id=definition.id,
+        search=definition.search,
     )

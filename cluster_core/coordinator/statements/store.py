@@ -31,6 +31,7 @@ from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.deletion import Deletion
 from cluster_core.coordinator.statements.edge_uniqueness import EdgeUniqueness
 from cluster_core.coordinator.statements.elements import Elements, is_new
+from cluster_core.coordinator.statements.index_search import IndexSearch
 from cluster_core.coordinator.statements.results import (
     are_scalars,
     element_of,
@@ -52,6 +53,7 @@ from cluster_core.cypher.store import (
     BatchWork,
     GraphStatistics,
     Index,
+    IndexQuery,
     Links,
     Of,
     Search,
@@ -95,7 +97,7 @@ class SnapshotStore:
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
-        self._schema = Schema(context.indexes)
+        self._schema = Schema(context.indexes, context.searches)
         self._effects = Effects()
         """Effects of the current statement other than those in the write buffer."""
         self._scanned_before = 0
@@ -211,6 +213,12 @@ class SnapshotStore:
             for number, new in zip(ids, own, strict=True)
         )
         return [[one for one in some if not one.deleted] for some in found]
+
+    def search(
+        self, query: IndexQuery, keep: Callable[[int], None]
+    ) -> AsyncGenerator[list[tuple[Element, float]], None]:
+        search = IndexSearch(self._context, self.snapshot_reader, self._elements, self.changes)
+        return search.pages(query, keep)
 
     def expand(
         self,
@@ -336,7 +344,8 @@ class SnapshotStore:
             self.activity.details = details
 
     async def create_index(self, index: Index) -> Index | None:
-        assert self.activity is not None
+        if self.activity is None:
+            raise InvalidRequest("the creation of an index cannot be replayed")
         existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
         is_new = existing is None
         self._effects.constraints_added += is_new and index.is_constraint

@@ -218,6 +218,8 @@ class CreateIndex(Placed):
     properties: list[str] = field(default_factory=list)
     property_type: str = ""
     options: Expression | None = None
+    labels: list[str] = field(default_factory=list)
+    """The labels or types of a search index, whose ``label`` is empty."""
 
     @property
     def is_constraint(self) -> bool:

@@ -10,11 +10,11 @@ from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import Constant, Expression, Parameter
 from cluster_core.cypher.parser.lexer import PARAMETER
 from cluster_core.cypher.parser.types import type_spec
+from cluster_core.graph.indexes import SEARCH_KINDS
 
 __all__ = ["schema_command", "shown", "shown_schema"]
 
-_INDEX_KINDS: Final = ("RANGE", "TEXT", "POINT", "LOOKUP")
-_UNSUPPORTED_KINDS: Final = ("FULLTEXT", "VECTOR", "BTREE")
+_INDEX_KINDS: Final = ("RANGE", "TEXT", "POINT", "LOOKUP", "FULLTEXT", "VECTOR")
 _ENTITIES: Final = {"NODE": "NODE", "REL": "RELATIONSHIP", "RELATIONSHIP": "RELATIONSHIP"}
 _CONSTRAINT_FILTERS: Final = {
     ("UNIQUE",): "unique",
@@ -53,7 +53,7 @@ def schema_command(parser: ExpressionParser) -> CreateIndex | DropIndex | None:
     if parser.accept("CREATE", "CONSTRAINT"):
         return parser.placed(_create_constraint(parser), start)
     kind = parser.keys[parser.position + 1]
-    if kind in _UNSUPPORTED_KINDS:
+    if kind == "BTREE":
         raise parser.unsupported(f"{kind} indexes are not supported")
     if kind not in _INDEX_KINDS:
         return None
@@ -78,7 +78,7 @@ def shown_schema(parser: ExpressionParser) -> tuple[str, list[Expression]] | Non
     """
     start, kind, entity = parser.position, "", ""
     nouns: tuple[str, ...] = ("INDEX", "INDEXES", "CONSTRAINT", "CONSTRAINTS")
-    if parser.key in (*_INDEX_KINDS, "FULLTEXT", "VECTOR"):
+    if parser.key in _INDEX_KINDS:
         kind, nouns = parser.take().key.lower(), nouns[:2]
     elif not parser.accept("ALL"):
         entity = _ENTITIES[parser.take().key] if parser.key in _ENTITIES else ""
@@ -118,22 +118,31 @@ def _head(parser: ExpressionParser, kind: str) -> tuple[CreateIndex, str]:
     if for_relationships:
         parser.accept("<")
         parser.expect("-", "[")
-    variable, label = parser.variable().name, ""
+    variable, labels = parser.variable().name, list[str]()
     if kind != "lookup":
         parser.expect(":")
-        label = parser.name("a relationship type" if for_relationships else "a label")
+        while not labels or (kind == "fulltext" and parser.accept("|")):
+            labels.append(parser.name("a relationship type" if for_relationships else "a label"))
     if for_relationships:
         parser.expect("]", "-")
         parser.accept(">")
         parser.expect("(")
     parser.expect(")")
-    return CreateIndex(name, kind, label, for_relationships, if_not_exists), variable
+    if kind in SEARCH_KINDS:
+        return CreateIndex(
+            name, kind, "", for_relationships, if_not_exists, labels=labels
+        ), variable
+    return CreateIndex(name, kind, "".join(labels), for_relationships, if_not_exists), variable
 
 
 def _create_index(parser: ExpressionParser, kind: str) -> CreateIndex:
     command, variable = _head(parser, kind)
     parser.expect("ON")
-    if kind != "lookup":
+    if kind == "fulltext":
+        parser.expect("EACH", "[")
+        command.properties = parser.separated(lambda: _property(parser, variable))
+        parser.expect("]")
+    elif kind != "lookup":
         command.properties = _properties(parser, variable)
     else:
         if command.for_relationships:
@@ -167,7 +176,7 @@ def _create_constraint(parser: ExpressionParser) -> CreateIndex:
 
 def _finish(parser: ExpressionParser, command: CreateIndex) -> CreateIndex:
     """Check the number of properties, and parse ``OPTIONS``."""
-    if len(command.properties) > 1 and command.kind not in ("range", "unique", "key"):
+    if len(command.properties) > 1 and command.kind not in ("range", "unique", "key", "fulltext"):
         noun = {"exists": "an existence constraint", "type": "a type constraint"}
         what = noun.get(command.kind, f"a {command.kind} index")
         raise parser.refusal(f"{what} has exactly one property")
@@ -191,16 +200,17 @@ def _property_type(parser: ExpressionParser) -> str:
 
 
 def _properties(parser: ExpressionParser, variable: str) -> list[str]:
-    def one() -> str:
-        _expect_variable(parser, variable)
-        parser.expect(".")
-        return parser.name("the name of a property")
-
     if not parser.accept("("):
-        return [one()]
-    properties = parser.separated(one)
+        return [_property(parser, variable)]
+    properties = parser.separated(lambda: _property(parser, variable))
     parser.expect(")")
     return properties
+
+
+def _property(parser: ExpressionParser, variable: str) -> str:
+    _expect_variable(parser, variable)
+    parser.expect(".")
+    return parser.name("the name of a property")
 
 
 def _expect_variable(parser: ExpressionParser, variable: str) -> None:

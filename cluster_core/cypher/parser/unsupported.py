@@ -40,7 +40,6 @@ _NAMES: Final = {
     "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",
-    "db.index.": "there are no indexes for text or vectors",
 }
 
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
+from json import dumps
 from operator import attrgetter
 from typing import Final
 
-from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, argument_error
 from cluster_core.cypher.index_options import PROVIDERS
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Index, Store
@@ -50,27 +51,39 @@ def _constraint_type(index: Index) -> str:
 
 
 def _options(index: Index) -> Datum:
+    if index.search is not None:
+        return {"indexConfig": dict(index.search.config), "indexProvider": index.search.provider}
     providers = PROVIDERS.get(index.kind)
     return providers and {"indexConfig": {}, "indexProvider": providers[0]}
 
 
 def _failure(index: Index) -> str:
     is_conflicted = index.state == "conflicted"
-    return f"{_entity(index).lower()}s have duplicate values" if is_conflicted else ""
+    return f"{_entity(index).lower()}s have duplicate values" if is_conflicted else index.failure
 
 
 def _quoted(name: str) -> str:
     return f"`{name.replace('`', '``')}`"
 
 
+def _literal(setting: object) -> str:
+    """Format a normalized setting. Its strings are known names, which need no escapes."""
+    return f"'{setting}'" if isinstance(setting, str) else dumps(setting)
+
+
 def _create_statement(index: Index) -> str:
     variable = "r" if index.for_relationships else "n"
-    element = f"{variable}:{_quoted(index.label)}" if index.label else variable
+    element = f"{variable}:{'|'.join(map(_quoted, index.labels))}" if index.labels else variable
     pattern = f"()-[{element}]-()" if index.for_relationships else f"({element})"
     head = f"{_quoted(index.name)} FOR {pattern}"
     properties = f"({', '.join(f'{variable}.{_quoted(it)}' for it in index.properties)})"
     if index.kind == "lookup":
         properties = "EACH type(r)" if index.for_relationships else "EACH labels(n)"
+    if index.kind == "fulltext":
+        properties = f"EACH [{properties[1:-1]}]"
+    if (search := index.search) is not None:
+        config = ",".join(f"{_quoted(name)}: {_literal(value)}" for name, value in search.config)
+        properties += f" OPTIONS {{indexConfig: {{{config}}}, indexProvider: '{search.provider}'}}"
     if not index.is_constraint:
         return f"CREATE {index.kind.upper()} INDEX {head} ON {properties}"
     requirements = {
@@ -90,7 +103,7 @@ _NAMED: Final[_Columns] = {
 }
 _SCHEMA: Final[_Columns] = {
     "entityType": (Kind.STRING, _entity),
-    "labelsOrTypes": (Kind.LIST, lambda it: [it.label] if it.label else None),
+    "labelsOrTypes": (Kind.LIST, lambda it: list(it.labels) or None),
     "properties": (Kind.LIST, lambda it: list(it.properties) or None),
 }
 _INDEX_COLUMNS: Final[_Columns] = {
@@ -99,7 +112,7 @@ _INDEX_COLUMNS: Final[_Columns] = {
     "populationPercent": (Kind.FLOAT, attrgetter("population_percent")),
     "type": (Kind.STRING, lambda it: _index_kind(it).upper()),
     **_SCHEMA,
-    "indexProvider": (Kind.STRING, lambda it: PROVIDERS[it.kind][0]),
+    "indexProvider": (Kind.STRING, lambda it: _options(it)["indexProvider"]),
     "owningConstraint": (Kind.STRING, lambda it: it.name if it.unique else None),
     # Reads are not tracked.
     "lastRead": (Kind.DATETIME, lambda it: None),
@@ -144,8 +157,10 @@ def _show(subject: str, columns: _Columns, kind_of: Callable[[Index], str], end:
 
 
 def _is_built(indexes: Sequence[Index]) -> bool:
-    """Fails for a unique index with duplicates, which does not become ready by waiting."""
+    """Fails for an index that does not become ready by waiting, such as one with duplicates."""
     for index in indexes:
+        if index.failure:
+            raise ProcedureCallFailed(index.failure)
         if failure := _failure(index):
             message = f"the index {index.name} is not ready: {failure}"
             raise CypherError("ConstraintVerificationFailed", "NotUnique", message)

@@ -48,7 +48,7 @@ async def virtual_graph(
 async def _visualization(call: Invocation) -> Records:
     declared: dict[tuple[str, bool], list[str]] = {}
     for it in await call.store.indexes():
-        if not it.for_relationships:
+        if not it.for_relationships and it.search is None:
             shown = it.name if it.is_constraint else ",".join(it.properties)
             declared.setdefault((it.label, it.is_constraint), []).append(shown)
 

@@ -19,6 +19,7 @@ from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, InvalidRequest
 from cluster_core.graph.blocks import digest_of
 from cluster_core.graph.cid import cid_text, parse_cid
+from cluster_core.graph.indexes import SEARCH_KINDS, SearchSchema
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.archive.segments import FORMAT
 
@@ -74,9 +75,14 @@ class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
     kind: _Name = "range"
     composite: tuple[_Name, ...] = ()
     property_type: _OptionalName = ""
+    search: SearchSchema | None = None
 
     def __post_init__(self) -> None:
-        if {bool(self.label), bool(self.property)} != {self.kind != "lookup"}:
+        if self.search is not None or self.kind in SEARCH_KINDS:
+            is_complete = self.search and self.search.labels and self.composite
+            if self.label or self.unique or self.kind not in SEARCH_KINDS or not is_complete:
+                raise ValueError("a vector or full-text index has labels, properties and options")
+        elif {bool(self.label), bool(self.property)} != {self.kind != "lookup"}:
             raise ValueError("an index has a label and a property, unless it is a lookup index")
 
 

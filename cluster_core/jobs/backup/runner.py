@@ -260,6 +260,7 @@ def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
             one.kind,
             one.composite,
             one.property_type,
+            one.search,
         )
         for one in found
     )

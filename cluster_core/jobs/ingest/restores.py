@@ -147,6 +147,7 @@ class Restores:
                     kind=one.kind,
                     composite=one.composite,
                     property_type=one.property_type,
+                    search=one.search,
                 )
                 for one in last.indexes
             ),

@@ -119,6 +119,8 @@ def _is_index(index: IndexDefinition) -> bool:
     names = (index.label, index.property, index.kind, *index.unique, *index.composite)
     if names == ("", "", "lookup"):
         names = names[2:]
+    elif index.search is not None and names[:2] == ("", ""):
+        names = (*names[2:], *index.search.labels)
     is_short = max(len(names), *map(len, (*names, index.name, index.property_type))) <= _TEXT_MAX
     return is_short and all(map(is_label, names)) and index.unique[:1] in ((), (index.property,))
 

@@ -208,7 +208,7 @@ def _alive(evaluation: Evaluation) -> list[IndexDefinition]:
 
 def _meaning(index: IndexDefinition) -> tuple[object, ...]:
     """Identify an index without its id, since each cluster assigns its own."""
-    return *target_of(index), index.kind, index.property_type, index.name
+    return *target_of(index), index.kind, index.property_type, index.name, index.search
 
 
 def _with_indexes(

@@ -85,7 +85,7 @@ async def run(runner, statement):
             "in an implicit transaction",
         ),
         ("SHOW INDEXES YIELD name, absent", SYNTAX, "SHOW INDEXES has no column `absent`"),
-        ("CREATE VECTOR INDEX FOR (n:A) ON n.v", SYNTAX, "VECTOR indexes are not supported"),
+        ("CREATE BTREE INDEX FOR (n:A) ON n.v", SYNTAX, "BTREE indexes are not supported"),
         (
             "UNWIND range(0, 300000) AS i CREATE ()",
             "ClientError.Request.Invalid",

@@ -157,7 +157,7 @@ async def test_a_uniqueness_constraint_may_follow_an_index_on_its_property(node)
         ("CREATE CONSTRAINT FOR (n:A) REQUIRE n.a IS REL KEY", "NODE KEY"),
         ("CREATE CONSTRAINT FOR (n:A) REQUIRE (n.a, n.b) IS NOT NULL", "exactly one property"),
         ("CREATE CONSTRAINT FOR (n:A) REQUIRE n.a :: LIST<STRING>", "Invalid property type"),
-        ("CREATE FULLTEXT INDEX FOR (n:A) ON EACH [n.a]", "not supported"),
+        ("CREATE BTREE INDEX FOR (n:A) ON (n.a)", "not supported"),
         ("SHOW TEXT CONSTRAINTS", "expected `INDEXES`"),
         ("CALL db.awaitIndex('absent')", "No such index"),
         ("CALL db.resampleIndex('absent')", "No such index"),

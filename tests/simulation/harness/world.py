@@ -14,6 +14,7 @@ import random
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from cluster_core.cluster import KotobaCluster
@@ -27,6 +28,7 @@ from cluster_core.common.config import (
 from cluster_core.common.ports import OtherCluster
 from cluster_core.errors import StorageFailed
 from cluster_core.jobs.archive.memory import MemoryTarget
+from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.health import readiness_of
 from cluster_core.server.server import Server
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
@@ -75,6 +77,8 @@ class SimNode:
         self.incarnation = 0
         self.protocols = SPOKEN
         """The protocol versions at the next start. Tests set this to simulate another release."""
+        self.search_folder: Path | None = None
+        """A real folder for the saved copies of search indexes, if a schedule wants them."""
         self.folder_version = FIRST_CLUSTER_VERSION
         """Models the FORMAT file: the cluster version that a release needs to open the disk."""
         self.may_complain = False
@@ -130,6 +134,7 @@ class SimNode:
         self._cluster = self._process.call(self._compose)
         self._cluster.lifecycle.protocols = self.protocols
         self._cluster.lifecycle.raise_format = self._raise_format
+        self._cluster.lifecycle.search_runtime = SearchRuntime(self.search_folder, False)
         self._starting = self._process.run(self._cluster.start(self.address))
         self._starting.add_done_callback(self._note_start)
 

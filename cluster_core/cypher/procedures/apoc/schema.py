@@ -43,7 +43,7 @@ async def _nodes(call: Invocation, config: Datum) -> Pages:
     )
     for it in sorted(await call.store.indexes(), key=lambda it: (it.label, it.properties, it.name)):
         is_chosen = it.label not in excluded and (it.label in included or not included)
-        if it.for_relationships or not it.properties or not is_chosen:
+        if it.for_relationships or not it.label or not is_chosen:
             continue
         head = [f":{it.label}({','.join(it.properties)})", it.label, list(it.properties)]
         if it.is_constraint:

@@ -1,0 +1,5 @@
+"""The life cycle of vector and full-text indexes on one server (``docs/internals/search.md``).
+
+``feed.py`` reads the changes of an index, ``local_index.py`` builds and advances one, and
+``indexes.py`` has all of them and their background work.
+"""

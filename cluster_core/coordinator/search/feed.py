@@ -1,0 +1,159 @@
+"""Version feed: reads the changes of a search index from a snapshot or from the change log.
+
+The rules are those of the column cache. An index serves a timestamp only once every partition has
+been read up to it, and is dropped when history may have changed outside the change log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import weakref
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from hashlib import sha256
+from typing import Any, Final
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.types import META_GROUP, Partition, Timestamp, id_of, partition_of_group
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.read.queries import Queries
+from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
+from cluster_core.graph.blocks import encode_properties
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.records import (
+    EDGE,
+    VERTEX,
+    edge_ends,
+    record_kind,
+    record_labels,
+    record_properties,
+)
+from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.replica import Replica
+from cluster_core.scan.host import ReadPoint
+from cluster_core.search.rows import DIGEST_BYTES, Change
+from cluster_core.search.structure import Structure
+from cluster_core.storage import keys
+
+__all__ = ["Position", "VersionFeed"]
+
+SNAPSHOT_TIMEOUT_S: Final = 1.0
+_SLICE_US: Final = 2_000
+
+
+@dataclass(slots=True)
+class Position:
+    """The history that an index has read: its epoch, its partitions and the local replicas."""
+
+    epoch: int
+    states: dict[Partition, PartitionState] = field(default_factory=dict)
+    replicas: dict[int, weakref.ref[Replica]] = field(default_factory=dict)
+
+    def stale(self, point: ReadPoint) -> list[Partition]:
+        """Return the partitions that may have unread versions at or below ``point``."""
+        return [it for it, index in point.applied.items() if index > self.states[it].quiet_index]
+
+
+class VersionFeed:
+    """The source of all search indexes of one server."""
+
+    def __init__(
+        self,
+        source: VersionSource,
+        queries: Queries,
+        host: ReplicationHost,
+        epoch: Callable[[], int],
+    ) -> None:
+        self._source = source
+        self._queries = queries
+        self._host = host
+        self._epoch = epoch
+
+    async def now(self) -> ReadPoint:
+        """Take a current snapshot. Raises a KotobaError."""
+        snapshot, _ = await self._queries.lasting(Freshness(), None, within(SNAPSHOT_TIMEOUT_S))
+        return snapshot.point
+
+    def start(self) -> Position:
+        """Return the position of an index that has read nothing."""
+        local = self._host.replicas.items()
+        return Position(
+            self._epoch(), {}, {at: weakref.ref(it) for at, it in local if it.has_joined}
+        )
+
+    def is_valid(self, position: Position) -> bool:
+        """Return False if a mode has changed, or a replica has diverged or been replaced."""
+        for group, replica in self._host.replicas.items():
+            known = position.replicas.get(group)
+            if known is None and replica.has_joined:
+                known = position.replicas[group] = weakref.ref(replica)
+            if known is not None and group != META_GROUP:
+                turn = position.states[partition_of_group(group)].turn
+                if known() is not replica or replica.mode.turn > turn:
+                    return False
+        return position.epoch == self._epoch()
+
+    def has_news(self, position: Position) -> bool:
+        """Return True if the log of a local replica has grown since it was read."""
+        return any(
+            replica.applied > position.states[partition_of_group(group)].quiet_index
+            for group, replica in self._host.replicas.items()
+            if group != META_GROUP
+        )
+
+    async def changes(
+        self,
+        index: IndexDefinition,
+        structure: Structure[Any, Any],
+        partitions: list[Partition],
+        point: ReadPoint,
+        since: Timestamp | None,
+        states: dict[Partition, PartitionState],
+    ) -> AsyncGenerator[tuple[list[Change], int], None]:
+        """Yield the snapshot at ``point``, or with ``since`` the later changes up to it.
+
+        Each page comes with the encoded size of its indexed properties. Finished partitions are
+        entered in ``states``. Raises a KotobaError.
+        """
+        for server, some in self._source.by_server(partitions, point).items():
+            async with aclosing(self._source.pages(server, some, point, since, states)) as pages:
+                async for page in pages:
+                    yield await _changes_of(index, structure, page, point.timestamp, since is None)
+                    if len(page.finished) < len(some):
+                        await asyncio.sleep(0)
+
+
+async def _changes_of(
+    index: IndexDefinition,
+    structure: Structure[Any, Any],
+    page: VersionPage,
+    upto: Timestamp,
+    is_snapshot: bool,
+) -> tuple[list[Change], int]:
+    assert index.search is not None
+    kind, labels = EDGE if index.for_relationships else VERTEX, frozenset(index.search.labels)
+    changes, size, time_slice = list[Change](), 0, TimeSlice(_SLICE_US)
+    deletions, previous = set(page.deletions), b""
+    for at, (key, record) in enumerate(zip(page.keys, page.records, strict=True)):
+        entity, timestamp = keys.split_version(key)
+        if is_snapshot and (timestamp > upto or entity == previous):  # the newest is first
+            continue
+        previous = entity
+        if not record or record_kind(record) != kind:
+            continue
+        is_indexed = at not in deletions and not labels.isdisjoint(record_labels(record))
+        if is_snapshot and not is_indexed:
+            continue
+        identity = keys.entity_id(entity) + b"".join(map(id_of, edge_ends(record)[:1]))
+        properties = record_properties(record) if is_indexed else {}
+        indexed = {name: properties[name] for name in index.composite if name in properties}
+        if not indexed or (entry := structure.entry_of(indexed)) is None:
+            changes.append(Change(identity, timestamp))
+        else:
+            size += len(content := encode_properties(indexed))
+            digest = sha256(content).digest()[:DIGEST_BYTES]
+            changes.append(Change(identity, timestamp, digest, entry))
+        await time_slice.spend(20 + len(record) // 64 if is_indexed else 2)
+    return changes, size

@@ -1,0 +1,208 @@
+"""The search indexes of one server, and the background work that keeps them ready.
+
+For each index of the local catalog a task follows the change log, moves new entries into the
+library's index, releases old rows and writes the saved copy. No search depends on it: a statement
+advances the index to its own snapshot.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from functools import partial
+from typing import Final, NamedTuple
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.metrics import SearchMetrics
+from cluster_core.common.supervision import spawn
+from cluster_core.coordinator.search.feed import VersionFeed
+from cluster_core.coordinator.search.local_index import Content, LocalIndex, Resources
+from cluster_core.errors import KotobaError
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.search.saved import SavedCopies
+from cluster_core.search.workers import Workers
+
+__all__ = ["Population", "SearchIndexes"]
+
+log = logging.getLogger("kotoba.search")
+
+LOOK_EVERY_S: Final = 0.5
+"""The interval at which the catalog and the local replicas are checked for news."""
+REFRESH_EVERY_S: Final = 15.0
+"""An index is advanced this often without news, so that its change log is not collected."""
+RETAINED_MS: Final = 30_000
+"""Ended rows are kept this long, for the snapshots of open transactions."""
+FIRST_SAVE_S: Final = 2.0
+SAVE_EVERY_S: Final = 60.0
+SAVE_PAUSE: Final = 20
+"""The interval between saves grows by this many times the duration of the last one."""
+RESAVE_EVERY_S: Final = 3_600.0
+"""An unchanged index is saved this often, so that its copy stays within the history retention."""
+RELEASED_ROWS_MIN: Final = 1_000_000
+"""An index is rebuilt, to renumber its rows, once it has released this many plus ten times as many
+as are live.
+"""
+BUSY_PAUSE_S: Final = 0.001
+CRASH_PAUSE_S: Final = 10.0
+
+
+class Population(NamedTuple):
+    """The state of an index on this server: building, ready or failed."""
+
+    state: str
+    percent: float
+    failure: str = ""
+
+
+class SearchIndexes:
+    """Keeps a :class:`LocalIndex` for each search index in the catalog, within one budget."""
+
+    def __init__(
+        self,
+        table: IndexTable,
+        feed: VersionFeed,
+        workers: Workers,
+        saved: SavedCopies | None,
+        metrics: SearchMetrics,
+        bytes_max: int,
+    ) -> None:
+        self.workers: Final = workers
+        self.metrics: Final = metrics
+        self.local: Final[dict[int, LocalIndex]] = {}
+        self._table = table
+        self._resources = Resources(feed, workers, saved, metrics, bytes_max, self._used_bytes)
+        self._upkeep: dict[int, asyncio.Task[None]] = {}
+        self._is_closed = False
+
+    def _used_bytes(self) -> int:
+        return sum(index.size_bytes for index in self.local.values())
+
+    def of(self, definition: IndexDefinition) -> LocalIndex:
+        """Return the index for a definition of the local catalog, and start it if it is new."""
+        if (index := self.local.get(definition.id)) is None:
+            index = LocalIndex(definition, self._resources)
+            if self._is_closed:
+                index.close()
+                return index
+            self.local[definition.id] = index
+            upkeep = _Upkeep(index, self._resources).run()
+            self._upkeep[definition.id] = spawn(upkeep, name="search index upkeep")
+        return index
+
+    def population(self, definition: IndexDefinition) -> Population:
+        if definition.id not in self._table.cache().by_id:
+            return Population("building", 0.0)
+        if (index := self.of(definition)).valid() is not None:
+            return Population("ready", 100.0)
+        if index.is_too_large and index.is_paused:
+            return Population("failed", 0.0, index.too_large().detail)
+        return Population("building", min(round(100 * index.progress, 1), 99.9))
+
+    async def run(self) -> None:
+        """Follow the catalog, until cancelled."""
+        kept: set[int] | None = None
+        while True:
+            if self._table.has_replica:
+                declared = {it.id: self.of(it) for it in self._table.cache().searches.values()}
+                for dropped in sorted(self.local.keys() - declared.keys()):
+                    await self._drop(dropped)
+                if kept != declared.keys() and (saved := self._resources.saved) is not None:
+                    kept = set(declared)
+                    await self.workers.background(partial(saved.keep_only, kept))
+            self.metrics.size_bytes = self._used_bytes()
+            self.metrics.too_large = sum(index.is_too_large for index in self.local.values())
+            await asyncio.sleep(LOOK_EVERY_S)
+
+    async def _drop(self, dropped: int) -> None:
+        tasks = [self._upkeep.pop(dropped), *self.local.pop(dropped).close()]
+        tasks[0].cancel()
+        for index in self.local.values():
+            index.resume()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def close(self) -> None:
+        self._is_closed = True
+        for index in list(self.local):
+            await self._drop(index)
+        await self.workers.close()
+
+
+class _Upkeep:
+    """The background work of one index."""
+
+    def __init__(self, index: LocalIndex, resources: Resources) -> None:
+        self._index = index
+        self._resources = resources
+        self._now = asyncio.get_running_loop().time
+        self._followed_at = self._saved_at = self._now()
+        self._save_due = self._now() + FIRST_SAVE_S
+
+    async def run(self) -> None:
+        while True:
+            pause_s = LOOK_EVERY_S
+            try:
+                await self._follow()
+                if (content := self._index.current) is not None:
+                    pause_s = await self._maintain(content)
+            except KotobaError as error:
+                log.debug("a search index will be advanced later: %s", error.detail)
+            except Exception:
+                log.exception("search index %d failed and is rebuilt", self._index.definition.id)
+                self._index.discard()
+                pause_s = CRASH_PAUSE_S
+            content = None  # a discarded index must not stay in memory
+            await asyncio.sleep(pause_s)
+
+    async def _follow(self) -> None:
+        index, feed, waited_s = self._index, self._resources.feed, self._now() - self._followed_at
+        if (content := index.valid()) is None:
+            is_due = not index.is_paused
+        else:
+            is_due = waited_s >= (
+                LOOK_EVERY_S if feed.has_news(content.position) else REFRESH_EVERY_S
+            )
+        if is_due:
+            del content
+            await index.at(await feed.now())
+            self._followed_at = self._now()
+        if self._now() > index.historic_used_at + RETAINED_MS / 1000:
+            index.historic = None
+
+    async def _maintain(self, content: Content) -> float:
+        """Do one step of maintenance, and return the pause before the next."""
+        rows, structure, resources = content.rows, content.structure, self._resources
+        if len(freed := rows.release(rows.watermark - first_of_ms(RETAINED_MS))):
+            await resources.workers.background(partial(structure.remove, freed))
+        if rows.released > RELEASED_ROWS_MIN + 10 * rows.live_count:
+            self._index.discard()
+            return 0.0
+        if structure.backlog:
+            await resources.workers.background(structure.maintain)
+            if resources.used_bytes() > resources.bytes_max:
+                self._index.overflow()
+                return LOOK_EVERY_S
+        if resources.saved is not None and self._is_save_due(content):
+            await self._save(resources.saved, content)
+        return BUSY_PAUSE_S if structure.backlog else LOOK_EVERY_S
+
+    def _is_save_due(self, content: Content) -> bool:
+        """A backlog puts a save off, but not for ever."""
+        now = self._now()
+        if content.saved_revision == content.rows.revision:
+            return now >= self._saved_at + RESAVE_EVERY_S
+        return now >= self._save_due + SAVE_EVERY_S * bool(content.structure.backlog)
+
+    async def _save(self, saved: SavedCopies, content: Content) -> None:
+        if self._index.valid() is not content:
+            return
+        began, definition, revision = self._now(), self._index.definition, content.rows.revision
+        turns = {partition: state.turn for partition, state in content.position.states.items()}
+        save = partial(saved.save, definition, turns, content.rows.image(), content.structure)
+        try:
+            await self._resources.workers.background(save)
+            content.saved_revision = revision
+        except OSError as error:
+            log.warning("search index %d was not saved: %s", definition.id, error)
+        self._saved_at = self._now()
+        self._save_due = self._saved_at + SAVE_EVERY_S + SAVE_PAUSE * (self._saved_at - began)

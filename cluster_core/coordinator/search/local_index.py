@@ -1,0 +1,331 @@
+"""One search index on this server: loads or builds it, and advances it to a statement's snapshot.
+
+One task at a time builds or advances the index. It belongs to no statement, so a timeout cannot
+tear it. A snapshot below the floor gets a separate index, built for that timestamp.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from cluster_core.common.metrics import SearchMetrics
+from cluster_core.common.supervision import spawn
+from cluster_core.common.types import Partition
+from cluster_core.coordinator.read.version_source import PartitionState
+from cluster_core.coordinator.search.feed import Position, VersionFeed
+from cluster_core.errors import (
+    HistoryCollected,
+    KotobaError,
+    NoLeader,
+    OutcomeUnknown,
+    TooLarge,
+    Unavailable,
+)
+from cluster_core.graph.indexes import IndexDefinition, name_of
+from cluster_core.scan.host import ReadPoint
+from cluster_core.scan.scatter_gather import in_chunks
+from cluster_core.search.kinds import new_structure
+from cluster_core.search.rows import Change, VersionedRows
+from cluster_core.search.saved import SavedCopies
+from cluster_core.search.structure import Structure
+from cluster_core.search.workers import Workers
+
+__all__ = ["Content", "LocalIndex", "Resources"]
+
+log = logging.getLogger("kotoba.search")
+
+TOO_LARGE_PAUSE: Final = 100
+"""After a build that did not fit, the pause is a second plus this many times its duration."""
+_CHANGES_PER_TURN: Final = 1_000
+_ADD_US: Final = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Resources:
+    """The subsystems that all search indexes of a server share."""
+
+    feed: VersionFeed
+    workers: Workers
+    saved: SavedCopies | None
+    metrics: SearchMetrics
+    bytes_max: int
+    used_bytes: Callable[[], int]
+
+
+@dataclass(slots=True, eq=False)
+class Content:
+    """The rows of an index, their entries, and the history that they were read from."""
+
+    rows: VersionedRows
+    structure: Structure[Any, Any]
+    position: Position
+    saved_revision: object = None
+    """The revision of the rows in the saved copy."""
+
+    @property
+    def size_bytes(self) -> int:
+        return self.rows.size_bytes + self.structure.size_bytes
+
+
+class _Stale(Exception):
+    """The content cannot be advanced, because history has changed or has been collected."""
+
+
+class LocalIndex:
+    """The content of one search index over time."""
+
+    def __init__(self, definition: IndexDefinition, resources: Resources) -> None:
+        self.definition: Final = definition
+        self.current: Content | None = None
+        self.historic: Content | None = None
+        """The index of the latest search below the floor. It serves one timestamp."""
+        self.historic_used_at = 0.0
+        self.progress = 0.0
+        """The share of the partitions that the running build has read."""
+        self.is_too_large = False
+        self._resources = resources
+        self._feed = resources.feed
+        self._unfinished: list[Content] = []
+        self._task: asyncio.Task[KotobaError | None] | None = None
+        self._historic_task: asyncio.Task[KotobaError | None] | None = None
+        self._may_load = True
+        self._build_s = 0.0
+        self._paused_until = 0.0
+        self._is_closed = False
+
+    @property
+    def size_bytes(self) -> int:
+        contents = (self.current, self.historic, *self._unfinished)
+        return sum(it.size_bytes for it in contents if it is not None)
+
+    @property
+    def is_paused(self) -> bool:
+        return asyncio.get_running_loop().time() < self._paused_until
+
+    def too_large(self) -> TooLarge:
+        detail = (
+            f"the index `{name_of(self.definition)}` does not fit the memory for search indexes"
+        )
+        return TooLarge.beyond("search_index_bytes_max", self._resources.bytes_max, detail)
+
+    def close(self) -> list[asyncio.Task[Any]]:
+        """Free the content, and return the cancelled tasks."""
+        self._is_closed, self.current, self.historic = True, None, None
+        tasks = [task for task in (self._task, self._historic_task) if task is not None]
+        for task in tasks:
+            task.cancel()
+        return list(tasks)
+
+    def valid(self) -> Content | None:
+        """Return the current content, unless history may have changed under it."""
+        if self.current is not None and not self._feed.is_valid(self.current.position):
+            self.discard()
+        return self.current
+
+    def discard(self) -> None:
+        self.current = self.historic = None
+
+    async def at(self, point: ReadPoint) -> Content:
+        """Return content that serves ``point`` in this turn. Raises a KotobaError."""
+        while not self._is_closed:
+            content = self.valid()
+            if content is None or point.timestamp > content.rows.watermark:
+                is_idle = self._task is None or self._task.done()
+                if is_idle and content is not None and not content.position.stale(point):
+                    content.rows.settle(point.timestamp)
+                    return content
+                if is_idle and content is None and self.is_paused:
+                    raise self.too_large()
+                if is_idle:
+                    self._task = self._start(self._reach(content, point))
+                await _outcome(self._task, is_own=is_idle)
+            elif point.timestamp >= content.rows.floor:
+                return content
+            elif self.historic is not None and self.historic.rows.floor == point.timestamp:
+                self.historic_used_at = asyncio.get_running_loop().time()
+                return self.historic
+            else:
+                if is_idle := self._historic_task is None or self._historic_task.done():
+                    self._historic_task = self._start(self._build_historic(point))
+                await _outcome(self._historic_task, is_own=is_idle)
+        raise Unavailable(f"the index `{name_of(self.definition)}` was closed during a search")
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[KotobaError | None]:
+        async def run() -> KotobaError | None:
+            try:
+                await work
+            except OutcomeUnknown as error:  # nothing was written, so the statement may be retried
+                return NoLeader(error.detail)
+            except KotobaError as error:
+                return error
+            return None
+
+        task = spawn(run(), name="search index update")
+        task.add_done_callback(lambda _: work.close())  # it may be cancelled before it starts
+        return task
+
+    async def _reach(self, content: Content | None, point: ReadPoint) -> None:
+        try:
+            if content is not None:
+                await self._advance(content, point)
+            else:
+                await self._open(point)
+        except _Stale:
+            self.discard()
+        except TooLarge:
+            self.overflow()
+            raise
+        except KotobaError:
+            raise
+        except Exception:
+            self.discard()  # a part of the changes may have been applied
+            raise
+
+    async def _open(self, point: ReadPoint) -> None:
+        now = asyncio.get_running_loop().time
+        began = now()
+        try:
+            self.current = await self._loaded(point) or await self._built(point)
+            self.is_too_large = False
+        finally:
+            self._build_s = now() - began
+
+    def overflow(self) -> None:
+        """Give up the content because it does not fit, and pause before the next build."""
+        if not self.is_too_large:
+            log.warning("%s", self.too_large().detail)
+        self.discard()
+        self.is_too_large = True
+        self._paused_until = asyncio.get_running_loop().time() + 1 + TOO_LARGE_PAUSE * self._build_s
+
+    def resume(self) -> None:
+        """End the pause after an overflow, because memory has become free."""
+        self._paused_until = 0.0
+
+    def _require_room(self, more_bytes: int = 0) -> None:
+        if self._resources.used_bytes() + more_bytes > self._resources.bytes_max:
+            raise self.too_large()
+
+    # Advancing.
+
+    async def _advance(self, content: Content, point: ReadPoint) -> None:
+        """Apply the changes up to ``point``. If they cannot all be read, none is applied."""
+        states = dict(content.position.states)
+        try:
+            changes = await self._changes(content, point, states)
+        except HistoryCollected:
+            raise _Stale from None
+        if any(state.turn != content.position.states[it].turn for it, state in states.items()):
+            raise _Stale
+        while changes:
+            await self._apply(content, changes.pop(0))
+            if changes:
+                await asyncio.sleep(0)
+        content.rows.settle(point.timestamp)
+        content.position.states = states
+
+    async def _changes(
+        self, content: Content, point: ReadPoint, states: dict[Partition, PartitionState]
+    ) -> list[list[Change]]:
+        """Return the changes that may concern the index, in batches."""
+        rows, stale = content.rows, content.position.stale(point)
+        changes, added, size = list[Change](), set[bytes](), 0
+        pages = self._feed.changes(
+            self.definition, content.structure, stale, point, rows.watermark, states
+        )
+        async with aclosing(pages):
+            async for page, page_bytes in pages:
+                added.update(it.identity for it in page if it.entry is not None)
+                changes += [it for it in page if it.identity in added or it.identity in rows]
+                if page_bytes:
+                    self._require_room((size := size + page_bytes) // 2)  # floats take half
+        return list(in_chunks(changes, _CHANGES_PER_TURN))
+
+    async def _apply(self, content: Content, changes: list[Change]) -> None:
+        first_row = content.rows.count
+        if entries := content.rows.apply(changes):
+            add = partial(content.structure.add, first_row, entries)
+            await self._resources.workers.foreground(add, _ADD_US * len(entries))
+            self._require_room()
+
+    # Building and loading.
+
+    async def _structure(self) -> Structure[Any, Any]:
+        """The first structure of a kind imports its library."""
+        return await self._resources.workers.foreground(partial(new_structure, self.definition))
+
+    async def _built(self, point: ReadPoint) -> Content:
+        definition, position = self.definition, self._feed.start()
+        rows = VersionedRows(point.timestamp, of_relationships=definition.for_relationships)
+        content = Content(rows, await self._structure(), position)
+        pages = self._feed.changes(
+            definition, content.structure, sorted(point.applied), point, None, position.states
+        )
+        self._unfinished.append(content)
+        try:
+            async with aclosing(pages):
+                async for page, _ in pages:
+                    await self._apply(content, page)
+                    self.progress = len(position.states) / len(point.applied)
+        finally:
+            self._unfinished.remove(content)
+            self.progress = 0.0
+        rows.settle(point.timestamp)
+        self._resources.metrics.builds += 1
+        return content
+
+    async def _build_historic(self, point: ReadPoint) -> None:
+        self.historic = None
+        content = await self._built(point)
+        if self._feed.is_valid(content.position):
+            self.historic, self.historic_used_at = content, asyncio.get_running_loop().time()
+
+    async def _loaded(self, point: ReadPoint) -> Content | None:
+        """Return the saved copy, advanced beyond its watermark, which proves it is not stale.
+
+        Only the first content may come from it: whatever invalidates one invalidates its copy too.
+        """
+        saved, workers = self._resources.saved, self._resources.workers
+        if saved is None:
+            return None
+        content = await self._load(saved, point) if self._may_load else None
+        self._may_load = False
+        if content is None:
+            await workers.background(partial(saved.remove, self.definition.id))
+        return content
+
+    async def _load(self, saved: SavedCopies, point: ReadPoint) -> Content | None:
+        position, structure = Position(self._feed.start().epoch), await self._structure()
+        load = partial(saved.load, self.definition, structure)
+        if (found := await self._resources.workers.background(load)) is None:
+            return None
+        rows, turns = found
+        position.states = {partition: PartitionState(turn) for partition, turn in turns.items()}
+        content = Content(rows, structure, position, rows.revision)
+        if point.timestamp < rows.watermark:
+            point = await self._feed.now()
+        if point.timestamp < rows.watermark or turns.keys() != point.applied.keys():
+            return None
+        self._unfinished.append(content)
+        try:
+            self._require_room()
+            await self._advance(content, point)
+        except _Stale:
+            return None
+        finally:
+            self._unfinished.remove(content)
+        return content
+
+
+async def _outcome(task: asyncio.Task[KotobaError | None] | None, *, is_own: bool) -> None:
+    """Wait for a task. Its error concerns only the caller whose snapshot it was reading."""
+    assert task is not None
+    await asyncio.wait([task])
+    if is_own and not task.cancelled() and (error := task.result()) is not None:
+        raise error

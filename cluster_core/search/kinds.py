@@ -1,0 +1,35 @@
+"""The kinds of search indexes. Each library is imported when its kind is first used."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.values import Value
+from cluster_core.search.structure import Structure
+
+__all__ = ["new_structure", "normalized_config"]
+
+
+def normalized_config(kind: str, index_config: Mapping[str, Value]) -> dict[str, Value]:
+    """Validate a user's ``indexConfig``, and return it with its defaults."""
+    if kind == "vector":
+        from cluster_core.search.vector import vector_config
+
+        return vector_config(index_config)
+    from cluster_core.search.text import text_config
+
+    return text_config(index_config)
+
+
+def new_structure(index: IndexDefinition) -> Structure[Any, Any]:
+    """Return an empty structure for a search index."""
+    assert index.search is not None
+    if index.kind == "vector":
+        from cluster_core.search.vector import VectorStructure
+
+        return VectorStructure(index.composite, dict(index.search.config))
+    from cluster_core.search.text import TextStructure
+
+    return TextStructure(index.composite, dict(index.search.config))
