@@ -3,23 +3,31 @@
 usearch releases the interpreter lock, but runs one call at a time on an index. Changes are
 therefore made in steps of a few milliseconds, and a waiting search goes before the next step. Each
 call uses only the calling thread, which also makes the graph deterministic.
+
+Saving and loading do hold the interpreter lock, for about a millisecond per megabyte. To bound that
+pause, a large graph is split by key into *segments*, which are all searched.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 from threading import Lock
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.similarity import COSINE, Similarity
+
+if TYPE_CHECKING:
+    from usearch.index import Index
 
 __all__ = ["Graph", "GraphOptions"]
 
 _QUANTIZED_DIMENSIONS_MIN: Final = 64
 """With fewer dimensions, neighbours can be closer than the rounding error, and little is saved."""
+SEGMENT_BYTES: Final = 128 << 20
 _STEP_US: Final = 4_000
 _REMOVALS_PER_STEP: Final = 4_096
 _NODE_BYTES: Final = 80
@@ -49,69 +57,93 @@ class _FairLock:
 
 
 class Graph:
-    """A thread-safe graph of vectors under integer keys."""
+    """A graph of vectors under small integer keys. One thread may change it while others search."""
 
     def __init__(self, dimensions: int, options: GraphOptions) -> None:
-        from usearch.index import Index
-
-        is_cosine = options.similarity is COSINE
+        self._dimensions, self._options = dimensions, options
         self._type, width = "f32", 4
         if options.is_quantized and dimensions >= _QUANTIZED_DIMENSIONS_MIN:
-            self._type, width = ("i8", 1) if is_cosine else ("bf16", 2)
-        self._index = Index(
-            ndim=dimensions,
-            metric="cos" if is_cosine else "l2sq",
-            dtype=self._type,
-            connectivity=max(options.m, 2),  # the least that usearch accepts
-            expansion_add=options.ef_construction,
-            expansion_search=1,  # a search is as wide as the number of results that it asks for
-        )
+            self._type, width = ("i8", 1) if options.similarity is COSINE else ("bf16", 2)
+        self._segments: list[Index] = []
         self._lock = _FairLock()
         self.node_bytes: Final = _NODE_BYTES + 8 * options.m + width * dimensions
-        self.candidate_us: Final = 1 + width * dimensions * options.m / 8_000
-        """The estimated time of a search, for each candidate that it returns."""
-        self.step_size: Final = 1 + int(_STEP_US / (self.candidate_us * options.ef_construction))
+        self._segment_keys = SEGMENT_BYTES // self.node_bytes
+        self._candidate_us = 1 + width * dimensions * options.m / 8_000
+        self.step_size: Final = 1 + int(_STEP_US / (self._candidate_us * options.ef_construction))
 
     @property
     def is_busy(self) -> bool:
         return self._lock.held.locked()
 
+    def cost(self, count: int) -> float:
+        """Estimate the microseconds that finding ``count`` neighbours takes."""
+        return self._candidate_us * count * len(self._segments)
+
     def add(self, keys: Array, vectors: Array) -> None:
         vectors = self._encoded(vectors)
-        for begin in range(0, len(keys), self.step_size):
-            step = slice(begin, begin + self.step_size)
+        for segment, places in self._steps(keys, self.step_size):
             with self._lock:
-                self._index.add(keys[step], vectors[step], threads=1)
+                segment.add(keys[places], vectors[places], threads=1)
 
     def remove(self, keys: Array) -> None:
-        for begin in range(0, len(keys), _REMOVALS_PER_STEP):
+        for segment, places in self._steps(keys, _REMOVALS_PER_STEP):
             with self._lock:
-                self._index.remove(keys[begin : begin + _REMOVALS_PER_STEP].tolist(), threads=1)
+                segment.remove(keys[places], threads=1)
 
     def nearest(self, vector: Array, count: int) -> Array:
-        """Return the keys of up to ``count`` neighbours, nearest first."""
-        encoded = self._encoded(vector)
-        with self._lock:
-            keys: Array = self._index.search(encoded, count, threads=1).keys
-        return keys.view(np.int64)
+        """Return the keys of up to ``count`` neighbours from each segment, nearest first."""
+        encoded, found = self._encoded(vector), []
+        for segment in self._segments:
+            with self._lock:
+                found.append(segment.search(encoded, count, threads=1))
+        if len(found) == 1:
+            return found[0].keys.view(np.int64)
+        keys = np.concatenate([EMPTY, *(it.keys.view(np.int64) for it in found)])
+        return keys.take(np.concatenate([EMPTY, *(it.distances for it in found)]).argsort())
 
-    def save(self, file: Path) -> None:
-        with self._lock:
-            try:
-                self._index.save(file)
-            except RuntimeError as error:
-                raise OSError(f"cannot write {file}: {error}") from error
+    def save(self, stem: Path) -> None:
+        for number, segment in enumerate(self._segments):
+            with self._lock:
+                content = segment.save()  # to memory, so that a slow disk adds no pause
+            assert content is not None
+            stem.with_suffix(f".{number}.usearch").write_bytes(content)
 
-    def load(self, file: Path, keys: Array) -> None:
+    def load(self, stem: Path, keys: Array) -> None:
         """Read a saved graph. Raises ValueError unless it holds exactly ``keys``."""
-        index = self._index
-        expected = index.ndim, index.dtype, len(keys)
-        try:
-            index.load(file)
-        except RuntimeError as error:
-            raise ValueError(f"cannot read {file}: {error}") from error
-        if (index.ndim, index.dtype, len(index)) != expected or not np.all(index.contains(keys)):
-            raise ValueError(f"{file} does not match the saved vectors")
+        for number in np.unique(keys // self._segment_keys).tolist():
+            segment, file = self._segment(number), stem.with_suffix(f".{number}.usearch")
+            own = keys[keys // self._segment_keys == number]
+            expected = segment.ndim, segment.dtype, len(own)
+            try:
+                segment.load(file.read_bytes())
+            except RuntimeError as error:
+                raise ValueError(f"cannot read {file}: {error}") from error
+            found = segment.ndim, segment.dtype, len(segment)
+            if found != expected or not np.all(segment.contains(own)):
+                raise ValueError(f"{file} does not match the saved vectors")
+
+    def _steps(self, keys: Array, size: int) -> Iterator[tuple[Index, Array]]:
+        """Yield segments, each with the positions of up to ``size`` of its keys."""
+        numbers = keys // self._segment_keys
+        for number in np.unique(numbers).tolist():
+            places = (numbers == number).nonzero()[0]
+            for begin in range(0, len(places), size):
+                yield self._segment(number), places[begin : begin + size]
+
+    def _segment(self, number: int) -> Index:
+        from usearch.index import Index
+
+        while len(self._segments) <= number:
+            segment = Index(
+                ndim=self._dimensions,
+                metric="cos" if self._options.similarity is COSINE else "l2sq",
+                dtype=self._type,
+                connectivity=max(self._options.m, 2),  # the least that usearch accepts
+                expansion_add=max(self._options.ef_construction, self._options.m),
+                expansion_search=1,  # a search is as wide as the number of results it asks for
+            )
+            self._segments.append(segment)
+        return self._segments[number]
 
     def _encoded(self, vectors: Array) -> Array:
         if self._type != "i8":

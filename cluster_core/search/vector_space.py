@@ -114,7 +114,7 @@ class VectorSpace:
             return _exact_cost(len(self), self._dimensions)
         scoring = _exact_cost(len(self._pending) + 2 * limit, self._dimensions)
         waiting = _BUSY_US if graph.is_busy else 0
-        return int(graph.candidate_us * _width(limit)) + scoring + waiting
+        return int(graph.cost(_width(limit))) + scoring + waiting
 
     def search(self, vector: Array, limit: int | None, is_visible: Array) -> tuple[Array, Array]:
         """Return visible rows that include the best ``limit``, and their scores, in any order."""
@@ -143,7 +143,7 @@ class VectorSpace:
     def _is_faster(self, graph: Graph, width: int, count: int) -> bool:
         """Return True if a search of the graph beats scoring ``count`` vectors."""
         exact_us = _exact_cost(count, self._dimensions)
-        return 0 < width <= _SEARCH_WIDTH_MAX and graph.candidate_us * width < exact_us
+        return 0 < width <= _SEARCH_WIDTH_MAX and graph.cost(width) < exact_us
 
     def _visible(self, slots: Array, is_visible: Array) -> Array:
         rows = self._rows.take(slots)
@@ -163,7 +163,7 @@ class VectorSpace:
             for run in self._matrix.runs(np.arange(len(rows))):
                 file.write(run.data)
         if self._graph is not None:
-            self._graph.save(stem.with_suffix(".usearch"))
+            self._graph.save(stem)
 
     def load(self, stem: Path, row_count: int) -> None:
         rows, pending = (
@@ -176,7 +176,7 @@ class VectorSpace:
                 self._matrix.put(slot, vector.reshape(self._dimensions))
         if len(linked := np.setdiff1d((rows != _FREE).nonzero()[0], pending)):
             self._graph = Graph(self._dimensions, self._options)
-            self._graph.load(stem.with_suffix(".usearch"), linked)
+            self._graph.load(stem, linked)
         self._rows, self._end, self._pending = rows, len(rows), pending
         self._free = (rows == _FREE).nonzero()[0].tolist()
         self.remove(rows[(rows >= row_count) & (rows != _FREE)])

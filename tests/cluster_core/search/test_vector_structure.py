@@ -6,9 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
+from cluster_core.columns.similarity import EUCLIDEAN
 from cluster_core.errors import InvalidRequest
+from cluster_core.search import vector_graph
 from cluster_core.search.vector import VectorStructure, vector_config
-from cluster_core.search.vector_graph import Graph
+from cluster_core.search.vector_graph import Graph, GraphOptions
 
 DIMENSIONS = 512
 COUNT = 3_200
@@ -56,18 +58,15 @@ def recall(structure, vectors, is_visible, similarity="cosine"):
 
 @pytest.fixture
 def graph_searches(monkeypatch):
-    """Makes the graph look cheap, so that a small one is used, and records its searches."""
-    widths, nearest, create = [], Graph.nearest, Graph.__init__
-
-    def cheap(self, *arguments):
-        create(self, *arguments)
-        self.candidate_us = 0.2
+    """Makes a small graph worth using, splits it into segments, and records its searches."""
+    widths, nearest = [], Graph.nearest
 
     def recorded(self, vector, count):
         widths.append(count)
         return nearest(self, vector, count)
 
-    monkeypatch.setattr(Graph, "__init__", cheap)
+    monkeypatch.setattr(vector_graph, "SEGMENT_BYTES", 1_500_000)
+    monkeypatch.setattr(Graph, "cost", lambda self, count: count / 5)
     monkeypatch.setattr(Graph, "nearest", recorded)
     return widths
 
@@ -154,6 +153,18 @@ def test_the_graph_finds_neighbours_under_any_mask(similarity, is_quantized, gra
         assert graph_searches
     assert recall(structure, vectors, rows % 300 == 0, similarity) == 1
     assert not len(structure.search(structure.parse([1] * DIMENSIONS), 3, rows[:0] > 0, []).rows)
+
+
+@pytest.mark.parametrize(("m", "ef_construction"), [(1, 1), (512, 1), (2, 3_200)])
+def test_extreme_settings_build_a_graph_that_can_be_emptied(m, ef_construction):
+    graph, keys = Graph(3, GraphOptions(EUCLIDEAN, True, m, ef_construction)), np.arange(60)
+    vectors = np.float32(embeddings(60)[:, :3])
+    vectors[:20], vectors[20:25] = 0, 3e38
+    for _ in range(2):
+        graph.add(keys, vectors)
+        assert 0 < len(found := graph.nearest(vectors[30], 10)) == len(set(found) & set(keys))
+        graph.remove(keys)
+        assert not len(graph.nearest(vectors[30], 10))
 
 
 def test_replaced_vectors_reuse_memory_while_searches_run(graph_searches):
