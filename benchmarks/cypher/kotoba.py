@@ -7,23 +7,20 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from itertools import chain
 from pathlib import Path
-from threading import Event
 from typing import Final
 
+from benchmarks.cypher.background import write, writing
 from benchmarks.cypher.database import TIMEOUT_MS, Http, Refused, Rows
 from benchmarks.cypher.shop import Table, write_csv
-from benchmarks.cypher.statements import WRITE
 from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 __all__ = ["Kotoba"]
 
 _WAIT_S: Final = 600.0
 _POLL_S: Final = 0.1
-_WRITERS: Final = 16
 _TYPES: Final = {int: "int", float: "float", str: "string"}
 
 
@@ -84,37 +81,11 @@ class Kotoba:
 
     def write(self) -> None:
         """Commit one write, so that the next read needs a new snapshot."""
-        _write(self._servers[0], customer=0)
+        write(self._servers[0], customer=0)
 
-    @contextmanager
-    def writing(self, per_s: int, customers: int) -> Iterator[list[bool]]:
-        """Write through all servers in the background. Yields whether each write succeeded."""
-        addresses = [node.address for node in self._cluster.nodes.values()]
-        outcomes: list[bool] = []
-        stopped, began = Event(), time.monotonic()
-
-        def write(writer: int) -> None:
-            own = range(1 + writer, customers, _WRITERS)  # disjoint, so writers never conflict
-            with closing(Http(addresses[writer % len(addresses)])) as server:
-                turn = 0
-                while not stopped.wait(
-                    began + (turn * _WRITERS + writer) / per_s - time.monotonic()
-                ):
-                    try:
-                        _write(server, own[turn % len(own)])
-                        outcomes.append(True)
-                    except Refused:
-                        outcomes.append(False)
-                    turn += 1
-
-        with ThreadPoolExecutor(_WRITERS) as pool:
-            writers = [pool.submit(write, n) for n in range(_WRITERS if per_s else 0)]
-            try:
-                yield outcomes
-            finally:
-                stopped.set()
-        for writer in writers:
-            writer.result()
+    def writing(self, per_s: int, customers: int) -> AbstractContextManager[list[bool]]:
+        """Write through all servers in the background."""
+        return writing([node.address for node in self._cluster.nodes.values()], per_s, customers)
 
     def cache_metrics(self) -> dict[str, float]:
         """Return the first server's ``kotoba_column_cache_*`` metrics, without that prefix."""
@@ -141,10 +112,6 @@ def _execute(server: Http, text: str, parameters: Mapping[str, object]) -> Rows:
         raise Refused(f"the result was truncated by the bound {response['bound']}")
     rows: Rows = response["rows"]
     return rows
-
-
-def _write(server: Http, customer: int) -> None:
-    _execute(server, WRITE, {"customer": customer, "now": time.time_ns() // 1_000})
 
 
 def _cache_metrics(server: Http) -> dict[str, float]:

@@ -102,11 +102,11 @@ def run(
         for number, statement in enumerate(plan.statements, start=1):
             say(f"{number}/{len(plan.statements)} {statement.kind}: {statement.name}")
             measure = partial(_measure, statement, plan.seconds, customers)
-            began = time.monotonic()
             with ours.writing(plan.writes_per_s, customers) as writes:
+                began = time.monotonic()
                 series, expected = measure(ours, ours.write if plan.dirty else None)
+                results.writing_s += time.monotonic() - began
             results.writes += writes
-            results.writing_s += time.monotonic() - began
             row = results.series[statement] = {OURS: series}
             for name, database in others.items():
                 row[name], answers = measure(database, None)
