@@ -126,6 +126,7 @@ class ColumnCache:
         """The duration of the last build."""
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
+        self._advance_began = 0.0
         self._indexing: asyncio.Task[None] | None = None
         self._is_closed = False
 
@@ -139,6 +140,12 @@ class ColumnCache:
     def latest(self) -> Generation | None:
         """The current generation, whatever its watermark, for estimates."""
         return None if self._current is None else self._current.generation
+
+    @property
+    def advancing_s(self) -> float:
+        """The age of the running advance, or 0."""
+        now = asyncio.get_running_loop().time()
+        return 0.0 if self._advancing is None else now - self._advance_began
 
     async def close(self) -> None:
         self._is_closed = True
@@ -200,6 +207,7 @@ class ColumnCache:
                 generation.watermark = point.timestamp
                 return generation
             if self._advancing is None:
+                self._advance_began = loop.time()
                 self._advancing = spawn(self._advance(current, point), name="column cache update")
             advancing = self._advancing
             await asyncio.wait([advancing], timeout=max(deadline - loop.time(), 0))

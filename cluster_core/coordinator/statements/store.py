@@ -76,8 +76,13 @@ partitions and the intents that it touches, while the cache waits for all.
 """
 TRACKED_COST_MIN: Final = 1_000
 """The same in a transaction that may write, where the cache's read set is the wider one."""
-PATIENCE_S_MIN: Final = 0.01
-"""A statement waits for the cache as long as it would take without it, but at least this long."""
+COST_S: Final = 3e-6
+"""The time that a unit of the optimizer's cost takes on the store, in a typical scan or join."""
+PATIENCE_S_MIN: Final = 0.05
+"""A statement waits for the cache as long as it would take without it, and at least until an
+advance has run this long. On a busy server that is normal, and the store would be no faster. An
+advance that takes longer is probably held up by an intent that the store may not need.
+"""
 
 
 class SnapshotStore:
@@ -160,10 +165,11 @@ class SnapshotStore:
         return None if generation is None else generation.statistics()
 
     async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
-        reader = self.snapshot_reader
+        reader, cache = self.snapshot_reader, self._context.columns
         point = await reader.point()
-        patience_s = min(max(cost / 1e6, PATIENCE_S_MIN), left_ms(reader.deadline) / 2_000)
-        if (generation := await self._context.columns.at(point, patience_s)) is None:
+        least_s = PATIENCE_S_MIN - cache.advancing_s
+        patience_s = min(max(cost * COST_S, least_s), left_ms(reader.deadline) / 2_000)
+        if (generation := await cache.at(point, patience_s)) is None:
             return None
         log = reader.read_log()
         reader.read_through(view := GraphView(generation, point.timestamp, names, spend, log))

@@ -18,7 +18,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.ports import DATA
 from cluster_core.coordinator.read import version_source
 from cluster_core.coordinator.read.version_source import VersionSource
-from cluster_core.coordinator.statements import column_cache
+from cluster_core.coordinator.statements import column_cache, store
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
 from cluster_core.graph.operations import CreateNode
 from cluster_core.query import cached_scans
@@ -82,6 +82,25 @@ def test_peers_of_an_older_release_leave_the_reads_to_the_store(monkeypatch):
         assert await cached(node) == [0] * 4
 
     play_cached(scenario, 0, nodes=5)
+
+
+def test_statements_wait_for_a_young_advance_but_not_for_a_stuck_one(monkeypatch):
+    async def scenario(world):
+        node, (vertex, *_) = world.nodes[0], (await populated(world)).values()
+        await cached(node)
+        await update(node, vertex, n=1)
+        go_on = hold_back(monkeypatch, column_cache.ColumnCache, "_changes")
+        waits = []
+        for _ in range(2):
+            began = world.loop.time()
+            assert await stored_or_cached(node) == [0, 0, 0, 1]
+            waits.append(round(world.loop.time() - began))
+        assert (waits, metrics_of(node).misses) == ([store.PATIENCE_S_MIN, 0], 2)
+        go_on.set()
+        await asyncio.sleep(0.1)
+        assert await cached(node) == [0, 0, 0, 1]
+
+    play_cached(scenario, 0)
 
 
 def test_a_json_find_on_the_cache_loads_its_rows_from_other_servers(monkeypatch):
