@@ -108,10 +108,10 @@ lint: $(READY) $(CLIENTS_READY)
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent check
 
 sim: $(READY)
-	@$(BIN)/python -m tests.simulation --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --large-statements --backups --nodes 3 5 --first $(FIRST) --count $(SEEDS)
+	@$(BIN)/python -m tests.simulation --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --backups --nodes 3 5 --first $(FIRST) --count $(SEEDS)
 
 sim-ci: $(READY)
-	@$(BIN)/python -m tests.simulation --regressions --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --large-statements --nodes 3 5 --first now --for 60
+	@$(BIN)/python -m tests.simulation --regressions --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --nodes 3 5 --first now --for 60
 
 sim-mutants: $(READY)
 	@$(BIN)/python -m tests.simulation.mutants

@@ -56,6 +56,7 @@ nav:
       - internals/reads.md
       - internals/query-engine.md
       - internals/column-cache.md
+      - internals/search.md
       - internals/membership.md
       - internals/jobs.md
       - internals/formats.md

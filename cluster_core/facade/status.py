@@ -86,6 +86,7 @@ class StatusApi(FacadeBase):
             backups=node.backups.known(),
             tasks=node.supervisor.statuses(),
             columns=node.column_metrics,
+            search=node.search_metrics,
         )
 
     def report_certificate(self) -> None:

@@ -607,7 +607,7 @@ class Server:
             ColumnCache(
                 self._versions,
                 self.host,
-                self._history_epoch,
+                lambda: self.mode().turn + self.comparison.quarantine_changes,
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
             ),
@@ -634,7 +634,13 @@ class Server:
         folder, cluster = self._search_folder, self.initial_cluster
         return SearchIndexes(
             self.indexes,
-            VersionFeed(self._versions, self.queries, self.host, self._history_epoch),
+            VersionFeed(
+                self._versions,
+                self.queries,
+                self.host,
+                lambda: self.mode().turn,
+                lambda: self.comparison.quarantine_changes,
+            ),
             Workers(has_threads=self._has_threads),
             None if folder is None else SavedCopies(folder, (cluster.cluster_id, cluster.lost)),
             self.search_metrics,
@@ -646,10 +652,6 @@ class Server:
         if self._search_folder is None or not self._search_folder.exists():
             await self.indexes.has_searches.wait()
         await self.searches.run()
-
-    def _history_epoch(self) -> int:
-        """Return a number that grows when history may have changed outside the change log."""
-        return self.mode().turn + self.comparison.quarantine_changes
 
     # Start and stop.
 

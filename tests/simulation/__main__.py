@@ -73,6 +73,12 @@ def parser() -> argparse.ArgumentParser:
         default=usual.cached_readers,
         help="Cypher reads; with any, all reads use the column cache (eager_cache.py)",
     )
+    add(
+        "--search-clients",
+        type=int,
+        default=usual.search_clients,
+        help="vector and full-text searches (search.py)",
+    )
     add("--impatient", action="store_true", help="decide at once for silent coordinators")
     add("--turnover", action="store_true", help="members come and go")
     add("--backups", action="store_true", help="backups are made all the while")
@@ -93,6 +99,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         edge_batch_clients=options.edge_batch_clients,
         cypher_clients=options.cypher_clients,
         cached_readers=options.cached_readers,
+        search_clients=options.search_clients,
         pace=options.pace,
         impatient=options.impatient,
         ids=options.ids,

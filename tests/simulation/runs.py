@@ -22,10 +22,12 @@ from tests.simulation.clients.detach import HUB_LIMITS, DetachClient, Hubs
 from tests.simulation.clients.edge_batches import EdgeBatchClient, EdgeBatchHistory
 from tests.simulation.clients.feed_reader import FeedReader
 from tests.simulation.clients.indexes import IndexClient
+from tests.simulation.clients.search import SearchClient, search_clients_of
 from tests.simulation.clients.unique_keys import OwnerModel, UniqueKeyClient
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.eager_cache import eager_cache
+from tests.simulation.harness.eager_search import eager_search
 from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.large_statements import low_thresholds, with_small_segments
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
@@ -58,6 +60,7 @@ class Plan:
     edge_batch_clients: int = 0
     cypher_clients: int = 0
     cached_readers: int = 0
+    search_clients: int = 0
     chaos: bool = True
     pace: float = 1.0
     impatient: bool = False
@@ -81,7 +84,8 @@ class Plan:
                     "detach_clients",
                     "unique_key_clients",
                 ),
-                *("edge_batch_clients", "cypher_clients", "cached_readers", "pace", "ids"),
+                *("edge_batch_clients", "cypher_clients", "cached_readers", "search_clients"),
+                *("pace", "ids"),
             )
             if getattr(self, name) != getattr(usual, name)
         ]
@@ -108,6 +112,8 @@ class Run:
     columns: ColumnCoherence
     segmented: int
     """The number of transactions that committed in segments."""
+    searches: int
+    """The number of searches that were compared with a scan."""
 
     @property
     def summary(self) -> str:
@@ -136,6 +142,7 @@ def run(
     edge_batch_clients: int = 0,
     cypher_clients: int = 0,
     cached_readers: int = 0,
+    search_clients: int = 0,
     chaos: bool = True,
     pace: float = 1.0,
     impatient: bool = False,
@@ -163,6 +170,7 @@ def run(
     - ``cypher_clients`` send Cypher statements (``cypher.py``).
     - ``cached_readers`` send Cypher reads. With any, all reads use the column cache
       (``eager_cache.py``).
+    - ``search_clients`` use vector and full-text indexes (``search.py``).
     """
     plan = Plan(
         nodes=nodes,
@@ -174,6 +182,7 @@ def run(
         edge_batch_clients=edge_batch_clients,
         cypher_clients=cypher_clients,
         cached_readers=cached_readers,
+        search_clients=search_clients,
         chaos=chaos,
         pace=pace,
         impatient=impatient,
@@ -191,6 +200,7 @@ def run(
     banks: list[Bank] = []
     worlds: list[World] = []
     watches: list[Watch] = []
+    searchers: list[SearchClient] = []
     history, registry = History(), History()
     hubs, edge_history, cypher_history = (
         Hubs(with_cypher=large_statements),
@@ -230,6 +240,8 @@ def run(
             )
             for number in range(1, cached_readers + 1)
         ]
+        searchers.extend(search_clients_of(world, history, search_clients))
+        workers += searchers
         await _live(
             banks[0],
             watches[0],
@@ -252,6 +264,7 @@ def run(
         with (
             few_ids(ids),
             eager_cache() if cached_readers else nullcontext(),
+            eager_search() if search_clients else nullcontext(),
             low_thresholds() if large_statements else nullcontext(),
         ):
             world = simulate(seed, scenario, nodes=nodes, config=config)
@@ -281,6 +294,7 @@ def run(
         cypher_history,
         columns,
         segmented,
+        sum(one.compared for one in searchers),
     )
 
 

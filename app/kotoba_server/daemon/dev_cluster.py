@@ -53,7 +53,7 @@ PORTS = (20_000, 32_000)
 _STOP_S: Final = 10.0
 """A server that has not stopped this long after SIGTERM is killed."""
 _SECRET_FILE: Final = "cluster-secret"
-_CACHE_BYTES: Final = "KOTOBA_COLUMN_CACHE_BYTES_MAX"
+_BUDGETS: Final = ("KOTOBA_COLUMN_CACHE_BYTES_MAX", "KOTOBA_SEARCH_INDEX_BYTES_MAX")
 _POLL_S: Final = 0.02
 _SETTLED_POLL_S: Final = 0.1
 _READY: Final = Request(
@@ -158,14 +158,12 @@ class LocalCluster:
         self.folder = folder or Path(tempfile.mkdtemp(prefix="kotoba-"))
         _check_folders(self.folder / f"node{number}" for number in range(1, nodes + 1))
         self._options = dict(options or {})
-        cache_bytes = os.environ.get(_CACHE_BYTES) or default_column_cache_bytes(
-            nodes * (processes or 1)
-        )
+        budget = str(default_column_cache_bytes(nodes * (processes or 1)))
         self._environment = {
             **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
-            # A variable, so that ``options`` override it and an older release ignores it.
-            _CACHE_BYTES: str(cache_bytes),
+            # Variables, so that ``options`` override them and an older release ignores them.
+            **{name: os.environ.get(name) or budget for name in _BUDGETS},
         }
         self._certs = certs
         self._processes = processes

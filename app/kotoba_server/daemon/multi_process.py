@@ -34,6 +34,7 @@ def nodes_of(machine: NodeSettings) -> list[NodeSettings]:
         "zone": machine.zone or machine.node_id,
         "peers": peers,
         "column_cache_bytes_max": machine.column_cache_bytes,
+        "search_index_bytes_max": machine.search_index_bytes,
         "stop_on_stdin_eof": True,
     }
     return [load_settings(NodeSettings, shared | _own(machine, place)) for place in range(count)]

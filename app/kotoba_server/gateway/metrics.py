@@ -22,7 +22,13 @@ from prometheus_client.core import (
     Metric,
 )
 
-from cluster_core.common.metrics import BUCKETS_S, ColumnCacheMetrics, Durations, ServerMetrics
+from cluster_core.common.metrics import (
+    BUCKETS_S,
+    ColumnCacheMetrics,
+    Durations,
+    SearchMetrics,
+    ServerMetrics,
+)
 from cluster_core.common.status import (
     BackupJobStatus,
     ClusterStatus,
@@ -302,6 +308,7 @@ def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
         "kotoba_cache_bytes", "Size of the record cache; see cache_bytes_max.", measures.cache_bytes
     )
     yield from _column_cache_metrics(measures.columns)
+    yield from _search_metrics(measures.search)
     yield from _backup_metrics(measures.backups)
     yield from _task_metrics(measures.tasks)
 
@@ -325,6 +332,23 @@ def _column_cache_metrics(cache: ColumnCacheMetrics) -> Iterator[Metric]:
         "kotoba_column_cache_too_small",
         "1 if the graph did not fit column_cache_bytes_max at the last build; else 0.",
         cache.is_too_large,
+    )
+
+
+def _search_metrics(search: SearchMetrics) -> Iterator[Metric]:
+    yield _gauge(
+        "kotoba_search_index_bytes",
+        "Size of the vector and full-text indexes; see search_index_bytes_max.",
+        search.size_bytes,
+    )
+    yield _counter("kotoba_searches", "Vector and full-text searches.", search.searches)
+    yield _counter(
+        "kotoba_search_index_builds", "Search indexes built from the store.", search.builds
+    )
+    yield _gauge(
+        "kotoba_search_indexes_too_large",
+        "Search indexes that do not fit search_index_bytes_max.",
+        search.too_large,
     )
 
 

@@ -126,6 +126,12 @@ class _ProcessSettings(BaseSettings):
         "the whole graph fits. 0 turns it off. Default: a quarter of physical memory or of the "
         "cgroup's limit, whichever is less, divided by --processes.",
     )
+    search_index_bytes_max: int | None = Field(
+        None,
+        ge=0,
+        description="Memory of each server for all vector and full-text indexes. Searches in an "
+        "index that does not fit fail. Default: as for --column-cache-bytes-max.",
+    )
     tls_cert: Path | None = Field(
         None,
         description="PEM file with this server's certificate and any intermediate certificates; "
@@ -334,6 +340,13 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             return self.column_cache_bytes_max
         return default_column_cache_bytes(self.processes or 1)
 
+    @property
+    def search_index_bytes(self) -> int:
+        """The budget of one server's search indexes."""
+        if self.search_index_bytes_max is not None:
+            return self.search_index_bytes_max
+        return default_column_cache_bytes(self.processes or 1)
+
     def given(self) -> dict[str, Any]:
         """Return the explicitly set values, from which equal settings can be loaded."""
         read = {name for name in _SECRETS if getattr(self, f"{name}_file")}
@@ -353,6 +366,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             path = "limits.transaction_memory_bytes_max"
             values[path] = min(values[path], usable_memory_bytes() // 2 // (self.processes or 1))
         values["storage.column_cache_bytes_max"] = self.column_cache_bytes
+        values["storage.search_index_bytes_max"] = self.search_index_bytes
         values["replication.dedupe_retention_ms"] = min(
             DEFAULTS.replication.dedupe_retention_ms, self.history_retention_ms
         )

@@ -64,12 +64,22 @@ class VersionFeed:
         source: VersionSource,
         queries: Queries,
         host: ReplicationHost,
-        epoch: Callable[[], int],
+        mode_turn: Callable[[], int],
+        quarantine_changes: Callable[[], int],
     ) -> None:
         self._source = source
         self._queries = queries
         self._host = host
-        self._epoch = epoch
+        self._mode_turn = mode_turn
+        self._quarantine_changes = quarantine_changes
+
+    @property
+    def has_seen_divergence(self) -> bool:
+        """True if some replica has been in quarantine since this server started."""
+        return self._quarantine_changes() > 0
+
+    def _epoch(self) -> int:
+        return self._mode_turn() + self._quarantine_changes()
 
     async def now(self) -> ReadPoint:
         """Take a current snapshot. Raises a KotobaError."""

@@ -202,7 +202,7 @@ class _Upkeep:
         try:
             await self._resources.workers.background(save)
             content.saved_revision = revision
-        except OSError as error:
+        except (OSError, RuntimeError) as error:  # a library reports a full disk as the latter
             log.warning("search index %d was not saved: %s", definition.id, error)
         self._saved_at = self._now()
         self._save_due = self._saved_at + SAVE_EVERY_S + SAVE_PAUSE * (self._saved_at - began)

@@ -147,14 +147,20 @@ class LocalIndex:
                 await _outcome(self._task, is_own=is_idle)
             elif point.timestamp >= content.rows.floor:
                 return content
-            elif self.historic is not None and self.historic.rows.floor == point.timestamp:
-                self.historic_used_at = asyncio.get_running_loop().time()
-                return self.historic
+            elif (historic := self._historic_at(point)) is not None:
+                return historic
             else:
                 if is_idle := self._historic_task is None or self._historic_task.done():
                     self._historic_task = self._start(self._build_historic(point))
                 await _outcome(self._historic_task, is_own=is_idle)
         raise Unavailable(f"the index `{name_of(self.definition)}` was closed during a search")
+
+    def _historic_at(self, point: ReadPoint) -> Content | None:
+        content = self.historic
+        if content is None or content.rows.floor != point.timestamp:
+            return None
+        self.historic_used_at = asyncio.get_running_loop().time()
+        return content if self._feed.is_valid(content.position) else None
 
     def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[KotobaError | None]:
         async def run() -> KotobaError | None:
@@ -282,9 +288,8 @@ class LocalIndex:
 
     async def _build_historic(self, point: ReadPoint) -> None:
         self.historic = None
-        content = await self._built(point)
-        if self._feed.is_valid(content.position):
-            self.historic, self.historic_used_at = content, asyncio.get_running_loop().time()
+        self.historic = await self._built(point)
+        self.historic_used_at = asyncio.get_running_loop().time()
 
     async def _loaded(self, point: ReadPoint) -> Content | None:
         """Return the saved copy, advanced beyond its watermark, which proves it is not stale.
@@ -294,7 +299,8 @@ class LocalIndex:
         saved, workers = self._resources.saved, self._resources.workers
         if saved is None:
             return None
-        content = await self._load(saved, point) if self._may_load else None
+        may_load = self._may_load and not self._feed.has_seen_divergence
+        content = await self._load(saved, point) if may_load else None
         self._may_load = False
         if content is None:
             await workers.background(partial(saved.remove, self.definition.id))

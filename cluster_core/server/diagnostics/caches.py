@@ -1,4 +1,4 @@
-"""Diagnostic rules for caches."""
+"""Diagnostic rules for caches and search indexes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,21 @@ from cluster_core.common.types import name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import listed
 
-__all__ = ["column_cache_too_small"]
+__all__ = ["column_cache_too_small", "search_index_too_large"]
+
+
+def search_index_too_large(facts: Facts) -> Iterator[Issue]:
+    reports = sorted(facts.reports.items())
+    if names := [name_of(node) for node, report in reports if report.search_indexes_too_large]:
+        yield Issue(
+            code="search_index_too_large",
+            severity="warning",
+            summary=f"a vector or full-text index does not fit the memory of {listed(names)}: "
+            "searches in it fail there, and SHOW INDEXES names it",
+            action="Restart with a larger --search-index-bytes-max, or drop an index",
+            command="kotoba-cluster --search-index-bytes-max=BYTES",
+            nodes=names,
+        )
 
 
 def column_cache_too_small(facts: Facts) -> Iterator[Issue]:

@@ -57,6 +57,7 @@ Code = Literal[
     "disk_nearly_full",
     "disk_slow",
     "column_cache_too_small",
+    "search_index_too_large",
     "removal_waits",
     "rebalancing_paused",
     "index_conflicted",
@@ -136,6 +137,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     failing_tasks: list[TaskStatus] = []
     damage: DamageStatus | None = None
     is_column_cache_too_small: bool = False
+    search_indexes_too_large: int = 0
 
 
 class PartitionFacts(NamedTuple):

@@ -42,6 +42,7 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     hardware.disk_nearly_full,
     hardware.disk_slow,
     caches.column_cache_too_small,
+    caches.search_index_too_large,
     replicas.index_conflicted,
     backups.restore,
     standby.standby_state,

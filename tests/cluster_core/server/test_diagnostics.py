@@ -287,6 +287,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         [("warning", "disk_slow", "the disk of node2 takes 140 ms to sync")],
     ),
     (
+        with_report("node2", search_indexes_too_large=1),
+        [("warning", "search_index_too_large", "a vector or full-text index does not fit")],
+    ),
+    (
         with_report("node2", is_column_cache_too_small=True),
         [("notice", "column_cache_too_small", "the graph does not fit the column cache of node2")],
     ),

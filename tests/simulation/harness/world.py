@@ -77,8 +77,6 @@ class SimNode:
         self.incarnation = 0
         self.protocols = SPOKEN
         """The protocol versions at the next start. Tests set this to simulate another release."""
-        self.search_folder: Path | None = None
-        """A real folder for the saved copies of search indexes, if a schedule wants them."""
         self.folder_version = FIRST_CLUSTER_VERSION
         """Models the FORMAT file: the cluster version that a release needs to open the disk."""
         self.may_complain = False
@@ -137,6 +135,11 @@ class SimNode:
         self._cluster.lifecycle.search_runtime = SearchRuntime(self.search_folder, False)
         self._starting = self._process.run(self._cluster.start(self.address))
         self._starting.add_done_callback(self._note_start)
+
+    @property
+    def search_folder(self) -> Path | None:
+        """The real folder of the saved search indexes. ``eager_search.py`` provides one."""
+        return None
 
     def _raise_format(self, cluster_version: int) -> None:
         self.folder_version = max(self.folder_version, cluster_version)

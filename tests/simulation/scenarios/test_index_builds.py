@@ -89,6 +89,8 @@ KINDS = (
     "CREATE TEXT INDEX FOR (n:K) ON (n.b)",
     "CREATE POINT INDEX FOR (n:K) ON (n.b)",
     "CREATE LOOKUP INDEX FOR (n) ON EACH labels(n)",
+    "CREATE VECTOR INDEX FOR (n:K) ON n.v OPTIONS {indexConfig: {`vector.dimensions`: 1}}",
+    "CREATE FULLTEXT INDEX words FOR ()-[r:K|L]-() ON EACH [r.text, r.b]",
     "CREATE CONSTRAINT FOR (n:K) REQUIRE (n.c, n.a) IS UNIQUE",
 )
 
@@ -98,13 +100,15 @@ async def cypher(world: World, statement: str) -> list:
 
 
 async def declare_kinds(world: World) -> None:
-    await cypher(world, "UNWIND range(0, 19) AS i CREATE (n:K {a: i, b: i % 2})-[:K {b: i}]->(n)")
+    created = "(n:K {a: i, b: i % 2})-[:K {b: i, text: 'w' + i}]->(n)"
+    await cypher(world, f"UNWIND range(0, 19) AS i CREATE {created}")
     for statement in (*KINDS, "CALL db.awaitIndexes()"):
         await cypher(world, statement)
 
 
 async def require_kinds(world: World, other: World) -> None:
     show = "SHOW INDEXES YIELD createStatement, state WHERE createStatement =~ '.*(`K`|LOOKUP).*'"
+    await cypher(other, "CALL db.awaitIndexes()")
     listed = await cypher(other, show)
     assert listed == await cypher(world, show)
     assert [state for _, state in listed] == ["ONLINE"] * len(KINDS)
@@ -113,6 +117,8 @@ async def require_kinds(world: World, other: World) -> None:
     found = await insist(other, lambda cluster: cluster.execute_query(query))
     assert sorted(row.properties["a"] for row in found.rows) == [17, 19]
     assert found.statistics.index == "K.(b, a)"
+    search = "CALL db.index.fulltext.queryRelationships('words', 'w7') YIELD relationship AS r"
+    assert await cypher(other, f"{search} RETURN r.b") == [[7]]
 
 
 def test_a_standby_builds_every_kind_of_index() -> None:

@@ -1,0 +1,29 @@
+"""Scales the timing of search indexes down to a simulated run, and gives them a disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from cluster_core.coordinator.read import version_source
+from cluster_core.coordinator.search import indexes, local_index
+from tests.simulation.harness.world import SimNode
+
+__all__ = ["eager_search"]
+
+
+@contextmanager
+def eager_search() -> Iterator[None]:
+    """Release rows and save indexes within a second. Changes take several pages and turns."""
+    with TemporaryDirectory() as root, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(SimNode, "search_folder", property(lambda node: Path(root, node.address)))
+        patch.setattr(indexes, "RETAINED_MS", 300)
+        patch.setattr(indexes, "FIRST_SAVE_S", 0.0)
+        patch.setattr(indexes, "SAVE_EVERY_S", 0.0)
+        patch.setattr(local_index, "_CHANGES_PER_TURN", 2)
+        patch.setattr(version_source, "PAGE_VERSIONS", 3)
+        yield

@@ -1,0 +1,171 @@
+"""Mutants of search indexes: completeness, visibility, own writes, read sets and saved copies."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import pytest
+
+from cluster_core.coordinator.search.feed import Position, VersionFeed
+from cluster_core.coordinator.search.local_index import LocalIndex
+from cluster_core.coordinator.statements.index_search import IndexSearch
+from cluster_core.search import saved
+from cluster_core.search.rows import VersionedRows
+from tests.simulation.mutants.hunt import Break, Mutant, Whole
+from tests.simulation.mutants.of_column_cache import reads_collected_changes
+from tests.simulation.runs import Plan
+from tests.simulation.schedules import search as schedules
+
+__all__ = ["MUTANTS"]
+
+AREA = "Search indexes"
+
+
+def searches_without_advancing(patch: pytest.MonkeyPatch) -> None:
+    """The watermark moves although the logs of the partitions have grown."""
+    patch.setattr(Position, "stale", lambda *_: [])
+
+
+def finds_deleted_entities(patch: pytest.MonkeyPatch) -> None:
+    """A deletion does not end the entity's row."""
+    apply = VersionedRows.apply
+    patch.setattr(
+        VersionedRows,
+        "apply",
+        lambda self, changes: apply(self, [it for it in changes if it.digest]),
+    )
+
+
+def searches_the_newest_rows(patch: pytest.MonkeyPatch) -> None:
+    """An old snapshot sees the rows of the watermark."""
+    visible = VersionedRows.visible
+    patch.setattr(VersionedRows, "visible", lambda self, _: visible(self, self.watermark))
+
+
+def searches_released_rows(patch: pytest.MonkeyPatch) -> None:
+    """The floor stays when ended rows are released."""
+    release = VersionedRows.release
+
+    def careless(self: VersionedRows, before: int) -> Any:
+        floor, freed = self.floor, release(self, before)
+        self.floor = floor
+        return freed
+
+    patch.setattr(VersionedRows, "release", careless)
+
+
+def misses_own_entries(patch: pytest.MonkeyPatch) -> None:
+    """The content that the transaction has written is not searched."""
+    own_entries = IndexSearch._own_entries
+
+    async def none(self: IndexSearch, *given: Any) -> list[Any]:
+        await own_entries(self, *given)
+        return []
+
+    patch.setattr(IndexSearch, "_own_entries", none)
+
+
+def finds_superseded_rows(patch: pytest.MonkeyPatch) -> None:
+    """The stored rows of the entities that the transaction has changed stay visible."""
+    own_entries = IndexSearch._own_entries
+
+    async def forgetful(self: IndexSearch, *given: Any) -> list[Any]:
+        entries = await own_entries(self, *given)
+        self._changed = frozenset()
+        return entries
+
+    patch.setattr(IndexSearch, "_own_entries", forgetful)
+
+
+def tracks_no_search(patch: pytest.MonkeyPatch) -> None:
+    """A search is not in the read set."""
+    patch.setattr(IndexSearch, "_track", lambda *_: None)
+
+
+def advances_a_stale_copy(patch: pytest.MonkeyPatch) -> None:
+    """A saved copy is advanced although its changes have been collected."""
+    reads_collected_changes(patch)
+
+
+def loads_a_damaged_copy(patch: pytest.MonkeyPatch) -> None:
+    """The files of a saved copy have no checksums."""
+    patch.setattr(saved, "_checksums", lambda _: {})
+
+
+def searches_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
+    """An index is kept when a replica has diverged and is replaced."""
+    patch.setattr(VersionFeed, "is_valid", lambda *_: True)
+
+
+def reloads_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
+    """An index that was dropped as invalid is loaded again from its saved copy."""
+    patch.setattr(
+        LocalIndex, "_loaded", lambda self, point: self._load(self._resources.saved, point)
+    )
+
+
+def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule) -> Mutant:
+    scenario = partial(schedules.play_searched, schedule)
+    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=3)
+
+
+MUTANTS = [
+    Mutant(
+        broken=searches_without_advancing,
+        area=AREA,
+        rule="a search agrees with a scan of its snapshot",
+        scenario=Whole(Plan(seconds=1, clients=0, bank_clients=0, search_clients=2, chaos=False)),
+        within=3,
+    ),
+    _seen_by(
+        finds_deleted_entities,
+        "a search returns no deleted entity",
+        schedules.search_after_each_change,
+    ),
+    _seen_by(
+        searches_the_newest_rows,
+        "a search sees no change above its timestamp",
+        schedules.search_after_each_change,
+    ),
+    _seen_by(
+        searches_released_rows,
+        "a search below the released rows gets an index of its own",
+        schedules.search_after_each_change,
+    ),
+    _seen_by(
+        misses_own_entries,
+        "a search finds what its transaction has written",
+        schedules.search_own_writes,
+    ),
+    _seen_by(
+        finds_superseded_rows,
+        "a search does not find what its transaction has overwritten",
+        schedules.search_own_writes,
+    ),
+    _seen_by(
+        tracks_no_search,
+        "the read set has the labels of a searched index",
+        schedules.write_after_a_search,
+    ),
+    _seen_by(
+        advances_a_stale_copy,
+        "a saved search index is rebuilt once the GC threshold has passed its watermark",
+        schedules.restart_after_collection,
+    ),
+    _seen_by(
+        loads_a_damaged_copy,
+        "a damaged copy of a search index is not loaded",
+        schedules.restart_with_a_damaged_copy,
+    ),
+    _seen_by(
+        searches_a_replaced_history,
+        "a search index is dropped when a replica has diverged",
+        schedules.search_a_repaired_replica,
+    ),
+    _seen_by(
+        reloads_a_replaced_history,
+        "the saved copy of an invalid search index is not loaded",
+        schedules.search_a_repaired_replica,
+    ),
+]
