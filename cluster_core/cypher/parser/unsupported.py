@@ -31,12 +31,24 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
 }
 _BY_KEYS: Final = {keys: advice for advice, phrases in _PHRASES.items() for keys in phrases}
 
+_ALGORITHMS: Final = {
+    **{it: it for it in ("pageRank", "wcc", "scc", "louvain", "betweenness", "triangleCount")},
+    "shortestPath.": "dijkstra",
+    "allShortestPaths.": "dijkstra",
+}
 _NAMES: Final = {
     "apoc.periodic.": "use apoc.periodic.iterate(), or CALL { … } IN TRANSACTIONS",
     "apoc.load.": "use LOAD CSV or `kotoba import`",
     "apoc.": "only a part of APOC is available; SHOW FUNCTIONS and SHOW PROCEDURES list it",
     "gds.similarity.": "use vector.similarity.cosine() or vector.similarity.euclidean()",
-    "gds.": "the Graph Data Science library is not available",
+    **{
+        f"gds.{tier}{theirs}": f"use algo.{ours}({{…}}), which needs no projected graph"
+        for tier in ("", "alpha.", "beta.")
+        for theirs, ours in _ALGORITHMS.items()
+    },
+    "gds.graph.": "the algo.* procedures need no projection: pass nodeLabels and relationshipTypes",
+    "gds.util.": "the algo.* procedures yield the nodes themselves",
+    "gds.": "the Graph Data Science library is not available; SHOW PROCEDURES lists algo.*",
     "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",

@@ -26,6 +26,7 @@ from cluster_core.cypher.planner.projections import (
     plan_filter,
     plan_projection,
 )
+from cluster_core.cypher.procedures.signatures import graph_scan_cost
 from cluster_core.cypher.runtime import calls, evaluators, rows, scans, updates, var_length
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
@@ -314,7 +315,13 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     wrapped = is_eager or (call.optional and bool(procedure.gives))
     inner = builder.branch() if wrapped else builder
     arguments = [evaluator_of(argument, inner) for argument in call.arguments]
-    inner.rows *= LIST_ITEMS if procedure.gives else 1
+    if procedure.scans_graph:
+        estimates = builder.statement.estimates
+        nodes, edges = estimates.count("nodes"), estimates.count("edges")
+        builder.statement.cost += inner.rows * graph_scan_cost(nodes, edges)
+        inner.rows *= nodes
+    else:
+        inner.rows *= LIST_ITEMS if procedure.gives else 1
     operator = CallInTransactions if procedure.in_transactions else ProcedureCall
     stage: partial[Any] = partial(operator, procedure, arguments, call.yields)
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.cypher.procedures import database, indexes, schema, search
+from cluster_core.cypher.procedures.algo import procedures as algo
 from cluster_core.cypher.procedures.apoc import create, merge, meta, paths, periodic, refactor
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
 from cluster_core.cypher.procedures.apoc import util as apoc_util
@@ -17,6 +18,7 @@ PROCEDURES: Final[dict[str, Procedure]] = {
     for subject in (
         *(database, indexes, schema, search),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
+        algo,
     )
     for procedure in subject.TABLE
 }

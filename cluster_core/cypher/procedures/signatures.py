@@ -7,16 +7,38 @@ from dataclasses import KW_ONLY, dataclass
 from json import dumps
 from typing import Any, Protocol, TypeAlias
 
+from cluster_core.columns.arrays import Array
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["Invocation", "Pages", "Procedure", "Records", "built_in", "type_text"]
+__all__ = [
+    "Invocation",
+    "NodeColumns",
+    "Pages",
+    "Procedure",
+    "Records",
+    "built_in",
+    "graph_scan_cost",
+    "type_text",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class NodeColumns:
+    """A page of records by column, for which no Python objects are made."""
+
+    nodes: Array
+    """The first output: the numbers of nodes in :attr:`Invocation.view`."""
+    values: Sequence[Array | None]
+    """The other outputs: arrays of int64 or float64, or None for nulls."""
+
 
 Records: TypeAlias = Iterable[Sequence[Datum]]
-Pages: TypeAlias = AsyncGenerator[Records, None]
+Pages: TypeAlias = AsyncGenerator[Records | NodeColumns, None]
 """A stream of records. The next page is requested only when the statement needs it."""
 
 
@@ -25,6 +47,11 @@ class Invocation(Protocol):
 
     @property
     def store(self) -> Store: ...
+
+    @property
+    def view(self) -> GraphView | None:
+        """The column cache at the statement's snapshot, if its plan reads the cache."""
+        ...
 
     @property
     def limits(self) -> LimitConfig: ...
@@ -92,6 +119,8 @@ class Procedure:
     """It commits batches by itself, like ``CALL { … } IN TRANSACTIONS``."""
     virtual: bool = False
     """It returns elements that are not stored, so its statement must not use the graph."""
+    scans_graph: bool = False
+    """It may read the whole graph, so its statement waits for the column cache."""
     admin: bool = False
     """Only an admin may call it."""
     brief: Sequence[str] = ()
@@ -127,6 +156,11 @@ def built_in(
     """Declare a procedure that takes an :class:`Invocation`, and ``defaults`` at its end."""
     options |= {"optional": len(defaults), "defaults": defaults, "takes_invocation": True}
     return Procedure(name, takes, gives, body, description, **options)
+
+
+def graph_scan_cost(nodes: float, relationships: float) -> float:
+    """Estimate the microseconds that reading a whole graph from the store takes."""
+    return 1_000 + 10 * (nodes + relationships)
 
 
 def type_text(kind: Kind) -> str:

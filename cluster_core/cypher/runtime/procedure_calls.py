@@ -10,10 +10,13 @@ from typing import Final
 
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure
+from cluster_core.cypher.procedures.signatures import NodeColumns
+from cluster_core.cypher.runtime.batches import ColumnBatch
 from cluster_core.cypher.runtime.context import BATCH, BULKY, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.in_transactions import adopted
 from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, batched
+from cluster_core.cypher.runtime.vectors import Nodes, Numbers
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
@@ -39,6 +42,7 @@ class _Invocation:
         self._run = run
         self._procedure = procedure
         self.store, self.limits, self.functions = run.store, run.limits, run.function_context
+        self.view = run.view
         self.yielded = yielded
         self.kept_bytes = 0
 
@@ -86,7 +90,7 @@ class ProcedureCall(Stage):
                 async for output in outputs:
                     yield output
 
-    async def outputs(self, row: Row) -> AsyncGenerator[Rows, None]:
+    async def outputs(self, row: Row) -> AsyncGenerator[Rows | ColumnBatch, None]:
         """Call the procedure for one row."""
         run, before = self.run, self.run.passing_bytes
         arguments = self._coerced([await it.value(run, row) for it in self.arguments])
@@ -98,6 +102,9 @@ class ProcedureCall(Stage):
         try:
             async with aclosing(self._pages(invocation, arguments)) as pages:
                 async for page in pages:
+                    if isinstance(page, NodeColumns):
+                        yield self._batch(row, page)
+                        continue
                     records = iter(page if self.procedure.gives else ())
                     while some := [await self._with(row, it) for it in islice(records, BATCH)]:
                         yield some
@@ -146,6 +153,15 @@ class ProcedureCall(Stage):
             for value, kind in zip(arguments, procedure.takes.values(), strict=False)
         ]
 
+    def _batch(self, row: Row, page: NodeColumns) -> ColumnBatch:
+        batch = ColumnBatch.filled(row, len(page.nodes))
+        for slot, index in self.yields:
+            if not index:
+                batch.set(slot, Nodes(page.nodes, self.run.graph))
+            elif (values := page.values[index - 1]) is not None:
+                batch.set(slot, Numbers(values))
+        return batch
+
     async def _with(self, row: Row, record: Datum) -> Row:
         run, copy = self.run, row.copy()
         for slot, index in self.yields:
@@ -172,6 +188,7 @@ class CallInTransactions(BlockingStage):
             (row,) = await adopted(run, [given])
             async with aclosing(call.outputs(row)) as outputs:
                 async for output in outputs:
+                    assert isinstance(output, list)  # a plan that writes does not read the cache
                     await self.count(output)
                     results += output
             run.store.renew()

@@ -1,0 +1,87 @@
+"""PageRank and components on the Cypher benchmark's graph, beside scipy on a ready matrix.
+
+Kotoba's time includes reading the graph. scipy's matrices are built and normalized beforehand.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import accumulate
+from typing import Any, Final
+
+import numpy as np
+from scipy.sparse import csr_array, diags_array
+from scipy.sparse.csgraph import connected_components
+
+from benchmarks.cypher.shop import Table, generate
+from benchmarks.search.bench import Bench, Measurement
+from cluster_core.columns.arrays import Array
+
+__all__ = ["adjacency_matrix", "measure", "run"]
+
+_DAMPING: Final = 0.85
+_ITERATIONS: Final = 20
+_TOLERANCE: Final = 1e-7
+_TOP: Final = 10
+
+_BEST: Final = f"RETURN node.id, score ORDER BY score DESC LIMIT {_TOP}"
+_LARGEST: Final = f"""WITH componentId, count(*) AS size
+    RETURN componentId, size ORDER BY size DESC LIMIT {_TOP}"""
+
+
+def run(bench: Bench) -> Iterator[Measurement]:
+    """A bulk load needs an empty cluster, so there is only one size."""
+    tables = generate(bench.scale)
+    bench.database.load(tables)
+    bench.database.restart()
+    yield from measure(bench, adjacency_matrix(tables), "Customer")
+
+
+def adjacency_matrix(tables: Sequence[Table]) -> Any:
+    counts = {table.name: len(table.rows) for table in tables if not table.ends}
+    firsts = dict(zip(counts, accumulate(counts.values(), initial=0), strict=False))
+    parts = [
+        np.array([row[:2] for row in table.rows]) + [firsts[label] for label in table.ends]
+        for table in tables
+        if table.ends
+    ]
+    sources, targets = np.concatenate(parts).astype(np.int32).T
+    return csr_array((np.ones(len(sources)), (sources, targets)), shape=[sum(counts.values())] * 2)
+
+
+def measure(bench: Bench, matrix: Any, label: str) -> Iterator[Measurement]:
+    """``label`` has a constraint on ``id``. Each answer is checked against scipy's."""
+    transitions = (diags_array(_DAMPING / np.maximum(matrix.sum(axis=1), 1)) @ matrix).T.tocsr()
+
+    def components(connection: str) -> Array:
+        labels: Array = connected_components(matrix, connection=connection)[1]
+        return labels
+
+    cases: list[tuple[str, str, Callable[[], Array], Callable[[Array], Array]]] = [
+        ("pageRank", f"node, score {_BEST}", partial(_pagerank, transitions), np.asarray),
+        ("wcc", f"componentId {_LARGEST}", partial(components, "weak"), np.bincount),
+        ("scc", f"componentId {_LARGEST}", partial(components, "strong"), np.bincount),
+    ]
+    point_read_ms = bench.point_read_ms(label, _TOP)
+    for name, rest, library, ranked in cases:
+        ours = partial(bench.database.execute, f"CALL algo.{name}() YIELD {rest}", {})
+        expected = np.sort(ranked(library()))[::-1][:_TOP]
+        np.testing.assert_allclose([value for _, value in ours()], expected)
+        times = _median_ms(bench, ours), _median_ms(bench, library)
+        yield Measurement(f"algo.{name}, top 10", matrix.nnz, *times, point_read_ms)
+
+
+def _median_ms(bench: Bench, operation: Callable[[], object]) -> float:
+    return bench.median_ms(lambda _: operation())
+
+
+def _pagerank(transitions: Any) -> Array:
+    increase = np.full(transitions.shape[0], 1 - _DAMPING)
+    scores = increase.copy()
+    for _ in range(_ITERATIONS):
+        increase = transitions @ increase
+        scores += increase
+        if increase.max() <= _TOLERANCE:
+            break
+    return scores

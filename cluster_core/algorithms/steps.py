@@ -1,0 +1,49 @@
+"""Stepwise execution: runs an algorithm in a thread, one short slice at a time.
+
+The event loop submits each slice, so a cancelled statement stops its algorithm by submitting no
+more. All algorithms of a process share one thread, and take turns in it. numpy and scipy's sparse
+matrices release the interpreter lock; a step in Python holds it for no more than a slice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final, TypeAlias, TypeVar, cast
+
+__all__ = ["STEP_ITEMS", "Steps", "array_work", "run_steps"]
+
+T = TypeVar("T")
+
+Steps: TypeAlias = Generator[int, None, T]
+"""A computation that yields the work of each step, in microseconds, and returns its result."""
+
+STEP_ITEMS: Final = 1 << 17
+"""Work that can be divided handles about this many edges in one step."""
+
+_SLICE_WORK: Final = 4_000
+_THREAD: Final = ThreadPoolExecutor(1, "algorithms")
+
+
+def array_work(items: int) -> int:
+    """Return the work of a step that makes a few passes over arrays of this length."""
+    return 50 + items // 100
+
+
+async def run_steps(steps: Steps[T]) -> T:
+    loop = asyncio.get_running_loop()
+    while (end := await loop.run_in_executor(_THREAD, _run_slice, steps)) is None:
+        pass
+    return end[0]
+
+
+def _run_slice(steps: Steps[T]) -> tuple[T] | None:
+    """Return the result, if the computation ends in this slice."""
+    work = 0
+    try:
+        while work < _SLICE_WORK:
+            work += next(steps)
+    except StopIteration as end:
+        return (cast("T", end.value),)
+    return None

@@ -1,0 +1,62 @@
+"""Triangle counting by masked sparse matrix products."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import repeat
+from typing import Any
+
+import numpy as np
+
+from cluster_core.algorithms.graph import EdgeList, compressed
+from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
+from cluster_core.columns.arrays import Array, cuts
+
+__all__ = ["triangle_counts", "triangle_counts_bytes"]
+
+
+def triangle_counts_bytes(graph: EdgeList) -> int:
+    return 160 * graph.nodes + 64 * graph.edges + 48 * min(graph.edges**2, STEP_ITEMS)
+
+
+def triangle_counts(graph: EdgeList, degree_max: int | None = None) -> Steps[Array]:
+    """Count the triangles at each node, ignoring direction, self-loops and parallel edges.
+
+    A node with more than ``degree_max`` neighbours is left out, and gets -1. Each edge is directed
+    toward its end of higher degree, so that no node has more than √(2 · edges) outgoing ones.
+    """
+    graph = yield from _simple(graph)
+    degrees = sum(np.bincount(it, minlength=graph.nodes) for it in (graph.sources, graph.targets))
+    is_excluded = np.greater(degrees, graph.nodes if degree_max is None else degree_max)
+    graph = graph.where(~(is_excluded.take(graph.sources) | is_excluded.take(graph.targets)))
+    yield array_work(graph.edges)
+    is_upward = np.take(degrees, graph.sources) <= np.take(degrees, graph.targets)
+    lower = np.where(is_upward, graph.sources, graph.targets)
+    higher = np.where(is_upward, graph.targets, graph.sources)
+    upward = (yield from compressed(EdgeList(graph.nodes, lower, higher))).matrix(np.int32)
+    counts = np.zeros(graph.nodes, np.int64)
+    for rows, closed in _closed_paths(upward, upward):  # the lowest and the highest corner
+        counts[rows] += closed.sum(axis=1)
+        np.add.at(counts, closed.indices, closed.data.astype(np.int64))
+        yield array_work(4 * STEP_ITEMS)
+    for rows, closed in _closed_paths(upward.T.tocsr(), upward):  # the middle corner
+        counts[rows] += closed.sum(axis=1)
+        yield array_work(4 * STEP_ITEMS)
+    counts[is_excluded] = -1
+    return counts
+
+
+def _simple(graph: EdgeList) -> Steps[EdgeList]:
+    """Return one edge for each pair of neighbours, from the lower number to the higher."""
+    graph = graph.where(graph.sources != graph.targets)
+    ends = np.minimum(graph.sources, graph.targets), np.maximum(graph.sources, graph.targets)
+    lists = yield from compressed(EdgeList(graph.nodes, *ends), simple=True)
+    sources = np.arange(graph.nodes, dtype=np.int32).repeat(np.diff(lists.offsets))
+    return EdgeList(graph.nodes, sources, lists.targets)
+
+
+def _closed_paths(first: Any, upward: Any) -> Iterator[tuple[slice, Any]]:
+    """For runs of rows, count the paths along ``first`` and ``upward`` beside each upward edge."""
+    paths = first @ np.diff(upward.indptr).astype(np.int64)
+    for rows in cuts(paths, repeat(max(STEP_ITEMS, len(paths)))):
+        yield rows, (first[rows] @ upward).multiply(upward[rows])

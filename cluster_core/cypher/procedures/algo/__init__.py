@@ -1,0 +1,1 @@
+"""The ``algo.*`` procedures: :mod:`cluster_core.algorithms` on the statement's snapshot."""

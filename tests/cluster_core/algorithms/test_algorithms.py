@@ -1,0 +1,224 @@
+"""Tests of the graph algorithms against networkx, on seeded random multigraphs."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import tracemalloc
+from itertools import count
+
+import networkx as nx
+import numpy as np
+import pytest
+
+from cluster_core.algorithms import betweenness, components, dijkstra, louvain, pagerank, triangles
+from cluster_core.algorithms.graph import EdgeList
+from cluster_core.algorithms.steps import run_steps
+
+SEEDS = range(16)
+
+
+@pytest.fixture(params=SEEDS)
+def graph(request, monkeypatch):
+    """It has self-loops, parallel edges and isolated nodes. Half are weighted, with many ties."""
+    seed = request.param
+    if seed % 4 >= 2:
+        for module in (betweenness, components, triangles):
+            monkeypatch.setattr(module, "STEP_ITEMS", 40)
+        monkeypatch.setattr(betweenness, "_BATCH_ITEMS", 1_000)
+    random = np.random.default_rng(seed)
+    nodes = int(random.integers(8, 40))
+    edges = int(nodes * random.uniform(0.6, 4))
+    ends = random.permutation(nodes).astype(np.int32)[random.integers(2, nodes, (2, edges))]
+    ends = np.concatenate([ends, ends[:, :3], ends[[0, 0], :2]], axis=1)
+    weights = random.integers(1, 6, ends.shape[1]) / 4 if seed % 2 else None
+    return EdgeList(nodes, *ends, weights)
+
+
+def finished(steps):
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return end.value
+
+
+def reference(graph, kind=nx.MultiDiGraph):
+    """A simple graph keeps the lightest of parallel edges."""
+    weights = np.ones(graph.edges) if graph.weights is None else graph.weights
+    edges = zip(graph.sources.tolist(), graph.targets.tolist(), weights.tolist(), strict=True)
+    theirs = kind()
+    theirs.add_nodes_from(range(graph.nodes))
+    theirs.add_weighted_edges_from(sorted(edges, key=lambda it: -it[2]))
+    return theirs
+
+
+def groups_of(names):
+    groups = {name: set(np.flatnonzero(names == name).tolist()) for name in set(names.tolist())}
+    assert all(name == min(group) for name, group in groups.items())
+    return sorted(groups.values(), key=min)
+
+
+def in_order(by_node):
+    return [by_node[it] for it in range(len(by_node))]
+
+
+ALGORITHMS = {
+    "pagerank": (lambda it: pagerank.pagerank(it, 0.85, 20, 0), pagerank.pagerank_bytes),
+    "weak": (components.weak_components, components.weak_components_bytes),
+    "strong": (
+        lambda it: components.strong_components(it._replace(weights=None)),
+        components.strong_components_bytes,
+    ),
+    "triangles": (
+        lambda it: triangles.triangle_counts(it._replace(weights=None)),
+        triangles.triangle_counts_bytes,
+    ),
+    "louvain": (lambda it: louvain.louvain(it, 2, 2, 0), lambda it: louvain.louvain_bytes(it, 2)),
+    "betweenness": (
+        lambda it: betweenness.betweenness(it, np.arange(min(it.nodes, 30))),
+        betweenness.betweenness_bytes,
+    ),
+}
+
+
+@pytest.mark.parametrize("sources", [None, [0, 3, 4]])
+def test_pagerank_is_proportional_to_that_of_networkx(graph, sources):
+    scores = finished(pagerank.pagerank(graph, 0.7, 200, 1e-13, sources and np.array(sources)))
+    restarts = sources and dict.fromkeys(sources, 1)
+    expected = nx.pagerank(reference(graph), 0.7, restarts, max_iter=500, tol=1e-13)
+    assert scores / scores.sum() == pytest.approx(in_order(expected), abs=1e-9)
+
+
+def test_weak_components(graph):
+    expected = sorted(nx.weakly_connected_components(reference(graph)), key=min)
+    assert groups_of(finished(components.weak_components(graph))) == expected
+
+
+@pytest.mark.parametrize("items_max", [0, components.SCIPY_ITEMS_MAX])
+def test_strong_components(graph, monkeypatch, items_max):
+    monkeypatch.setattr(components, "SCIPY_ITEMS_MAX", items_max)
+    expected = sorted(nx.strongly_connected_components(reference(graph)), key=min)
+    assert groups_of(finished(components.strong_components(graph))) == expected
+
+
+@pytest.mark.parametrize("degree_max", [None, 5])
+def test_triangle_counts(graph, degree_max):
+    theirs = reference(graph, nx.Graph)
+    theirs.remove_edges_from(list(nx.selfloop_edges(theirs)))
+    hubs = [node for node, degree in theirs.degree if degree_max and degree > degree_max]
+    theirs.remove_nodes_from(hubs)
+    expected = in_order(nx.triangles(theirs) | dict.fromkeys(hubs, -1))
+    assert finished(triangles.triangle_counts(graph, degree_max)).tolist() == expected
+
+
+@pytest.mark.parametrize("kind", [nx.DiGraph, nx.Graph])
+def test_betweenness(graph, kind):
+    theirs = reference(graph, kind)
+    expected = nx.betweenness_centrality(theirs, normalized=False, weight="weight")
+    ours, times = (graph, 1) if kind is nx.DiGraph else (graph.undirected(), 2)
+    scores = finished(betweenness.betweenness(ours, np.arange(graph.nodes)))
+    assert scores / times == pytest.approx(in_order(expected))
+
+
+def test_betweenness_survives_weights_that_rounding_would_absorb():
+    ends = np.array([[0, 1, 2, 2], [1, 2, 1, 3]], np.int32)
+    graph = EdgeList(4, *ends, np.array([1e30, 1, 1, 1]))
+    assert finished(betweenness.betweenness(graph, np.arange(4))).tolist() == [0, 2, 2, 0]
+
+
+def test_betweenness_refuses_more_paths_than_a_float_counts():
+    diamond = np.array([[0, 0, 1, 2], [1, 2, 3, 3]])
+    ends = np.concatenate([diamond + 3 * it for it in range(1_100)], axis=1).astype(np.int32)
+    with pytest.raises(betweenness.TooManyPaths):
+        finished(betweenness.betweenness(EdgeList(3_301, *ends), np.arange(1)))
+
+
+def test_dijkstra(graph):
+    source = int(graph.sources[0])
+    if graph.weights is not None:
+        graph = graph._replace(weights=graph.weights - 0.25)
+    tree = finished(dijkstra.dijkstra(graph, np.arange(graph.edges), source, None))
+    expected = nx.single_source_dijkstra_path_length(reference(graph), source)
+    assert {it: tree.costs[it] for it in tree.reached.tolist()} == expected
+    assert tree.costs[tree.reached].tolist() == sorted(expected.values())
+    for node in expected.keys() - {source}:
+        edge, parent = tree.edges[node], tree.parents[node]
+        assert (graph.sources[edge], graph.targets[edge]) == (parent, node)
+        weight = 1 if graph.weights is None else graph.weights[edge]
+        assert expected[parent] + weight == expected[node]
+
+
+def test_louvain_reaches_the_modularity_of_networkx(graph):
+    theirs = reference(graph, nx.MultiGraph)
+    levels = finished(louvain.louvain(graph, 10, 10, 1e-7))
+    reached = [nx.community.modularity(theirs, groups_of(it)) for it in levels]
+    found = (nx.community.louvain_communities(theirs, seed=seed) for seed in range(3))
+    assert reached == sorted(set(reached))
+    assert reached[-1] > min(nx.community.modularity(theirs, it) for it in found) - 0.03
+
+
+def test_louvain_finds_planted_communities():
+    theirs = nx.planted_partition_graph(8, 40, 0.4, 0.01, seed=1)
+    graph = EdgeList(len(theirs), *np.array(theirs.edges, np.int32).T)
+    levels = finished(louvain.louvain(graph, 10, 10, 1e-4))
+    assert groups_of(levels[-1]) == theirs.graph["partition"]
+
+
+@pytest.mark.parametrize("name", ALGORITHMS)
+def test_the_order_of_the_edges_changes_no_bit_of_a_result(name):
+    random, (start, _) = np.random.default_rng(0), ALGORITHMS[name]
+    columns = [*random.integers(0, 12, (2, 300), np.int32), random.random(300)]
+    order = random.permutation(300)
+    graphs = EdgeList(14, *columns), EdgeList(14, *(it[order] for it in columns))
+    assert np.array_equal(*(finished(start(it)) for it in graphs))
+
+
+@pytest.mark.parametrize("name", ALGORITHMS)
+@pytest.mark.parametrize(("nodes", "weights"), [(0, []), (3, []), (3, [0.0]), (3, [5e-324])])
+def test_graphs_without_edges_or_weight_have_finite_results(name, nodes, weights):
+    ends = (np.full(len(weights), it, np.int32) for it in (0, 1))
+    result = np.array(finished(ALGORITHMS[name][0](EdgeList(nodes, *ends, np.array(weights)))))
+    assert result.shape[-1] == nodes
+    assert np.isfinite(result).all()
+
+
+@pytest.mark.parametrize("name", [*ALGORITHMS, "dijkstra"])
+@pytest.mark.parametrize("is_weighted", [False, True])
+@pytest.mark.parametrize(("nodes", "edges"), [(300, 30_000), (15_000, 15_000)])
+def test_an_algorithm_allocates_no_more_than_it_declares(name, is_weighted, nodes, edges):
+    random, ids = np.random.default_rng(0), np.arange(edges)
+    start, size_of = ALGORITHMS.get(name) or (
+        lambda it: dijkstra.dijkstra(it, ids, 0, None),
+        dijkstra.dijkstra_bytes,
+    )
+    ends = random.integers(0, nodes, (2, edges), np.int32)
+    graph = EdgeList(nodes, *ends, random.random(edges) if is_weighted else None)
+    finished(start(graph.where(ids < 5)._replace(nodes=nodes)))  # imports allocate too
+    tracemalloc.start()
+    try:
+        finished(start(graph))
+        assert tracemalloc.get_traced_memory()[1] <= size_of(graph)
+    finally:
+        tracemalloc.stop()
+
+
+async def test_steps_run_in_a_thread_and_end_with_their_task():
+    threads = []
+
+    def endless():
+        for _ in count():
+            threads.append(threading.current_thread())
+            yield 1_000
+
+    def marker():
+        yield 1
+        return len(threads)
+
+    task = asyncio.create_task(run_steps(endless()))
+    while not await run_steps(marker()):
+        pass
+    task.cancel()
+    await asyncio.wait([task])
+    assert await run_steps(marker()) == await run_steps(marker())
+    assert threading.current_thread() not in threads
