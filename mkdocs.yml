@@ -23,6 +23,7 @@ nav:
       - use/cypher.md
       - use/cypher-functions.md
       - use/procedures.md
+      - use/search.md
       - use/algorithms.md
       - use/drivers.md
       - use/clients.md

@@ -64,7 +64,7 @@ if TYPE_CHECKING:
         ShortestPath,
         Traverse,
     )
-    from cluster_core.scan.results import QueryResult
+    from cluster_core.scan.results import QueryResult, SearchHit, SearchResult
     from cluster_core.server.diagnostics import Certificate, Issue, Surroundings
     from cluster_core.server.diagnostics import Surroundings as HostFacts
     from cluster_core.topology.placement.distribution import DistributionStats
@@ -118,6 +118,8 @@ __all__ = [
     "RebalancingStatus",
     "ReplicationConfig",
     "Resolved",
+    "SearchHit",
+    "SearchResult",
     "ShortestPath",
     "SlowReader",
     "StorageConfig",

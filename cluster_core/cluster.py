@@ -42,6 +42,7 @@ from cluster_core.facade.backup import BackupApi
 from cluster_core.facade.cypher import CypherApi
 from cluster_core.facade.data import DataApi
 from cluster_core.facade.indexes import IndexApi
+from cluster_core.facade.search import SearchApi
 from cluster_core.facade.standby import StandbyApi
 from cluster_core.facade.status import StatusApi
 from cluster_core.facade.topology import TopologyApi, check_zone
@@ -52,7 +53,15 @@ __all__ = ["KotobaCluster"]
 
 
 class KotobaCluster(
-    DataApi, CypherApi, IndexApi, ApiKeyApi, TopologyApi, BackupApi, StandbyApi, StatusApi
+    DataApi,
+    SearchApi,
+    CypherApi,
+    IndexApi,
+    ApiKeyApi,
+    TopologyApi,
+    BackupApi,
+    StandbyApi,
+    StatusApi,
 ):
     """One server of a cluster, and the entry point for all requests to it.
 

@@ -1,4 +1,4 @@
-"""Tests the examples of the README and of the pages on Cypher, drivers and embedding."""
+"""Tests the examples of the README and of the pages on Cypher, search, drivers and embedding."""
 
 from __future__ import annotations
 
@@ -86,3 +86,13 @@ def test_an_embedding_program_prints_the_documented_output(
     program: str, printed: str, tmp_path: Path
 ) -> None:
     assert run_program(program, tmp_path, ports_for(8080, 8081, 8082)) == printed
+
+
+def test_the_search_program_prints_the_documented_output(
+    db: Client, server: dict[int, int], tmp_path: Path
+) -> None:
+    page = ROOT / "docs/use/search.md"
+    for statement in filter(str.strip, blocks_of(page, "cypher")[0].split(";\n")):
+        db.cypher(statement)
+    [(program, printed)] = programs_of(page)
+    assert run_program(program, tmp_path, server) == printed

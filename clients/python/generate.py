@@ -29,7 +29,7 @@ Schema = Mapping[str, Any]
 
 WANTED: Final = (
     *("Node", "Edge", "Version", "Counted", "TraversedNode", "TraversedEdge", "PathRow", "Graph"),
-    *("Statistics", "OperationAnswer", "Problem"),
+    *("Statistics", "OperationAnswer", "Problem", "SearchAnswer"),
     *("CypherStatistics", "CypherNotification", "PlanStep", "RunningTransactions", "Termination"),
     *("Change", "Resolved", "ClusterEvent"),
     *("ClusterStatus", "Index", "BackupJob", "Restore"),

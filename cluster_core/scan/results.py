@@ -18,6 +18,8 @@ __all__ = [
     "QueryResult",
     "ResultBuilder",
     "Row",
+    "SearchHit",
+    "SearchResult",
     "ServedConsistency",
     "Statistics",
     "TraversedEdge",
@@ -91,6 +93,23 @@ Row = (
 
 
 ServedConsistency = Consistency | Literal["as_of", "follower"]
+
+
+class SearchHit(msgspec.Struct, frozen=True):
+    entity: Entity
+    score: float
+
+
+class SearchResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The hits of a search in a vector or full-text index, best first."""
+
+    hits: list[SearchHit]
+    truncated: bool
+    """The size limit of a result omitted some hits."""
+    timestamp: Timestamp
+    session: Timestamp
+    """The timestamp that the client's next read must observe."""
+    consistency: ServedConsistency
 
 
 class Statistics(msgspec.Struct, frozen=True, kw_only=True):

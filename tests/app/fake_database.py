@@ -57,7 +57,7 @@ from cluster_core.jobs.ingest.job import IngestJob
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.access_path import Explanation, explain
 from cluster_core.scan.plan import Blocks, Get, Query
-from cluster_core.scan.results import BlockRow, QueryResult, Row, Statistics
+from cluster_core.scan.results import BlockRow, QueryResult, Row, SearchResult, Statistics
 from cluster_core.server.diagnostics import Issue
 from cluster_core.topology.placement.distribution import DistributionStats, NodeLoad
 
@@ -293,6 +293,12 @@ class FakeDatabase:
         given, access = parameters or {}, await self.cypher_access(statement)
         rows = [list(given.values())]
         return CypherResult(columns=list(given), rows=rows, access=access, timestamp=TIMESTAMP)
+
+    async def search(self, index: str, **how: Any) -> SearchResult:
+        self._note(("search", index), **how)
+        return SearchResult(
+            hits=[], truncated=False, timestamp=TIMESTAMP, session=TIMESTAMP, consistency="strong"
+        )
 
     def begin_cypher(self, **how: Any) -> FakeTransaction:
         self._note("begin", **how)

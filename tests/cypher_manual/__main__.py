@@ -28,7 +28,6 @@ _LEFT_OUT: Final = {
     "not tested by the manual": None,
     "reads from another host": re.compile(r"FROM\s+.(https?|ftp|s3|gs|azb)://"),
     "several databases": re.compile(r"\bUSE\b|\bgraph\.\w+\(|\bDATABASES?\b"),
-    "vector or full-text index": re.compile(r"\b(VECTOR|FULLTEXT)\b|\.(vector|fulltext)\.|Vector"),
 }
 _STATEMENT_END: Final = re.compile(r";[ \t]*(?://.*)?$", re.MULTILINE)
 

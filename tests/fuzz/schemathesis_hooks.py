@@ -42,6 +42,7 @@ BEYOND_SCHEMAS: Final = (
     "is unknown; use the name of a property",  # a count by another name with an @
     "needs either label=<label> or all=true",
     "applies only to read-only statements",
+    "needs exactly one of text, query and vector",
     "requires every_s",
     "cannot be combined with full or every_s",
     "must not be above upto",
@@ -115,8 +116,15 @@ def filter_failure(
         return False
     if case.path.startswith("/v1/follow") and problem["detail"].startswith(OF_FOLLOWING):
         return False
+    if case.path == "/v1/search" and _is_refused_by_the_index(problem):
+        return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
+
+
+def _is_refused_by_the_index(problem: dict[str, Any]) -> bool:
+    """Not every string is a full-text query, and not every list of numbers a valid vector."""
+    return any(it["where"] in ("query", "vector") for it in problem.get("errors", ()))
 
 
 def _is_refused_in_a_batch(case: schemathesis.Case[Any], response: Response) -> bool:

@@ -28,10 +28,16 @@ QUICK: Final = """
 [[operations]]
 include-path = [
     "/v1/operations", "/v1/operations/batch", "/v1/transactions", "/v1/query", "/v1/query/explain",
+    "/v1/search",
 ]
 phases.coverage.enabled = false
 """
 """The coverage phase tries every schema bound. These routes cause 6,000 of its 7,000 requests."""
+SEARCH_INDEXES: Final = (
+    "CREATE FULLTEXT INDEX articles FOR (n:Article) ON EACH [n.title]",
+    "CREATE VECTOR INDEX embeddings FOR (n:Article) ON n.embedding",
+)
+"""The indexes that the examples of ``/v1/search`` name."""
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +65,14 @@ def node(certs: Path) -> Iterator[LocalCluster]:
             headers={"authorization": f"Bearer {KEY}"},
             verify=cluster.tls,
         ).raise_for_status()
+        for statement in SEARCH_INDEXES:
+            httpx.post(
+                f"{cluster.urls[0]}/v1/cypher",
+                json={"statement": statement},
+                headers={"authorization": f"Bearer {KEY}"},
+                verify=cluster.tls,
+                timeout=60,
+            ).raise_for_status()
         yield cluster
 
 

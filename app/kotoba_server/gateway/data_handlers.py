@@ -77,6 +77,7 @@ from kotoba_server.gateway.schemas.operations import (
 )
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from kotoba_server.gateway.schemas.reads import NodeParameters
+from kotoba_server.gateway.schemas.search import SearchRequest
 from kotoba_server.gateway.transactions import read_transaction
 
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
@@ -282,18 +283,20 @@ class DataHandlers:
 
 
 class Times(NamedTuple):
-    """The time-related options of a query or a Cypher statement."""
+    """The time-related options of a query, a search or a Cypher statement."""
 
     as_of: Timestamp | None
     session: Timestamp | None
     timeout_ms: int | None
 
 
-def times_of(request: QueryRequest | CypherRequest, headers: Headers, limits: LimitConfig) -> Times:
+def times_of(
+    request: QueryRequest | CypherRequest | SearchRequest, headers: Headers, limits: LimitConfig
+) -> Times:
     as_of, session = request.as_of, session_of(headers)
     if request.session is not None:
         session = max(session or 0, parse_timestamp(request.session, where="session"))
-    setting = "cypher_timeout_ms_max" if isinstance(request, CypherRequest) else "timeout_ms_max"
+    setting = "timeout_ms_max" if isinstance(request, QueryRequest) else "cypher_timeout_ms_max"
     return Times(
         None if as_of is None else parse_timestamp(as_of, where="as_of"),
         session,

@@ -40,7 +40,7 @@ from cluster_core.jobs.backup.backups import ArchivePage
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.access_path import Explanation
 from cluster_core.scan.plan import Query
-from cluster_core.scan.results import QueryResult
+from cluster_core.scan.results import QueryResult, SearchResult
 from cluster_core.server.diagnostics import Issue
 from cluster_core.topology.placement.distribution import DistributionStats
 
@@ -160,6 +160,22 @@ class Database(Protocol):
         stream: bool = False,
         client: ClientInfo | None = None,
     ) -> CypherResult: ...
+
+    async def search(
+        self,
+        index: str,
+        *,
+        text: str | None = None,
+        query: str | None = None,
+        vector: Sequence[float] | None = None,
+        limit: int = 10,
+        consistency: Consistency = "strong",
+        as_of: Timestamp | None = None,
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+        timeout_ms: int | None = None,
+        client: ClientInfo | None = None,
+    ) -> SearchResult: ...
 
     def begin_cypher(
         self,

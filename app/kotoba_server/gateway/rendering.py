@@ -33,6 +33,8 @@ from cluster_core.scan.results import (
     PathRow,
     QueryResult,
     Row,
+    SearchHit,
+    SearchResult,
     ServedConsistency,
     Statistics,
     TraversedEdge,
@@ -56,6 +58,7 @@ __all__ = [
     "operation_response",
     "plan_response",
     "query_response",
+    "search_response",
     "session_header",
     "to_fastapi",
     "transaction_response",
@@ -221,6 +224,19 @@ async def _rows_json(rows: Sequence[Row], time_slice: TimeSlice) -> Any:
             return [{"nodes": nodes, "edges": await _array(graph.edges, edge_json, time_slice)}]
         case _:
             return await _array(rows, _row_json, time_slice)
+
+
+async def search_response(result: SearchResult, time_slice: TimeSlice) -> HttpResponse:
+    document = {
+        "hits": await _array(result.hits, _hit_json, time_slice),
+        "truncated": result.truncated,
+        "timestamp": format_timestamp(result.timestamp),
+    }
+    return json_response(document, session_header(result.session))
+
+
+def _hit_json(hit: SearchHit) -> dict[str, Any]:
+    return {"entity": entity_json(hit.entity), "score": hit.score}
 
 
 def plan_response(plan: Explanation) -> HttpResponse:

@@ -55,6 +55,8 @@ __all__ = [
     "RunningTransaction",
     "RunningTransactionState",
     "RunningTransactions",
+    "SearchAnswer",
+    "SearchHit",
     "StatementPosition",
     "Statistics",
     "StatisticsConsistency",
@@ -666,6 +668,26 @@ class RunningTransactions(Struct, frozen=True, kw_only=True, omit_defaults=True)
     transactions: list[RunningTransaction]
     unreachable: list[str]
     """Servers whose transactions are missing from the list."""
+
+
+class SearchAnswer(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The hits of a search, best first."""
+
+    hits: list[SearchHit]
+    truncated: bool
+    """The size limit of a result omitted some hits."""
+    timestamp: str
+
+
+class SearchHit(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A node or edge that a search found."""
+
+    entity: Entity
+    score: float
+    """BM25 for text; 0 to 1 for vectors."""
+
+    def __post_init__(self) -> None:
+        force_setattr(self, "entity", entity_from_json(self.entity))
 
 
 class StatementPosition(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -227,7 +227,7 @@ class Request:
 
     @property
     def _is_query(self) -> bool:
-        return self.path in ("/v1/query", "/v1/cypher")
+        return self.path in ("/v1/query", "/v1/search", "/v1/cypher")
 
 
 class Attempts:

@@ -3,7 +3,7 @@
 import { type BulkOptions, newKey, type Outcome, writeMany } from "./bulk.js";
 import { Connection, type Parameters, type Patience, type Request } from "./connection.js";
 import { parameterOf, type Table, tableOf } from "./cypher.js";
-import { type KotobaError, NotFound } from "./errors.js";
+import { type KotobaError, NotFound, Truncated } from "./errors.js";
 import { follow, type WebSocketClass } from "./events.js";
 import { toJson } from "./json.js";
 import {
@@ -43,6 +43,8 @@ import type {
   PathRow,
   Restore,
   RunningTransactions,
+  SearchAnswer,
+  SearchHit,
   Termination,
   TransactionAnswer,
   Version,
@@ -50,6 +52,13 @@ import type {
 } from "./schema.js";
 
 const TIMEOUT_MS = 30_000;
+
+/** Plain words, in which nothing is an operator; a query in Lucene's syntax; or a vector. */
+export type Search = { readonly limit?: number } & (
+  | { readonly text: string; readonly query?: never; readonly vector?: never }
+  | { readonly query: string; readonly text?: never; readonly vector?: never }
+  | { readonly vector: ArrayLike<number>; readonly text?: never; readonly query?: never }
+);
 
 export interface ClientOptions extends Settings {
   /** Sent to the given addresses and to the servers they advertise. */
@@ -208,6 +217,25 @@ export class Client {
   async terminateTransaction(id: string): Promise<Termination> {
     const path = `/v1/cypher/transactions/${encodeURIComponent(id)}`;
     return (await this.request("DELETE", path)) as Termination;
+  }
+
+  /**
+   * Returns the best matches in a full-text or vector index, best first: 10 unless `limit` is set.
+   *
+   * Throws `NotFound` if there is no such index, and `Truncated` if the hits exceed the size limit
+   * of a result.
+   */
+  async search(index: string, { vector, ...search }: Search): Promise<SearchHit[]> {
+    const body = { index, ...search, vector: vector && Array.from(vector), ...this.#reading };
+    const { hits, truncated } = (await this.#ask({
+      method: "POST",
+      path: "/v1/search",
+      body,
+      isRepeatable: true,
+      timeoutIn: "body",
+    })) as SearchAnswer;
+    if (truncated) throw new Truncated("bytes");
+    return hits;
   }
 
   // Writes

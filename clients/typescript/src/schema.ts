@@ -171,6 +171,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/search": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Search a vector or full-text index
+         * @description Searches one snapshot, like the procedures `db.index.vector.query…` and
+         *     `db.index.fulltext.query…`. Create the index with `CREATE VECTOR INDEX` or
+         *     `CREATE FULLTEXT INDEX`. Pass the input of your users as `text`, never as `query`.
+         */
+        post: operations["search"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/cypher": {
         parameters: {
             query?: never;
@@ -3964,6 +3986,87 @@ export interface components {
             targets: string[];
         };
         /**
+         * SearchAnswer
+         * @description The hits of a search, best first.
+         */
+        SearchAnswer: {
+            /** Hits */
+            hits: components["schemas"]["SearchHit"][];
+            /**
+             * Truncated
+             * @description The size limit of a result omitted some hits.
+             */
+            truncated: boolean;
+            /**
+             * Timestamp
+             * @description Milliseconds since 1970, a dot, and a counter of five digits. Sorts as text.
+             * @example 1795447000123.00000
+             */
+            timestamp: string;
+        };
+        /**
+         * SearchHit
+         * @description A node or edge that a search found.
+         */
+        SearchHit: {
+            entity: components["schemas"]["Entity"];
+            /**
+             * Score
+             * Format: double
+             * @description BM25 for text; 0 to 1 for vectors.
+             */
+            score: number;
+        };
+        /**
+         * SearchRequest
+         * @description A search in one index, with exactly one of `text`, `query` and `vector`.
+         */
+        SearchRequest: {
+            /**
+             * Index
+             * @description The name of a vector or full-text index.
+             */
+            index: string;
+            /**
+             * Text
+             * @description Words, of which a hit has at least one. Nothing is an operator.
+             */
+            text?: string;
+            /**
+             * Query
+             * @description A query in Lucene's syntax.
+             */
+            query?: string;
+            /**
+             * Vector
+             * @description The vector whose nearest neighbours are returned.
+             */
+            vector?: number[];
+            /**
+             * Limit
+             * @description The maximum number of hits.
+             * @default 10
+             */
+            limit?: number;
+            /**
+             * Consistency
+             * @default strong
+             * @enum {string}
+             */
+            consistency?: "strong" | "read_your_writes" | "eventual";
+            /** As Of */
+            as_of?: string | null;
+            /**
+             * Session
+             * @description Same as the Kotoba-Session header.
+             */
+            session?: string | null;
+            /** Max Staleness Ms */
+            max_staleness_ms?: number | null;
+            /** Timeout Ms */
+            timeout_ms?: number | null;
+        };
+        /**
          * ShortestPath
          * @description Find one shortest path. There is no row if no path exists.
          */
@@ -4620,6 +4723,9 @@ export type RunningTransaction = components['schemas']['RunningTransaction'];
 export type RunningTransactions = components['schemas']['RunningTransactions'];
 export type Scalar = components['schemas']['Scalar'];
 export type ScrapeTargets = components['schemas']['ScrapeTargets'];
+export type SearchAnswer = components['schemas']['SearchAnswer'];
+export type SearchHit = components['schemas']['SearchHit'];
+export type SearchRequest = components['schemas']['SearchRequest'];
 export type ShortestPath = components['schemas']['ShortestPath'];
 export type StatementPosition = components['schemas']['StatementPosition'];
 export type Statistics = components['schemas']['Statistics'];
@@ -5574,6 +5680,143 @@ export interface operations {
             503: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    search: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The read sees all writes up to this timestamp. */
+                "Kotoba-Session"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SearchRequest"];
+            };
+        };
+        responses: {
+            /** @description The hits, best first. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SearchAnswer"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `read_only`: Read-only */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `terminated`: The transaction was terminated */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `history_collected`: History collected; `history_lost`: History lost */
+            410: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `too_large`: Too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: Unsupported media type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {

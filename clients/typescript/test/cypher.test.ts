@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { Client, isEdge, isNode, isPath, type Path } from "kotoba-client";
+import { Client, isEdge, isNode, isPath, type Path, Truncated } from "kotoba-client";
 import { cluster, lost, ok } from "./cluster.js";
 
 const node = { cid: "a", labels: [], properties: {} };
@@ -74,4 +74,21 @@ test("a statement is awaited until its server stops answering probes", async (co
   await pass(1);
   assert.equal(waiting.aborted, true);
   assert.deepEqual(await table, [{ a: 1 }]);
+});
+
+test("a search sends a typed array as a list, and throws if hits are missing", async () => {
+  const hits = [{ entity: node, score: 1 }];
+  const { fetch, asked } = cluster(ok({ hits, truncated: false }), ok({ hits, truncated: true }));
+  const client = new Client("a:1", { fetch });
+  assert.deepEqual(await client.search("near", { vector: Float32Array.of(1, 0.5) }), hits);
+  await assert.rejects(client.search("notes", { text: "a -b", limit: 3 }), Truncated);
+  assert.deepEqual(
+    asked
+      .map(({ body }) => JSON.parse(body))
+      .map(({ index, vector, text, limit }) => [index, vector, text, limit]),
+    [
+      ["near", [1, 0.5], undefined, undefined],
+      ["notes", undefined, "a -b", 3],
+    ],
+  );
 });

@@ -93,6 +93,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/blocks"): READ,
     ("POST", "/v1/query"): READ,
     ("POST", "/v1/query/explain"): READ,
+    ("POST", "/v1/search"): READ,
     ("POST", "/v1/cypher"): READ,  # the statement may require more
     ("GET", "/v1/cypher/transactions"): READ,  # only an admin reaches those of other keys
     ("DELETE", "/v1/cypher/transactions/{id}"): READ,

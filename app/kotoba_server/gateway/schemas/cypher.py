@@ -21,12 +21,12 @@ from kotoba_server.gateway.schemas.values import (
     between,
 )
 
-__all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest"]
+__all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest", "TimeoutMs"]
 
 DEPTH_MAX: Final = 32
 """Nesting limit for lists and maps in a parameter."""
 
-_TimeoutMs = Annotated[
+TimeoutMs = Annotated[
     int,
     Field(ge=1, le=COUNT_MAX),
     between(
@@ -71,7 +71,7 @@ class CypherRequest(RequestModel):
     max_staleness_ms: Annotated[
         StalenessMs | None, Field(description="With `eventual`: the maximum age of the data.")
     ] = None
-    timeout_ms: _TimeoutMs | None = None
+    timeout_ms: TimeoutMs | None = None
 
 
 CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)

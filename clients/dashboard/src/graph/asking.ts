@@ -184,6 +184,16 @@ export async function reveal(node: Node): Promise<void> {
   });
 }
 
+/** Replaces the result with these entities, such as the hits of a search. */
+export async function showEntities(entities: readonly Entity[]): Promise<void> {
+  const graph = await graphOfEntities(entities);
+  batch(() => {
+    written.value = answer.value = table.value = question.value = undefined;
+    view.value = "picture";
+    draw(graph);
+  });
+}
+
 function parse(json: string): object {
   let asked: unknown;
   try {

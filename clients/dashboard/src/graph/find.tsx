@@ -1,11 +1,12 @@
-/** Search box that finds a node by name. */
+/** Search box that finds a node by name, and words in the full-text indexes. */
 
 import { useSignal } from "@preact/signals";
-import { KotobaError, type Node, type Where } from "kotoba-client";
+import { type Entity, KotobaError, type Node, type Where } from "kotoba-client";
 import { useEffect, useRef } from "preact/hooks";
 import { client } from "../client.js";
 import { SearchIcon } from "../icons.js";
-import { reveal } from "./asking.js";
+import { reveal, showEntities } from "./asking.js";
+import { findByText, indexExample } from "./full-text.js";
 import { NodeSymbol } from "./looks.js";
 import { nameOf, namings } from "./names.js";
 
@@ -14,6 +15,8 @@ const TYPING_MS = 180;
 
 export function Find() {
   const found = useSignal<readonly Node[] | undefined>(undefined);
+  /** Undefined if there is no full-text index. */
+  const hits = useSignal<readonly Entity[] | undefined>([]);
   const chosen = useSignal(0);
   const field = useRef<HTMLInputElement>(null);
   const search = useRef<{ timer: number; ending: AbortController }>(undefined);
@@ -28,28 +31,44 @@ export function Find() {
     }
     const ending = new AbortController();
     const timer = window.setTimeout(() => {
-      findByName(text, ending.signal)
-        .then((nodes) => {
+      const byText = findByText(client.using({ signal: ending.signal }), text).catch(() => []);
+      Promise.all([findByName(text, ending.signal), byText])
+        .then(([nodes, entities]) => {
+          if (ending.signal.aborted) return;
+          hits.value = entities;
           found.value = nodes;
           chosen.value = 0;
         })
         .catch((error: unknown) => {
-          if (!ending.signal.aborted && error instanceof KotobaError) found.value = [];
+          if (!ending.signal.aborted && error instanceof KotobaError) found.value = hits.value = [];
         });
     }, TYPING_MS);
     search.current = { timer, ending };
   };
-  const take = (node: Node | undefined): void => {
-    if (node === undefined || field.current === null) return;
+  const named = found.value?.length ?? 0;
+  const hitCount = (found.value && hits.value?.length) ?? 0;
+  const count = named + Math.sign(hitCount);
+  /** The options are the named nodes, and then one for all hits. */
+  const take = (place: number): void => {
+    if (place < 0 || place >= count || field.current === null) return;
+    const node = found.value?.[place];
     field.current.value = "";
     found.value = undefined;
-    void reveal(node);
+    void (node ? reveal(node) : showEntities(hits.value ?? []));
   };
+  const option = (place: number) => ({
+    id: `found-${place}`,
+    role: "option" as const,
+    "aria-selected": place === chosen.value,
+    onPointerDown: (event: PointerEvent): void => {
+      event.preventDefault();
+      take(place);
+    },
+  });
   const press = (event: KeyboardEvent): void => {
-    const count = found.value?.length ?? 0;
     if (event.key === "ArrowDown") chosen.value = Math.min(chosen.value + 1, count - 1);
     else if (event.key === "ArrowUp") chosen.value = Math.max(chosen.value - 1, 0);
-    else if (event.key === "Enter") take(found.value?.[chosen.value]);
+    else if (event.key === "Enter") take(chosen.value);
     else if (event.key === "Escape") {
       found.value = undefined;
       field.current?.blur();
@@ -65,11 +84,11 @@ export function Find() {
         ref={field}
         type="text"
         role="combobox"
-        placeholder="Find by name"
-        aria-label="Find a node by its name"
+        placeholder="Search"
+        aria-label="Search names and text"
         aria-expanded={isOpen}
         aria-controls="found"
-        aria-activedescendant={found.value?.length ? `found-${chosen.value}` : undefined}
+        aria-activedescendant={count ? `found-${chosen.value}` : undefined}
         autocomplete="off"
         spellcheck={false}
         onInput={(event) => type(event.currentTarget.value.trim())}
@@ -79,20 +98,27 @@ export function Find() {
       {isOpen && (
         <ul id="found" role="listbox" aria-label="Nodes found">
           {found.value?.map((node, i) => (
-            <li
-              key={node.cid}
-              id={`found-${i}`}
-              role="option"
-              aria-selected={i === chosen.value}
-              onPointerDown={(event) => {
-                event.preventDefault();
-                take(node);
-              }}
-            >
+            <li key={node.cid} {...option(i)}>
               <NodeSymbol label={node.labels[0]} size={10} /> {nameOf(node)}
             </li>
           ))}
-          {found.value?.length === 0 && <li class="quiet">No node has this name</li>}
+          {hitCount > 0 && (
+            <li {...option(named)}>
+              <SearchIcon /> Show {hitCount} text {hitCount === 1 ? "match" : "matches"}
+            </li>
+          )}
+          {count === 0 && (
+            <li class="quiet">
+              {hits.value ? (
+                "Nothing matches"
+              ) : (
+                <span>
+                  No node has this name. To search text, create an index:{" "}
+                  <code>{indexExample()}</code>
+                </span>
+              )}
+            </li>
+          )}
         </ul>
       )}
     </div>

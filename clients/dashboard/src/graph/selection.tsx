@@ -233,7 +233,7 @@ export function Hints() {
         <dt>
           <kbd>/</kbd>
         </dt>
-        <dd>finds a node by its name</dd>
+        <dd>searches names and text</dd>
         <dt>Arrows</dt>
         <dd>walk from node to node</dd>
       </dl>

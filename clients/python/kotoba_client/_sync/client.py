@@ -36,6 +36,8 @@ from kotoba_client.models import (
     Problem,
     Restore,
     RunningTransactions,
+    SearchAnswer,
+    SearchHit,
     Termination,
     TraversedNode,
     Version,
@@ -201,6 +203,33 @@ class Client:
             statement_timeout="client" if self._has_timeout else "server",
             open_ended=True,
         )
+
+    # Search
+
+    def search(
+        self,
+        index: str,
+        text: str | None = None,
+        *,
+        query: str | None = None,
+        vector: Iterable[float] | None = None,
+        limit: int = 10,
+    ) -> list[SearchHit]:
+        """Return the best ``limit`` matches in a full-text or vector index, best first.
+
+        Give exactly one of ``text`` (plain words, in which nothing is an operator), ``query``
+        (Lucene syntax) and ``vector`` (such as a list or a numpy array). Raises NotFound if there
+        is no such index, and Truncated if the hits exceed the size limit of a result.
+        """
+        numbers = None if vector is None else list(map(float, vector))
+        sought = {"text": text, "query": query, "vector": numbers}
+        given = {name: value for name, value in sought.items() if value is not None}
+        body = {"index": index, **given, "limit": limit, **self._reading}
+        request = Request(method="POST", path="/v1/search", body=body, repeatable=True)
+        answer = self._answer(request, SearchAnswer)
+        if answer.truncated:
+            raise Truncated("bytes")
+        return answer.hits
 
     # Writes
 

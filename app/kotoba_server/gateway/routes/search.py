@@ -1,0 +1,65 @@
+"""Search endpoint: ``POST /v1/search``."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from fastapi import APIRouter, Body, Request, Response
+
+from kotoba_server.gateway.access import client_of
+from kotoba_server.gateway.data_handlers import times_of
+from kotoba_server.gateway.dependencies import RequestTimeSlice, ServedDatabase, Session
+from kotoba_server.gateway.entity_reads import is_explicitly_strong, reject_standby
+from kotoba_server.gateway.rendering import search_response, to_fastapi
+from kotoba_server.gateway.requests import headers_of, while_connected
+from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.schemas.problems import BAD_BODY, NO_HISTORY, UNAVAILABLE, problems
+from kotoba_server.gateway.schemas.search import EXAMPLES, SearchAnswer, SearchRequest
+
+__all__ = ["router"]
+
+_BODY_BYTES_MAX: Final = 256 << 10
+"""A vector of 4,096 dimensions takes 100 KB."""
+
+router: Final = APIRouter(route_class=json_route(_BODY_BYTES_MAX), tags=["reading"])
+
+
+@router.post(
+    "/v1/search",
+    summary="Search a vector or full-text index",
+    response_model=SearchAnswer,
+    response_description="The hits, best first.",
+    responses=problems(
+        *BAD_BODY, "not_found", "terminated", *NO_HISTORY, "read_only", *UNAVAILABLE
+    ),
+)
+async def search(
+    request: Request,
+    body: Annotated[SearchRequest, Body(openapi_examples=EXAMPLES)],
+    database: ServedDatabase,
+    time_slice: RequestTimeSlice,
+    _session: Session,
+) -> Response:
+    """Searches one snapshot, like the procedures `db.index.vector.query…` and
+    `db.index.fulltext.query…`. Create the index with `CREATE VECTOR INDEX` or
+    `CREATE FULLTEXT INDEX`. Pass the input of your users as `text`, never as `query`.
+    """
+    limits = database.config.limits
+    times = times_of(body, headers_of(request.scope), limits)
+    pending = database.search(
+        body.index,
+        text=body.text,
+        query=body.query,
+        vector=body.vector,
+        limit=body.limit,
+        consistency=body.consistency,
+        as_of=times.as_of,
+        session=times.session,
+        max_staleness_ms=body.max_staleness_ms,
+        timeout_ms=times.timeout_ms,
+        client=client_of(request.scope),
+    )
+    result = await while_connected(request.receive, pending)
+    if is_explicitly_strong(body):
+        reject_standby(result.consistency)
+    return to_fastapi(await search_response(result, time_slice))

@@ -1,0 +1,80 @@
+"""Tests ``POST /v1/search`` and the Python client's ``search`` against a real server."""
+
+from __future__ import annotations
+
+import httpx
+import numpy as np
+import pytest
+
+from kotoba_client import AsyncClient, Edge, InvalidRequest, NotFound
+from kotoba_server.gateway.access import digest_of
+from tests.fuzz.runs import serving
+
+READER = "r" * 64
+SETUP = (
+    "CREATE (:Note {text: 'moon and tide', v: [1.0, 0.0]})"
+    "-[:CITES {text: 'see the bridge', v: [1.0, 1.0]}]->(:Note {text: 'moon', v: [0.0, 1.0]})",
+    "CREATE FULLTEXT INDEX notes FOR (n:Note) ON EACH [n.text]",
+    "CREATE FULLTEXT INDEX citations FOR ()-[r:CITES]-() ON EACH [r.text]",
+    "CREATE VECTOR INDEX near FOR (n:Note) ON n.v OPTIONS {indexConfig: {`vector.dimensions`: 2}}",
+    "CREATE VECTOR INDEX along FOR ()-[r:CITES]-() ON r.v",
+    "CALL db.awaitIndexes()",
+)
+
+
+@pytest.fixture
+async def server():
+    async with serving(keys=True) as (cluster, address):
+        await cluster.create_key("shop", "reader", digest_of(READER))
+        for statement in SETUP:
+            await cluster.execute_cypher(statement)
+        yield cluster, address
+
+
+def texts(hits):
+    return [hit.entity.properties["text"] for hit in hits]
+
+
+async def test_a_reader_searches_nodes_and_edges_by_text_query_and_vector(server):
+    cluster, address = server
+    async with AsyncClient(address, api_key=READER) as db:
+        assert texts(await db.search("notes", "moon")) == ["moon", "moon and tide"]
+        assert texts(await db.search("notes", "moon", limit=1)) == ["moon"]
+        assert texts(await db.search("notes", query="moon -tide")) == ["moon"]
+        hits = await db.search("near", vector=np.array([1, 0], dtype=np.float32))
+        assert texts(hits) == ["moon and tide", "moon"]
+        assert [hit.score for hit in hits] == pytest.approx([1.0, 0.5])
+        for hits in await db.search("citations", "bridge"), await db.search("along", vector=[1, 1]):
+            assert [type(hit.entity) for hit in hits] == [Edge]
+        await cluster.execute_cypher("MATCH (n {text: 'moon'}) DETACH DELETE n")
+        assert texts(await db.search("notes", "moon")) == ["moon and tide"]
+
+
+async def test_plain_text_is_never_query_syntax(server):
+    cluster, _ = server
+    for text in "moon -tide", "moon NOT tide", "moon AND tide", '"moon', "(moon", "x:y moon\\":
+        assert len((await cluster.search("notes", text=text)).hits) == 2, text
+    for text in "", " ", "*", "*:*", "mo*", "mood~", "/m.*/", "[a TO z]", "OR", "||":
+        assert (await cluster.search("notes", text=text)).hits == [], text
+
+
+async def test_a_bad_search_is_refused_with_its_reason(server):
+    _, address = server
+    refusals = [
+        ({"index": "notes"}, 422, "exactly one"),
+        ({"index": "notes", "text": "a", "vector": [1, 0]}, 422, "exactly one"),
+        ({"index": "notes", "text": "a", "limit": 10_001}, 422, "limit"),
+        ({"index": "near", "vector": [1, "0"]}, 422, "vector.1"),
+        ({"index": "near", "vector": [1, 0, 0]}, 422, "dimension"),
+        ({"index": "near", "text": "moon"}, 404, "no fulltext index `near`"),
+    ]
+    async with httpx.AsyncClient(headers={"authorization": f"Bearer {READER}"}) as http:
+        for body, status, reason in refusals:
+            answer = await http.post(f"http://{address}/v1/search", json=body, timeout=60)
+            assert (answer.status_code, reason in answer.text) == (status, True), answer.text
+    async with AsyncClient(address, api_key=READER) as db:
+        with pytest.raises(NotFound):
+            await db.search("missing", vector=[1, 0])
+        with pytest.raises(InvalidRequest) as raised:
+            await db.search("notes", query="(moon")
+        assert [it.where for it in raised.value.problem.errors] == ["query"]
