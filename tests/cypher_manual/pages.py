@@ -16,10 +16,11 @@ _NOT_EXAMPLES: Final = re.compile(
 )
 """Pages about removed syntax, formatting, external data sets, Java plugins and cloud services."""
 _BLOCK: Final = re.compile(
-    r"^\[(?P<attributes>[^\]\n]*)\][ \t]*\n(?:\..*\n)?(?P<fence>-{4,}|\|={3,})[ \t]*\n"
+    r"^\[(?P<attributes>(?!\d)[^\]\n]*)\][ \t]*\n(?:\..*\n)?(?P<fence>-{4,}|\|={3,})[ \t]*\n"
     r"(?P<body>(?s:.*?))^(?P=fence)[ \t]*$",
     re.MULTILINE,
 )
+_PARAMETER_IN_PROSE: Final = re.compile(r"parameter `(\w+)` \(here set to `([^`]+)`")
 _CELL: Final = re.compile(r"(?:(?<=\s)(\d+\+[a-z<>^]*|[adm]))?(?<!\\)\|")
 """A cell separator. One with a column span begins the table's footer."""
 _DRAWN_CELL: Final = re.compile(r'\|((?:"[^"]*"|[^|])+)')
@@ -49,7 +50,7 @@ def pages_in(manual: Path) -> dict[str, Path]:
 
 def examples_in(text: str) -> list[Example]:
     examples: list[Example] = []
-    parameters: dict[str, Any] = {}
+    parameters = {name: json.loads(value) for name, value in _PARAMETER_IN_PROSE.findall(text)}
     files: dict[str, str] = {}
     for block in _BLOCK.finditer(text):
         attributes, body = re.sub(r'[ "]', "", block["attributes"]), block["body"]
