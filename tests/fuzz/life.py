@@ -68,6 +68,7 @@ async def live(world: World) -> None:
         await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
     await _use_unique_keys(world)
     await world.nodes[0].ask(_violate_a_constraint)
+    await world.nodes[0].ask(_drop_a_search_index)
     await _back_up(world)
     await _follow_piece_by_piece(world)
     await _move_replicas(world)
@@ -253,6 +254,12 @@ async def _violate_a_constraint(cluster: KotobaCluster) -> None:
     """Try a constraint that the data violates, which asks all servers for their violations."""
     with pytest.raises(SchemaError, match="must have the property"):
         await cluster.execute_cypher("CREATE CONSTRAINT FOR (p:Person) REQUIRE p.age IS NOT NULL")
+
+
+async def _drop_a_search_index(cluster: KotobaCluster) -> None:
+    """The drop asks all servers whether their catalogs still have the index."""
+    await cluster.execute_cypher("CREATE FULLTEXT INDEX words FOR (p:Person) ON EACH [p.name]")
+    await cluster.execute_cypher("DROP INDEX words")
 
 
 async def _follow_piece_by_piece(world: World) -> None:

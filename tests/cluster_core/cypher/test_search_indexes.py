@@ -119,6 +119,13 @@ async def test_bad_input_is_explained(server, statement, message):
         await rows_of(server, statement)
 
 
+async def test_search_indexes_wait_for_the_cluster_version(server, monkeypatch):
+    monkeypatch.setattr(server.node.router, "cluster_version", lambda: 7)
+    for command in SCHEMA:
+        with pytest.raises(InvalidRequest, match="full-text index needs cluster version 8"):
+            await rows_of(server, command)
+
+
 async def test_a_search_index_is_no_property_index(node):
     assert await node.indexes() == []
     assert node.node.indexes.cache().maintained() == ({}, {})

@@ -28,9 +28,7 @@ async def started(folder):
 
 
 async def fill(node, folder, first):
-    await rows_of(
-        node, "UNWIND range($k, 99) AS k CREATE (:D {k: k, v: [k], t: 'w' + k})", k=first
-    )
+    await rows_of(node, "UNWIND range($k, 99) AS k CREATE (:D {k: k, v: [k], t: 'w' + k})", k=first)
     euclidean = "OPTIONS {indexConfig: {`vector.similarity_function`: 'euclidean'}}"
     await rows_of(node, f"CREATE VECTOR INDEX near FOR (n:D) ON n.v {euclidean}")
     await rows_of(node, "CREATE FULLTEXT INDEX words FOR (n:D) ON EACH [n.t]")

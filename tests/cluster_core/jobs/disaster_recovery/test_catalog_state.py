@@ -11,6 +11,7 @@ from cluster_core.common.types import META_GROUP
 from cluster_core.graph.indexes import (
     IndexDefinition,
     IndexState,
+    SearchSchema,
     decode_definition,
     encode_definition,
 )
@@ -56,6 +57,15 @@ def test_members_and_tables_are_reset_and_other_catalog_state_is_kept() -> None:
 def test_an_index_is_checked_again() -> None:
     """A partition that begins empty lacks it."""
     assert carried([index(1, READY)], [index(1, READY), index(1, BUILDING)]) == {1: BUILDING}
+
+
+def test_search_indexes_on_different_labels_are_all_kept() -> None:
+    schemas = [SearchSchema((label,), "vector-2.0", ()) for label in "AB"]
+    declared = [
+        IndexDefinition(at, "", "", READY, 1, kind="vector", composite=("v",), search=schema)
+        for at, schema in enumerate(schemas, 1)
+    ]
+    assert carried(declared[:1], declared) == {1: BUILDING, 2: BUILDING}
 
 
 def test_an_index_known_only_to_partitions_counts_as_declared() -> None:
