@@ -71,10 +71,10 @@ class Structure(Protocol[Entry, Query]):
     ) -> Hits:
         """Return the best ``limit`` matches, or all, among the visible rows and ``extra``.
 
-        ``is_visible`` is indexed by row, and rows beyond it are invisible. However many rows are
-        invisible, fewer than ``limit`` hits mean that there are no more. ``extra`` holds entries
-        that only this search sees, such as a transaction's own writes. They are scored on the same
-        scale.
+        ``is_visible`` is indexed by row, and rows beyond it are invisible. It never changes, so
+        a structure may recognize it. However many rows are invisible, fewer than ``limit`` hits
+        mean that there are no more. ``extra`` holds entries that only this search sees, such as a
+        transaction's own writes. They are scored on the same scale.
         """
 
     def save(self, folder: Path) -> None:

@@ -19,7 +19,6 @@ import tantivy
 from tantivy import Occur, Query
 
 from cluster_core.columns.arrays import Array
-from cluster_core.search.text import patterns
 from cluster_core.search.text.entries import FILLER, GAP, PROBE, Entry
 from cluster_core.search.text.query import (
     Boolean,
@@ -154,7 +153,9 @@ class Reader:
             try:
                 return Query.regex_query(self._schema, name, node.regex)
             except ValueError:  # tantivy's automata have at most 1,000 states.
-                return Query.regex_query(self._schema, name, f"{patterns.ANY}*")
+                words = self._searcher.terms_with_prefix(name, "")
+                accepted = [word for word, _ in words if node.accepts(word)]
+                return Query.term_set_query(self._schema, name, accepted)
         return Query.all_query()
 
     def _probe(self, name: str) -> dict[str, float]:

@@ -43,6 +43,7 @@ class Statistics:
         self._lengths = [0] * field_count
         self._frequencies: list[Counter[str]] = [Counter() for _ in range(field_count)]
         self._unaligned: Array = EMPTY
+        self._followed: Array | None = None
 
     @property
     def vocabulary_size(self) -> int:
@@ -61,6 +62,7 @@ class Statistics:
 
     def include(self, first_row: int) -> None:
         """Count the new entries, which start at a row."""
+        self._followed = None
         if len(self._entries) > len(self._is_counted):
             grown = np.zeros(len(self._entries) * 3 // 2, np.bool_)
             grown[: len(self._is_counted)] = self._is_counted
@@ -75,8 +77,10 @@ class Statistics:
                 self._toggle(row)
 
     def follow(self, is_visible: Array) -> None:
-        """Make a mask the goal of :meth:`align`."""
-        count = len(self._entries)
+        """Make a mask the goal of :meth:`align`. The mask must not change afterwards."""
+        if is_visible is self._followed:
+            return
+        self._followed, count = is_visible, len(self._entries)
         shared = min(count, len(is_visible))
         rows = (self._is_counted[:shared] != is_visible[:shared]).nonzero()[0]
         if shared < count:
@@ -85,11 +89,9 @@ class Statistics:
 
     def align(self, characters: int) -> None:
         """Move the counts towards the last mask, by about this much text."""
-        done = 0
-        while characters > 0 and done < len(self._unaligned):
-            characters -= self._toggle(int(self._unaligned[done])) + 16
-            done += 1
-        self._unaligned = self._unaligned[done:]
+        while characters > 0 and len(self._unaligned):
+            characters -= self._toggle(int(self._unaligned[0])) + 16
+            self._unaligned = self._unaligned[1:]
 
     def weights(self, terms: Iterable[Term], extra: Sequence[Entry]) -> Weights:
         """Return the statistics of the counted rows and ``extra`` together."""

@@ -160,8 +160,11 @@ class TextStructure:
         # Scoring reads an entry once for each term, and tests each of its words for a pattern.
         size = self._characters / max(self._live_rows, 1)
         per_entry = 1 + (len(query.terms) * (0.1 + size / 500)) + query.scans * size / 5
-        scans = query.scans * (1000 + self._statistics.vocabulary_size // 10)
-        return int(50 + 10 * len(query.terms) + postings / 50 + scans + scored * per_entry)
+        scans = query.scans and query.scans * (1000 + self._statistics.vocabulary_size // 4)
+        # Ties and invisible rows can make a search score every match. Charging for a tenth of
+        # that keeps large searches off the event loop.
+        scored += matches // 10
+        return int(100 + 30 * len(query.terms) + postings / 50 + scans + scored * per_entry)
 
     def search(
         self, query: TextQuery, limit: int | None, is_visible: Array, extra: Sequence[Entry]
