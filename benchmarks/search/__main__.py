@@ -12,13 +12,14 @@ import typer
 
 from benchmarks.command import say, start
 from benchmarks.cypher.kotoba import Kotoba
-from benchmarks.search import algorithms, vectors
+from benchmarks.search import algorithms, text, vectors
 from benchmarks.search.bench import Bench, Measurement
 from benchmarks.search.report import report
 
 WORKLOADS: Final[Mapping[str, Callable[[Bench], Iterable[Measurement]]]] = {
     "algorithms": algorithms.run,
     "vectors": vectors.run,
+    "text": text.run,
 }
 
 
