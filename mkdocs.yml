@@ -24,6 +24,7 @@ nav:
       - use/cypher-functions.md
       - use/procedures.md
       - use/search.md
+      - use/full-text.md
       - use/algorithms.md
       - use/drivers.md
       - use/clients.md

@@ -20,6 +20,7 @@ from cluster_core.cypher.procedures.signatures import (
 )
 from cluster_core.cypher.store import IndexQuery, Of, Store
 from cluster_core.cypher.values import Datum, Kind
+from cluster_core.search.text import ANALYZERS
 
 __all__ = ["TABLE"]
 
@@ -68,6 +69,10 @@ async def _await_refresh(store: Store) -> Records:
     return []
 
 
+async def _list_analyzers(store: Store) -> Records:
+    return [(name, it.description, sorted(it.stop_words)) for name, it in sorted(ANALYZERS.items())]
+
+
 def _queries(of: Of, noun: str, kind: Kind) -> Iterator[Procedure]:
     gives = {noun: kind, "score": Kind.FLOAT}
     yield built_in(
@@ -105,6 +110,13 @@ TABLE: Final = (
         "Creates a vector index on nodes, like CREATE VECTOR INDEX.",
         writes=True,
         admin=True,
+    ),
+    Procedure(
+        "db.index.fulltext.listAvailableAnalyzers",
+        {},
+        {"analyzer": Kind.STRING, "description": Kind.STRING, "stopwords": Kind.LIST},
+        _list_analyzers,
+        "Lists the analyzers that a full-text index or query can use.",
     ),
     Procedure(
         "db.index.fulltext.awaitEventuallyConsistentIndexRefresh",
