@@ -367,7 +367,7 @@ def refuse_repeated_keys(body: bytes) -> None:
     This costs a second parse with a call for every object. Callers skip it if the number of colons
     equals the number of keys they saw, which rules out a duplicate.
     """
-    json.loads(body, object_pairs_hook=_unique_keys)
+    json.loads(body, object_pairs_hook=_unique_keys, parse_float=len)  # converting floats is slow
 
 
 def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
