@@ -79,6 +79,10 @@ class Kotoba:
     def execute_everywhere(self, text: str) -> list[Rows]:
         return [_execute(server, text, {}) for server in self._servers]
 
+    def has_search_backlog(self) -> bool:
+        texts = (server.request("GET", "/metrics") for server in self._servers)
+        return any(re.search(rb"(?m)^kotoba_search_index_backlog [1-9]", it) for it in texts)
+
     def write(self) -> None:
         """Commit one write, so that the next read needs a new snapshot."""
         write(self._servers[0], customer=0)

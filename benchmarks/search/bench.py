@@ -18,7 +18,8 @@ __all__ = ["Bench", "Measurement"]
 
 _RUNS_MIN: Final = 3
 _WAIT_S: Final = 1_800.0
-_POLL_S: Final = 0.25
+_POLL_S: Final = 1.0
+"""Longer than the interval at which a server updates its backlog metric."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,16 +57,17 @@ class Bench:
             self.database.execute(statement, {"rows": some})
 
     def wait_for_indexes(self) -> None:
-        """Wait until the indexes are online on every server, so that no build is timed."""
+        """Wait until no server builds or merges an index, so that no such work is timed."""
         deadline = time.monotonic() + _WAIT_S
-        while any(
-            state != "ONLINE"
-            for rows in self.database.execute_everywhere("SHOW INDEXES YIELD state")
-            for (state,) in rows
-        ):
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"the indexes were not built within {_WAIT_S:.0f} s")
+        while time.monotonic() < deadline:
+            results = self.database.execute_everywhere("SHOW INDEXES YIELD state")
+            states = {state for rows in results for (state,) in rows}
+            if "FAILED" in states:
+                raise RuntimeError("an index has failed")
             time.sleep(_POLL_S)
+            if states <= {"ONLINE"} and not self.database.has_search_backlog():
+                return
+        raise TimeoutError(f"the indexes were not built within {_WAIT_S:.0f} s")
 
     def median_ms(self, operation: Callable[[int], object]) -> float:
         """Time ``operation``, which takes the number of the run, after one uncounted run."""

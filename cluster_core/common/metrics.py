@@ -54,6 +54,8 @@ class SearchMetrics:
     """Builds from the store, including those for one old snapshot."""
     too_large: int = 0
     """The number of indexes that do not fit the budget."""
+    backlog: int = 0
+    """The changes that background maintenance has yet to process."""
 
 
 class ServerMetrics(NamedTuple):

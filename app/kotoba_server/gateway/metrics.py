@@ -341,6 +341,9 @@ def _search_metrics(search: SearchMetrics) -> Iterator[Metric]:
         "Size of the vector and full-text indexes; see search_index_bytes_max.",
         search.size_bytes,
     )
+    yield _gauge(
+        "kotoba_search_index_backlog", "Changes that search indexes have to merge.", search.backlog
+    )
     yield _counter("kotoba_searches", "Vector and full-text searches.", search.searches)
     yield _counter(
         "kotoba_search_index_builds", "Search indexes built from the store.", search.builds

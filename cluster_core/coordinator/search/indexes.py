@@ -111,6 +111,9 @@ class SearchIndexes:
                     kept = set(declared)
                     await self.workers.background(partial(saved.keep_only, kept))
             self.metrics.size_bytes = self._used_bytes()
+            contents = [index.current for index in self.local.values()]
+            self.metrics.backlog = sum(it.structure.backlog for it in contents if it is not None)
+            del contents  # a discarded index must not stay in memory
             self.metrics.too_large = sum(index.is_too_large for index in self.local.values())
             await asyncio.sleep(LOOK_EVERY_S)
 
