@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated
 
 import typer
 
@@ -38,10 +38,11 @@ def import_(
         typer.Option(help="The header of CSV files of edges that have none.", metavar="TEXT"),
     ] = None,
     format_: Annotated[
-        Literal["csv", "ndjson"] | None,
+        str | None,
         typer.Option(
             "--format",
-            help="csv or ndjson. Default: by suffix (.csv .tsv .ndjson .jsonl, also .gz).",
+            help="csv or ndjson. Default: by content and suffix.",
+            metavar="NAME",
         ),
     ] = None,
     delimiter: Annotated[

@@ -89,7 +89,7 @@ def test_columnar_and_row_by_row_loading_give_the_same_result(
         taken.append(made := by_columns(*arguments))
         return made
 
-    with patch.object(sources, "_AHEAD_BYTES", 64):
+    with patch.object(sources, "_BUFFER_BYTES", 64):
         with patch.object(BulkLoad, "_by_columns", noting):
             quickly = loaded(tmp_path / "quickly", chunk_rows)
         with patch.object(BulkLoad, "_by_columns", return_value=None):

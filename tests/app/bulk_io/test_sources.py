@@ -11,10 +11,11 @@ from unittest.mock import patch
 
 import pytest
 
-from cluster_core.csv_input.lines import Lines
+from cluster_core.csv_input.lines import ROW_BYTES_MAX, Lines
 from kotoba_server.cli.bulk_io import sources
+from kotoba_server.cli.bulk_io.formats import delimited, guess_format
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
-from kotoba_server.cli.bulk_io.sources import ROW_BYTES_MAX, BadSource, Source, guess_format
+from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
 
 def rows(tmp_path: Path, content: str | bytes, name: str = "a.csv", **options: Any) -> list[Row]:
@@ -22,7 +23,11 @@ def rows(tmp_path: Path, content: str | bytes, name: str = "a.csv", **options: A
     path.write_bytes(content if isinstance(content, bytes) else content.encode())
     found = guess_format(path)
     assert found is not None
-    given: dict[str, Any] = {"kind": "nodes", "format": found[0], "delimiter": found[1] or ","}
+    given: dict[str, Any] = {
+        "kind": "nodes",
+        "format": found,
+        "delimiter": "\t" if ".tsv" in name else ",",
+    }
     source = Source(path=path, **(given | options))
     reading = source.rows()
     try:
@@ -68,12 +73,12 @@ def test_the_row_fast_path_matches_field_by_field_parsing(
     lines = [header, *map(",".join, product(fields, repeat=4)), "", "1,1,1,1\r", '"1', "1,1,1,1"]
     text = "\n".join(lines).encode().replace(b"1;0,1;0,1;0", b"1,\xff,1")
     how: dict[str, Any] = {"kind": kind, "labels": ("L",), "empty_is_null": empty_is_null}
-    monkeypatch.setattr(sources, "_AHEAD_BYTES", 32)
+    monkeypatch.setattr(sources, "_BUFFER_BYTES", 32)
     passed = Lines.passed
     with patch.object(Lines, "passed", autospec=True, side_effect=passed) as spy:
         quickly = rows(tmp_path, text, **how)
     assert spy.call_count > 50
-    monkeypatch.setattr(sources._RowBuilder, "by_columns", lambda *_: None)
+    monkeypatch.setattr(delimited, "_by_columns", lambda *_: None)
     assert rows(tmp_path, text, **how) == quickly
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -21,11 +21,12 @@ from rich.table import Table
 from kotoba_server.cli.bulk_io.bulk_load import CHUNK_ROWS as PAGE_ROWS
 from kotoba_server.cli.bulk_io.bulk_load import PAGES_AT_ONCE, BulkLoad
 from kotoba_server.cli.bulk_io.columns import BadColumn, Column, parse_column
+from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
 from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
 from kotoba_server.cli.bulk_io.loader import CONNECTIONS, FileReport, Loader, Update
 from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges
 from kotoba_server.cli.bulk_io.progress import Meter, duration_text, metered
-from kotoba_server.cli.bulk_io.sources import BadSource, Format, Kind, Source, guess_format
+from kotoba_server.cli.bulk_io.sources import BadSource, Source
 from kotoba_server.cli.bulk_io.unique_keys import find_keys
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -38,21 +39,12 @@ _INTERRUPTED: Final = 130
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ImportOptions:
-    """The command's options. ``nodes`` and ``edges`` have the form ``[LABEL[:LABEL]=]FILE``."""
+class ImportOptions(InputOptions):
+    """The command's options."""
 
-    nodes: Sequence[str]
-    edges: Sequence[str]
-    columns: Sequence[str] = ()
-    node_header: str | None = None
-    edge_header: str | None = None
-    format: Format | None = None
-    delimiter: str | None = None
-    list_delimiter: str = ";"
     state: Path | None = None
     again: bool = False
     initial: bool = False
-    update: bool = False
     node_keys: Sequence[str] = ()
     """Like ``edge_keys``, only with ``update``: ``LABEL=PROPERTY[,PROPERTY]``."""
     edge_keys: Sequence[str] = ()
@@ -78,7 +70,7 @@ class _Outcome:
 
 def import_files(url: str, options: ImportOptions) -> int:
     """Run the import and return the exit code."""
-    sources, keys = _sources(options), _keys(options)
+    sources, keys = sources_of(options), _keys(options)
     suffix = ".kotoba-update" if options.update else ".kotoba-state"
     state = options.state or _beside(sources[0].path, suffix)
     errors_path = options.errors_file or _beside(state, ".errors.ndjson")
@@ -184,34 +176,12 @@ def _write_errors(ledger: Ledger, path: Path) -> None:
 # Options
 
 
-def _sources(options: ImportOptions) -> list[Source]:
-    columns = dict(_column(text) for text in options.columns)
-    sources = [_source("nodes", text, options, columns) for text in options.nodes]
-    sources += [_source("edges", text, options, columns) for text in options.edges]
-    if not options.list_delimiter:
-        raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
-    if not sources:
-        raise Misused("nothing to import: give --nodes FILE or --edges FILE")
-    return sources
-
-
 def _check_written(paths: Sequence[Path]) -> None:
     """Check that the last two paths, which are written and may be deleted, occur only once."""
     *_, state, errors = places = [path.resolve() for path in paths]
     for option, place in (("--state", state), ("--errors-file", errors)):
         if places.count(place) > 1:
             raise CommandFailed(f"{option}: {place} is used for something else", exit_code=2)
-
-
-def _column(text: str) -> tuple[str, str]:
-    name, equals, column = text.rpartition("=")
-    try:
-        if not equals:
-            raise BadColumn(f"{text!r} is not like COLUMN=NAME:TYPE")
-        parse_column(column)
-    except BadColumn as error:
-        raise CommandFailed(f"--map: {error}", exit_code=2) from None
-    return name, column
 
 
 class _Keys(NamedTuple):
@@ -242,54 +212,6 @@ def _key(option: str, text: str) -> tuple[str, list[Column]]:
         why = f"{text!r} is not like LABEL=PROPERTY or LABEL=PROPERTY,PROPERTY"
         raise CommandFailed(f"{option}: {why}", exit_code=2)
     return label, columns
-
-
-def _source(kind: Kind, text: str, options: ImportOptions, columns: Mapping[str, str]) -> Source:
-    labels, path = _labels_and_path(kind, text)
-    if path.exists() and not path.is_file():
-        why = "not a regular file; it has to be read more than once"
-        raise CommandFailed(f"cannot read {path}: {why}", exit_code=2)
-    try:
-        with path.open("rb"):
-            pass
-    except OSError as error:
-        why = (error.strerror or str(error)).lower()
-        raise CommandFailed(f"cannot read {path}: {why}", exit_code=2) from None
-    known = guess_format(path)
-    if options.format is None and known is None:
-        raise CommandFailed(f"{path}: give --format csv or --format ndjson", exit_code=2)
-    guessed, delimiter = known or ("csv", ",")
-    return Source(
-        path=path,
-        kind=kind,
-        format=options.format or guessed,
-        labels=labels,
-        header=options.node_header if kind == "nodes" else options.edge_header,
-        columns=columns,
-        delimiter=_character(options.delimiter) or delimiter or ",",
-        list_delimiter=options.list_delimiter,
-        empty_is_null=options.update,
-    )
-
-
-def _labels_and_path(kind: Kind, text: str) -> tuple[tuple[str, ...], Path]:
-    """Split ``Person:Author=people.csv``, unless a file has that whole name."""
-    before, equals, after = text.partition("=")
-    if not equals or Path(text).exists():
-        return (), Path(text)
-    labels = tuple(label for label in before.split(":") if label)
-    if kind == "edges" and len(labels) > 1:
-        raise CommandFailed(f"--edges {text}: an edge has one label", exit_code=2)
-    return labels, Path(after)
-
-
-def _character(text: str | None) -> str | None:
-    if text is None:
-        return None
-    one = {"tab": "\t", "\\t": "\t"}.get(text.lower(), text)
-    if len(one) != 1:
-        raise CommandFailed("--delimiter: one character, or tab", exit_code=2)
-    return one
 
 
 def _beside(path: Path, suffix: str) -> Path:

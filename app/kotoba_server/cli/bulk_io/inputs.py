@@ -1,0 +1,112 @@
+"""Input planning: turns the options of ``kotoba import`` into checked sources."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from kotoba_server.cli.bulk_io.columns import BadColumn, parse_column
+from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
+from kotoba_server.cli.bulk_io.sources import BadSource, Kind, Source
+from kotoba_server.command_errors import CommandFailed, Misused
+
+__all__ = ["InputOptions", "sources_of"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InputOptions:
+    """The options for reading. ``nodes`` and ``edges`` have the form ``[LABEL[:LABEL]=]FILE``."""
+
+    nodes: Sequence[str]
+    edges: Sequence[str]
+    columns: Sequence[str] = ()
+    node_header: str | None = None
+    edge_header: str | None = None
+    format: str | None = None
+    delimiter: str | None = None
+    list_delimiter: str = ";"
+    update: bool = False
+
+
+def sources_of(options: InputOptions) -> list[Source]:
+    columns = dict(_column(text) for text in options.columns)
+    sources = [_source("nodes", text, options, columns) for text in options.nodes]
+    sources += [_source("edges", text, options, columns) for text in options.edges]
+    if not options.list_delimiter:
+        raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
+    if not sources:
+        raise Misused("nothing to import: give --nodes FILE or --edges FILE")
+    try:
+        return sources + _other_kinds(sources)
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+
+
+def _other_kinds(sources: Sequence[Source]) -> list[Source]:
+    """Return the second source of each file that has nodes and edges but was named once."""
+    named = {(source.path, source.kind) for source in sources}
+    others = (
+        replace(source, kind="edges" if source.kind == "nodes" else "nodes", labels=())
+        for source in sources
+    )
+    return [one for one in others if (one.path, one.kind) not in named and one.holds_both()]
+
+
+def _column(text: str) -> tuple[str, str]:
+    name, equals, column = text.rpartition("=")
+    try:
+        if not equals:
+            raise BadColumn(f"{text!r} is not like COLUMN=NAME:TYPE")
+        parse_column(column)
+    except BadColumn as error:
+        raise CommandFailed(f"--map: {error}", exit_code=2) from None
+    return name, column
+
+
+def _source(kind: Kind, text: str, options: InputOptions, columns: Mapping[str, str]) -> Source:
+    labels, path = _labels_and_path(kind, text)
+    if path.exists() and not path.is_file():
+        why = "not a regular file; it has to be read more than once"
+        raise CommandFailed(f"cannot read {path}: {why}", exit_code=2)
+    try:
+        with path.open("rb"):
+            pass
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise CommandFailed(f"cannot read {path}: {why}", exit_code=2) from None
+    chosen = options.format or guess_format(path)
+    if chosen is None or chosen not in FORMATS:
+        raise CommandFailed(f"{path}: give --format, one of {', '.join(FORMATS)}", exit_code=2)
+    delimiter = "\t" if ".tsv" in path.name.lower() else ","
+    return Source(
+        path=path,
+        kind=kind,
+        format=chosen,
+        labels=labels,
+        header=options.node_header if kind == "nodes" else options.edge_header,
+        columns=columns,
+        delimiter=_character(options.delimiter) or delimiter,
+        list_delimiter=options.list_delimiter,
+        empty_is_null=options.update,
+    )
+
+
+def _labels_and_path(kind: Kind, text: str) -> tuple[tuple[str, ...], Path]:
+    """Split ``Person:Author=people.csv``, unless a file has that whole name."""
+    before, equals, after = text.partition("=")
+    if not equals or Path(text).exists():
+        return (), Path(text)
+    labels = tuple(label for label in before.split(":") if label)
+    if kind == "edges" and len(labels) > 1:
+        raise CommandFailed(f"--edges {text}: an edge has one label", exit_code=2)
+    return labels, Path(after)
+
+
+def _character(text: str | None) -> str | None:
+    if text is None:
+        return None
+    one = {"tab": "\t", "\\t": "\t"}.get(text.lower(), text)
+    if len(one) != 1:
+        raise CommandFailed("--delimiter: one character, or tab", exit_code=2)
+    return one
