@@ -1,6 +1,7 @@
 """PageRank and components on the Cypher benchmark's graph, beside scipy on a ready matrix.
 
-Kotoba's time includes reading the graph. scipy's matrices are built and normalized beforehand.
+The graph does not change, so Kotoba reuses the arrays of its first call, which is not timed.
+scipy's matrices are built and normalized beforehand.
 """
 
 from __future__ import annotations

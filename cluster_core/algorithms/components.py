@@ -6,7 +6,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.algorithms.graph import Csr, EdgeList, compressed
+from cluster_core.algorithms.graph import Csr, EdgeList, Incoming, incoming
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.arrays import Array
 
@@ -14,6 +14,7 @@ __all__ = [
     "lowest_members",
     "strong_components",
     "strong_components_bytes",
+    "strong_components_layout",
     "weak_components",
     "weak_components_bytes",
 ]
@@ -62,17 +63,23 @@ def strong_components_bytes(graph: EdgeList) -> int:
     return 80 * graph.nodes + 32 * graph.edges
 
 
-def strong_components(graph: EdgeList) -> Steps[Array]:
+def strong_components_layout(graph: EdgeList) -> Steps[Incoming]:
+    """scipy's search requires distinct entries, and copies a matrix that is not of floats."""
+    lists, ranks = yield from incoming(graph._replace(weights=None), simple=True)
+    return Incoming(lists._replace(weights=np.ones(len(lists.targets))), ranks)
+
+
+def strong_components(layout: Incoming) -> Steps[Array]:
+    """A graph and its transpose have the same components."""
     from scipy.sparse.csgraph import connected_components
 
-    lists = yield from compressed(graph, simple=True)  # scipy requires distinct entries
-    yield array_work(graph.edges)
-    if graph.nodes + len(lists.targets) <= SCIPY_ITEMS_MAX:
+    lists, ranks = layout
+    if (items := lists.nodes + len(lists.targets)) <= SCIPY_ITEMS_MAX:
         groups = connected_components(lists.matrix(), connection="strong")[1]
     else:
         groups = yield from _tarjan(lists)
-    yield array_work(graph.edges)
-    return lowest_members(groups)
+    yield array_work(items)
+    return lowest_members(groups.take(ranks))
 
 
 def _tarjan(lists: Csr) -> Steps[Array]:

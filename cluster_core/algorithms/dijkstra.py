@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.algorithms.graph import EdgeList, compressed
+from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import Steps
 from cluster_core.columns.arrays import Array
 
-__all__ = ["PathTree", "dijkstra", "dijkstra_bytes"]
+__all__ = ["PathTree", "dijkstra", "dijkstra_bytes", "dijkstra_layout"]
 
 _HEAP_ENTRY_BYTES: Final = 130
 _EDGES_PER_WORK: Final = 4
@@ -37,19 +37,25 @@ def dijkstra_bytes(graph: EdgeList) -> int:
     return 64 * graph.nodes + 72 * graph.edges + heap
 
 
-def dijkstra(graph: EdgeList, ids: Array, source: int, targets: Array | None) -> Steps[PathTree]:
-    """Find paths to ``targets``, or to all nodes. The ``ids`` of edges decide among equal ones."""
+def dijkstra_layout(graph: EdgeList, ids: Array) -> Steps[Csr]:
+    """Keep the lightest of parallel edges. The ``ids`` of edges decide among equal ones."""
     lists = yield from compressed(graph, simple=True, ids=ids)
+    return lists._replace(weights=np.ones(len(lists.targets))) if lists.weights is None else lists
+
+
+def dijkstra(lists: Csr, source: int, targets: Array | None) -> Steps[PathTree]:
+    """Find paths to ``targets``, or to all nodes."""
     assert lists.origins is not None
-    weights = (np.ones(len(lists.targets)) if lists.weights is None else lists.weights).data
+    assert lists.weights is not None
+    weights = lists.weights.data
     offsets, heads, origins = lists.offsets.data, lists.targets.data, lists.origins.data
-    is_wanted = np.zeros(graph.nodes, np.bool_)
+    is_wanted = np.zeros(lists.nodes, np.bool_)
     is_wanted[slice(None) if targets is None else targets] = True
     tree = PathTree(
         np.zeros(np.count_nonzero(is_wanted), np.int64),
-        np.full(graph.nodes, np.inf),
-        np.full(graph.nodes, -1),
-        np.full(graph.nodes, -1),
+        np.full(lists.nodes, np.inf),
+        np.full(lists.nodes, -1),
+        np.full(lists.nodes, -1),
     )
     reached, costs, parents, edges = (it.data for it in tree)
     costs[source], heap, found = 0, [(0.0, source)], 0
@@ -65,7 +71,7 @@ def dijkstra(graph: EdgeList, ids: Array, source: int, targets: Array | None) ->
             if (offered := cost + weights[place]) < costs[head]:
                 costs[head], parents[head], edges[head] = offered, node, origins[place]  # type: ignore[call-overload]
                 heappush(heap, (offered, head))
-        if len(heap) > 2 * graph.nodes:  # most entries are outdated
+        if len(heap) > 2 * lists.nodes:  # most entries are outdated
             heapify(heap := [it for it in heap if it[0] == costs[it[1]]])
         yield 3 + len(places) // _EDGES_PER_WORK
     return tree._replace(reached=tree.reached[:found])

@@ -2,21 +2,36 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import numpy as np
 
-from cluster_core.algorithms.graph import EdgeList, compressed
+from cluster_core.algorithms.graph import EdgeList, Incoming, incoming
 from cluster_core.algorithms.steps import Steps, array_work
 from cluster_core.columns.arrays import Array
 
-__all__ = ["pagerank", "pagerank_bytes"]
+__all__ = ["pagerank", "pagerank_bytes", "pagerank_layout"]
+
+_LEAST: Final = np.finfo(np.float64).smallest_subnormal
+"""Replaces a total weight of 0, whose shares are then 0."""
 
 
 def pagerank_bytes(graph: EdgeList) -> int:
-    return 64 * graph.nodes + (24 if graph.weights is None else 72) * graph.edges
+    return 64 * graph.nodes + (24 if graph.weights is None else 80) * graph.edges
+
+
+def pagerank_layout(graph: EdgeList) -> Steps[Incoming]:
+    """Return the transition matrix: each weight is its share of its source's outgoing weight."""
+    lists, ranks = yield from incoming(graph)
+    yield array_work(graph.edges)
+    totals = np.maximum(np.bincount(lists.targets, lists.weights, graph.nodes), _LEAST)
+    shares = totals.take(lists.targets)
+    np.divide(1.0 if lists.weights is None else lists.weights, shares, out=shares)
+    return Incoming(lists._replace(weights=shares), ranks)
 
 
 def pagerank(
-    graph: EdgeList,
+    layout: Incoming,
     damping: float,
     iterations_max: int,
     tolerance: float,
@@ -27,22 +42,15 @@ def pagerank(
     Each iteration passes on the last one's increase of the scores. A node without outgoing weight
     passes on nothing.
     """
-    lists = yield from compressed(graph)
-    degrees = np.diff(lists.offsets)
-    if lists.weights is None:
-        shares = (damping / np.maximum(degrees, 1)).repeat(degrees)
-    else:
-        totals = lists.matrix() @ np.ones(graph.nodes)
-        totals[totals == 0] = 1
-        shares = lists.weights / totals.repeat(degrees) * damping
-    matrix = lists._replace(weights=shares).matrix().T
-    increase = np.zeros(graph.nodes)
-    increase[slice(None) if sources is None else sources] = 1 - damping
+    lists, ranks = layout
+    matrix, increase = lists.matrix(), np.zeros(lists.nodes)
+    increase[slice(None) if sources is None else ranks.take(sources)] = 1 - damping
     scores = increase.copy()
     for _ in range(iterations_max):
-        yield array_work(graph.edges // 8)
+        yield array_work((lists.nodes + len(lists.targets)) // 8)
         increase = matrix @ increase
+        increase *= damping
         scores += increase
         if increase.max(initial=0) <= tolerance:
             break
-    return scores
+    return scores.take(ranks)

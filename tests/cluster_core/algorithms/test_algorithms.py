@@ -63,13 +63,22 @@ def in_order(by_node):
     return [by_node[it] for it in range(len(by_node))]
 
 
+def ranked(graph, *options):
+    return pagerank.pagerank(finished(pagerank.pagerank_layout(graph)), *options)
+
+
+def strong(graph):
+    return components.strong_components(finished(components.strong_components_layout(graph)))
+
+
+def cheapest(graph, ids, source):
+    return dijkstra.dijkstra(finished(dijkstra.dijkstra_layout(graph, ids)), source, None)
+
+
 ALGORITHMS = {
-    "pagerank": (lambda it: pagerank.pagerank(it, 0.85, 20, 0), pagerank.pagerank_bytes),
+    "pagerank": (lambda it: ranked(it, 0.85, 20, 0), pagerank.pagerank_bytes),
     "weak": (components.weak_components, components.weak_components_bytes),
-    "strong": (
-        lambda it: components.strong_components(it._replace(weights=None)),
-        components.strong_components_bytes,
-    ),
+    "strong": (strong, components.strong_components_bytes),
     "triangles": (
         lambda it: triangles.triangle_counts(it._replace(weights=None)),
         triangles.triangle_counts_bytes,
@@ -84,7 +93,7 @@ ALGORITHMS = {
 
 @pytest.mark.parametrize("sources", [None, [0, 3, 4]])
 def test_pagerank_is_proportional_to_that_of_networkx(graph, sources):
-    scores = finished(pagerank.pagerank(graph, 0.7, 200, 1e-13, sources and np.array(sources)))
+    scores = finished(ranked(graph, 0.7, 200, 1e-13, sources and np.array(sources)))
     restarts = sources and dict.fromkeys(sources, 1)
     expected = nx.pagerank(reference(graph), 0.7, restarts, max_iter=500, tol=1e-13)
     assert scores / scores.sum() == pytest.approx(in_order(expected), abs=1e-9)
@@ -99,7 +108,7 @@ def test_weak_components(graph):
 def test_strong_components(graph, monkeypatch, items_max):
     monkeypatch.setattr(components, "SCIPY_ITEMS_MAX", items_max)
     expected = sorted(nx.strongly_connected_components(reference(graph)), key=min)
-    assert groups_of(finished(components.strong_components(graph))) == expected
+    assert groups_of(finished(strong(graph))) == expected
 
 
 @pytest.mark.parametrize("degree_max", [None, 5])
@@ -138,7 +147,7 @@ def test_dijkstra(graph):
     source = int(graph.sources[0])
     if graph.weights is not None:
         graph = graph._replace(weights=graph.weights - 0.25)
-    tree = finished(dijkstra.dijkstra(graph, np.arange(graph.edges), source, None))
+    tree = finished(cheapest(graph, np.arange(graph.edges), source))
     expected = nx.single_source_dijkstra_path_length(reference(graph), source)
     assert {it: tree.costs[it] for it in tree.reached.tolist()} == expected
     assert tree.costs[tree.reached].tolist() == sorted(expected.values())
@@ -189,7 +198,7 @@ def test_graphs_without_edges_or_weight_have_finite_results(name, nodes, weights
 def test_an_algorithm_allocates_no_more_than_it_declares(name, is_weighted, nodes, edges):
     random, ids = np.random.default_rng(0), np.arange(edges)
     start, size_of = ALGORITHMS.get(name) or (
-        lambda it: dijkstra.dijkstra(it, ids, 0, None),
+        lambda it: cheapest(it, ids, 0),
         dijkstra.dijkstra_bytes,
     )
     ends = random.integers(0, nodes, (2, edges), np.int32)

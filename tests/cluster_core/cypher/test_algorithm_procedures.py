@@ -6,6 +6,7 @@ import asyncio
 from random import Random
 
 import networkx as nx
+import numpy as np
 import pytest
 import pytest_asyncio
 
@@ -13,6 +14,8 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo import procedures
+from cluster_core.cypher.procedures.algo.options import Selection
+from cluster_core.cypher.procedures.algo.subgraph import checked_weights
 from cluster_core.cypher.runtime.vectors import Nodes
 from cluster_core.errors import Conflict, KotobaError, TooLarge
 from tests.cluster_core.cypher.town import STORAGES, rows_of, value_of
@@ -213,7 +216,8 @@ async def test_scores_can_be_stored(node, update):
 
 
 @pytest.mark.parametrize("storage", STORAGES)
-async def test_the_subgraph_is_in_the_read_set(storage):
+@pytest.mark.parametrize("is_repeated", [False, True])
+async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
     config = ClusterConfig(partition_count=2, storage=STORAGES[storage])
     total = "CALL algo.pageRank($config) YIELD score WITH sum(score * score) AS total"
     async with single_node(config) as node:
@@ -225,6 +229,8 @@ async def test_the_subgraph_is_in_the_read_set(storage):
             "MATCH (:A {i: 2})-[r:R]->() DELETE r",
             "MATCH (a:A {i: 2}) REMOVE a:A",
         ):
+            if is_repeated:
+                await rows_of(node, f"{total} RETURN total", config=WEIGHTED)
             transaction = node.begin_cypher()
             await transaction.run(f"{total} CREATE (:Result) RETURN total", {"config": WEIGHTED})
             await rows_of(node, change)
@@ -274,10 +280,23 @@ async def test_a_bad_weight_is_refused_if_it_is_selected(node, weight, message):
     await rows_of(node, f"CREATE (:X)-[:R {{w: {weight}}}]->(:X)")
     try:
         assert await by_node(node, "pageRank", "score", WEIGHTED)
-        with pytest.raises(CypherError, match=message):
-            await by_node(node, "pageRank", "score", WEIGHTED | {"nodeLabels": "X"})
+        for default in (None, 1):
+            config = WEIGHTED | {"nodeLabels": "X", "defaultWeight": default}
+            with pytest.raises(CypherError, match=message):
+                await by_node(node, "pageRank", "score", config)
     finally:
         await rows_of(node, "MATCH (x:X) DETACH DELETE x")
+
+
+@pytest.mark.parametrize(("literal", "shown"), [("0.0 / 0", "nan"), ("1.0 / 0", "inf")])
+async def test_a_weight_that_is_not_finite_is_refused_everywhere(node, literal, shown):
+    with pytest.raises(CypherError, match=f"cannot hold {shown}"):
+        await rows_of(node, f"MATCH ()-[r:R]->() SET r.w = {literal}")
+    with pytest.raises(CypherError, match=f"`defaultWeight` must be .* not {shown}"):
+        await by_node(node, "pageRank", "score", WEIGHTED | {"defaultWeight": float(shown)})
+    weights = np.array([np.nan, float(shown)])  # the store reads a missing weight as NaN
+    with pytest.raises(CypherError, match=f"`w` .* not {shown}"):
+        checked_weights(Selection(None, None, "w", 1.0), weights, np.array([True, False]))
 
 
 async def test_memory_is_counted_before_the_algorithm_starts(monkeypatch):

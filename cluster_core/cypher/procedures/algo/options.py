@@ -28,6 +28,8 @@ class Selection(NamedTuple):
     types: tuple[str, ...] | None
     weight: str | None
     default_weight: float | None
+    with_relationships: bool = False
+    """Keep the id and type of each relationship, for paths."""
 
 
 class Options:

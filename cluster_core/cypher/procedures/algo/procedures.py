@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
@@ -12,20 +13,23 @@ from cluster_core.algorithms.betweenness import TooManyPaths, betweenness, betwe
 from cluster_core.algorithms.components import (
     strong_components,
     strong_components_bytes,
+    strong_components_layout,
     weak_components,
     weak_components_bytes,
 )
-from cluster_core.algorithms.dijkstra import PathTree, dijkstra, dijkstra_bytes
+from cluster_core.algorithms.dijkstra import PathTree, dijkstra, dijkstra_bytes, dijkstra_layout
 from cluster_core.algorithms.graph import EdgeList, shuffled
 from cluster_core.algorithms.louvain import louvain, louvain_bytes
-from cluster_core.algorithms.pagerank import pagerank, pagerank_bytes
-from cluster_core.algorithms.steps import Steps, run_steps
+from cluster_core.algorithms.pagerank import pagerank, pagerank_bytes, pagerank_layout
+from cluster_core.algorithms.steps import Steps, array_work, run_steps
 from cluster_core.algorithms.triangles import triangle_counts, triangle_counts_bytes
 from cluster_core.columns.arrays import Array, compute, gather
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
-from cluster_core.cypher.procedures.algo.options import WEIGHTS, Options
-from cluster_core.cypher.procedures.algo.subgraph import Subgraph, load_subgraph
+from cluster_core.cypher.procedures.algo.from_cache import cached_subgraph
+from cluster_core.cypher.procedures.algo.from_store import stored_subgraph
+from cluster_core.cypher.procedures.algo.options import WEIGHTS, Options, Selection
+from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.arguments import option
 from cluster_core.cypher.procedures.signatures import (
     Invocation,
@@ -33,6 +37,7 @@ from cluster_core.cypher.procedures.signatures import (
     Pages,
     Procedure,
     built_in,
+    graph_scan_cost,
 )
 from cluster_core.cypher.values import Datum, Kind, Path
 
@@ -58,21 +63,33 @@ class _Result(NamedTuple):
 
 async def _pages(algorithm: _Algorithm, call: Invocation, config: Datum) -> Pages:
     subgraph, columns, shown = await algorithm(call, config)
-    is_flat = all(it is None or it.ndim == 1 for it in columns)
-    numbers = subgraph.numbers if is_flat else None
-    size = _PAGE if numbers is None or call.view is None else call.view.batch_rows
+    view = call.view if all(it is None or it.ndim == 1 for it in columns) else None
+    size = _PAGE if view is None else view.batch_rows
     for begin in range(0, subgraph.graph.nodes, size):
-        some = np.arange(begin, min(begin + size, subgraph.graph.nodes))
-        if shown is not None:
-            some = some[shown.take(some)]
-        values = [None if it is None else it.take(some, axis=0) for it in columns]
-        if numbers is not None:
-            yield NodeColumns(gather(numbers, some), values)
+        page = slice(begin, begin + size)
+        some = page if shown is None else shown[page].nonzero()[0] + begin
+        values = [None if it is None else it[some] for it in columns]
+        if view is not None:
+            yield NodeColumns(subgraph.numbers[some].astype(np.int64), values)
             continue
         await call.spend(_PAGE)
-        nulls = [None] * len(some)
-        nodes = subgraph.nodes(some) if "node" in call.yielded else nulls
+        nulls = [None] * len(subgraph.node_words[some])
+        nodes = subgraph.nodes(call, some) if "node" in call.yielded else nulls
         yield zip(nodes, *(nulls if it is None else it.tolist() for it in values), strict=True)
+
+
+async def _load(call: Invocation, selection: Selection) -> Subgraph:
+    """Read from the column cache if it can serve the transaction, and otherwise from the store."""
+    if call.view is not None:
+        return await cached_subgraph(call, selection, call.view)
+    store = call.store  # the plan reads the store, as that of a statement that writes always does
+    stats = await store.graph_stats((), ())
+    cost = graph_scan_cost(stats.nodes[None].count, stats.edges[None].count)
+    view = await store.columns(cost, (), call.spend) if store.wants_columns(cost) else None
+    if view is None:
+        return await stored_subgraph(call, selection)
+    with closing(view):
+        return await cached_subgraph(call, selection, view)
 
 
 async def _run(call: Invocation, size_bytes: int, steps: Steps[Datum]) -> Datum:
@@ -81,11 +98,18 @@ async def _run(call: Invocation, size_bytes: int, steps: Steps[Datum]) -> Datum:
     return await run_steps(steps)
 
 
-async def _oriented(call: Invocation, graph: EdgeList, orientation: str) -> EdgeList:
+async def _oriented(call: Invocation, subgraph: Subgraph, orientation: str) -> EdgeList:
+    graph = subgraph.graph
     if orientation != "UNDIRECTED":
         return graph.reversed() if orientation == "REVERSE" else graph
-    call.keep((1 if graph.weights is None else 2) * _EDGE_BYTES * graph.edges)
-    return await compute(graph.edges, graph.undirected)
+
+    def undirected() -> Steps[EdgeList]:
+        yield array_work(graph.edges)
+        return graph.undirected()
+
+    size_bytes = (1 if graph.weights is None else 2) * _EDGE_BYTES * graph.edges
+    both: EdgeList = await _run(call, size_bytes, subgraph.layout(orientation, undirected()))
+    return both
 
 
 def _renumbered(groups: Array, is_consecutive: bool) -> Array:
@@ -110,19 +134,23 @@ async def _page_rank(call: Invocation, config: Datum) -> _Result:
     damping, orientation = options.number("dampingFactor", 0.85, 1), options.orientation()
     limits = options.count("maxIterations", 20), options.number("tolerance", 1e-7)
     given = option(config, "sourceNodes", Kind.LIST | _NODE_OR_ID, [])
-    subgraph = await load_subgraph(call, options.selection())
-    sources = None if given == [] else await subgraph.indexes_of(given, "sourceNodes")
-    graph = await _oriented(call, subgraph.graph, orientation)
-    steps = pagerank(graph, damping, *limits, sources)
-    return _Result(subgraph, [await _run(call, pagerank_bytes(graph), steps)])
+    subgraph = await _load(call, options.selection())
+    sources = None if given == [] else await subgraph.indexes_of(call, given, "sourceNodes")
+    graph = await _oriented(call, subgraph, orientation)
+
+    def scores() -> Steps[Array]:
+        layout = yield from subgraph.layout((pagerank, orientation), pagerank_layout(graph))
+        return (yield from pagerank(layout, damping, *limits, sources))
+
+    return _Result(subgraph, [await _run(call, pagerank_bytes(graph), scores())])
 
 
 async def _betweenness(call: Invocation, config: Datum) -> _Result:
     options = Options(config, *WEIGHTS, "orientation", "samplingSize", "samplingSeed")
     size, orientation = options.count("samplingSize", None), options.orientation()
     seed = option(config, "samplingSeed", Kind.INTEGER, 0)
-    subgraph = await load_subgraph(call, options.selection())
-    graph = await _oriented(call, subgraph.graph, orientation)
+    subgraph = await _load(call, options.selection())
+    graph = await _oriented(call, subgraph, orientation)
 
     def scores() -> Steps[Array]:
         if graph.weights is not None and not graph.weights.all():
@@ -143,7 +171,7 @@ async def _wcc(call: Invocation, config: Datum) -> _Result:
     options = Options(config, *WEIGHTS, "threshold", "consecutiveIds", "minComponentSize")
     threshold, size_min = options.number("threshold", None), options.count("minComponentSize", 1)
     is_consecutive = options.flag("consecutiveIds")
-    subgraph = await load_subgraph(call, options.selection())
+    subgraph = await _load(call, options.selection())
     whole = subgraph.graph
 
     def components() -> Steps[Array]:
@@ -158,10 +186,12 @@ async def _wcc(call: Invocation, config: Datum) -> _Result:
 async def _scc(call: Invocation, config: Datum) -> _Result:
     options = Options(config, "consecutiveIds", "minComponentSize")
     is_consecutive, size_min = options.flag("consecutiveIds"), options.count("minComponentSize", 1)
-    subgraph = await load_subgraph(call, options.selection())
+    subgraph = await _load(call, options.selection())
 
     def components() -> Steps[Array]:
-        return _renumbered((yield from strong_components(subgraph.graph)), is_consecutive)
+        build = strong_components_layout(subgraph.graph)
+        layout = yield from subgraph.layout(strong_components, build)
+        return _renumbered((yield from strong_components(layout)), is_consecutive)
 
     groups = await _run(call, strong_components_bytes(subgraph.graph), components())
     return _Result(subgraph, [groups], await _large_enough(groups, size_min))
@@ -174,7 +204,7 @@ async def _louvain(call: Invocation, config: Datum) -> _Result:
     limits = options.count("maxIterations", 10), options.number("tolerance", 1e-4)
     is_consecutive = options.flag("consecutiveIds")
     with_levels = options.flag("includeIntermediateCommunities")
-    subgraph = await load_subgraph(call, options.selection())
+    subgraph = await _load(call, options.selection())
 
     def communities() -> Steps[list[Array | None]]:
         levels = yield from louvain(subgraph.graph, levels_max, *limits)
@@ -188,7 +218,7 @@ async def _louvain(call: Invocation, config: Datum) -> _Result:
 async def _triangle_count(call: Invocation, config: Datum) -> _Result:
     options = Options(config, "maxDegree")
     degree_max = options.count("maxDegree", None)
-    subgraph = await load_subgraph(call, options.selection())
+    subgraph = await _load(call, options.selection())
     steps = triangle_counts(subgraph.graph, degree_max)
     return _Result(subgraph, [await _run(call, triangle_counts_bytes(subgraph.graph), steps)])
 
@@ -204,19 +234,25 @@ async def _dijkstra(call: Invocation, config: Datum) -> Pages:
     named = [it for it in ("targetNode", "targetNodes") if it in options.given]
     if len(named) > 1:
         raise argument_error("algo.dijkstra() takes `targetNode` or `targetNodes`, not both")
-    subgraph = await load_subgraph(call, selection, with_relationships=True)
-    source = int((await subgraph.indexes_of(start, "sourceNode"))[0])
-    targets = await subgraph.indexes_of(config[named[0]], named[0]) if named else None
-    graph = await _oriented(call, subgraph.graph, orientation)
-    steps = dijkstra(graph, subgraph.relationship_words, source, targets)
-    tree: PathTree = await _run(call, dijkstra_bytes(graph), steps)
-    (first,) = subgraph.nodes([source])
+    subgraph = await _load(call, selection._replace(with_relationships=True))
+    source = int((await subgraph.indexes_of(call, start, "sourceNode"))[0])
+    targets = await subgraph.indexes_of(call, config[named[0]], named[0]) if named else None
+    graph = await _oriented(call, subgraph, orientation)
+
+    def paths() -> Steps[PathTree]:
+        build = dijkstra_layout(graph, subgraph.relationship_words)
+        layout = yield from subgraph.layout((dijkstra, orientation), build)
+        return (yield from dijkstra(layout, source, targets))
+
+    tree: PathTree = await _run(call, dijkstra_bytes(graph), paths())
+    (first,) = subgraph.nodes(call, [source])
     has_paths = not call.yielded.isdisjoint(("costs", "path"))
     page: list[tuple[Datum, ...]] = []
     held = 0
     for index, target in enumerate(map(int, tree.reached)):
-        costs, path = await _path_to(subgraph, tree, target) if has_paths else ([], None)
-        page.append((index, first, *subgraph.nodes([target]), tree.costs.item(target), costs, path))
+        costs, path = await _path_to(call, subgraph, tree, target) if has_paths else ([], None)
+        (last,) = subgraph.nodes(call, [target])
+        page.append((index, first, last, tree.costs.item(target), costs, path))
         await call.spend(_HOP_WORK)
         if (held := held + len(costs)) + len(page) >= _PAGE or index + 1 == len(tree.reached):
             yield page
@@ -224,15 +260,17 @@ async def _dijkstra(call: Invocation, config: Datum) -> Pages:
             page, held = [], 0
 
 
-async def _path_to(subgraph: Subgraph, tree: PathTree, node: int) -> tuple[list[float], Path]:
+async def _path_to(
+    call: Invocation, subgraph: Subgraph, tree: PathTree, node: int
+) -> tuple[list[float], Path]:
     """Return the cost at each node of a path, and the path. Its memory is counted."""
-    call, costs, nodes, relationships = subgraph.call, [], [], []
+    costs, nodes, relationships = [], [], []
     while node >= 0:
         call.keep(2 * ELEMENT_BYTES)
         costs.append(tree.costs.item(node))
-        nodes += subgraph.nodes([node])
+        nodes += subgraph.nodes(call, [node])
         if (edge := tree.edges.item(node)) >= 0:
-            relationships.append(subgraph.relationship(edge % subgraph.graph.edges))
+            relationships.append(subgraph.relationship(call, edge % subgraph.graph.edges))
         node = tree.parents.item(node)
         await call.spend(_HOP_WORK)
     return costs[::-1], Path(nodes[::-1], relationships[::-1])
