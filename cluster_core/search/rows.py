@@ -38,6 +38,8 @@ class Change(NamedTuple):
     digest: bytes = b""
     """A hash of the indexed properties."""
     entry: Any = None
+    size_bytes: int = 0
+    """The encoded size of the indexed properties."""
 
 
 class RowImage(NamedTuple):
@@ -74,9 +76,6 @@ class VersionedRows:
         """The latest masks, by the earliest timestamp for which they are known to hold."""
         self._readers: Counter[Timestamp] = Counter()
 
-    def __contains__(self, identity: bytes) -> bool:
-        return identity in self._live
-
     @property
     def live_count(self) -> int:
         return len(self._live)
@@ -93,15 +92,21 @@ class VersionedRows:
     def identity(self, row: int) -> bytes:
         return bytes(self._identities[row * self._width : (row + 1) * self._width])
 
+    def digest(self, identity: bytes) -> bytes:
+        """Return the digest of an entity's live row, or ``b""`` if it has none."""
+        if (row := self._live.get(identity)) is None:
+            return b""
+        return bytes(self._digests[row * DIGEST_BYTES : (row + 1) * DIGEST_BYTES])
+
     # Writing.
 
     def apply(self, changes: list[Change]) -> list[Any]:
         """Apply changes, each entity's in timestamp order. Return the entries of the new rows."""
         self._reserve(self.count + len(changes))
         entries = []
-        for identity, timestamp, digest, entry in changes:
-            if (row := self._live.get(identity)) is not None:
-                if digest == self._digests[row * DIGEST_BYTES : (row + 1) * DIGEST_BYTES]:
+        for identity, timestamp, digest, entry, _ in changes:
+            if identity in self._live:
+                if digest == self.digest(identity):
                     continue
                 self._end(identity, timestamp)
             if entry is not None:

@@ -1,13 +1,15 @@
 """Version feed: reads the changes of a search index from a snapshot or from the change log.
 
-The rules are those of the column cache. An index serves a timestamp only once every partition has
-been read up to it, and is dropped when history may have changed outside the change log.
+An index serves a timestamp only once every partition has been read up to it, and is dropped when
+history may have changed outside the change log: when a mode changes, or a replica has diverged.
+
+Unlike the column cache, it outlives a replica that is moved or replaced by a Raft snapshot, because
+searches cannot do without it. The new replica has the same history, unless the old one diverged.
 """
 
 from __future__ import annotations
 
 import asyncio
-import weakref
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -31,7 +33,6 @@ from cluster_core.graph.records import (
     record_properties,
 )
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.replica import Replica
 from cluster_core.scan.host import ReadPoint
 from cluster_core.search.rows import DIGEST_BYTES, Change
 from cluster_core.search.structure import Structure
@@ -45,11 +46,10 @@ _SLICE_US: Final = 2_000
 
 @dataclass(slots=True)
 class Position:
-    """The history that an index has read: its epoch, its partitions and the local replicas."""
+    """The history that an index has read: its epoch, and the state of each partition."""
 
     epoch: int
     states: dict[Partition, PartitionState] = field(default_factory=dict)
-    replicas: dict[int, weakref.ref[Replica]] = field(default_factory=dict)
 
     def stale(self, point: ReadPoint) -> list[Partition]:
         """Return the partitions that may have unread versions at or below ``point``."""
@@ -88,22 +88,15 @@ class VersionFeed:
 
     def start(self) -> Position:
         """Return the position of an index that has read nothing."""
-        local = self._host.replicas.items()
-        return Position(
-            self._epoch(), {}, {at: weakref.ref(it) for at, it in local if it.has_joined}
-        )
+        return Position(self._epoch())
 
     def is_valid(self, position: Position) -> bool:
-        """Return False if a mode has changed, or a replica has diverged or been replaced."""
-        for group, replica in self._host.replicas.items():
-            known = position.replicas.get(group)
-            if known is None and replica.has_joined:
-                known = position.replicas[group] = weakref.ref(replica)
-            if known is not None and group != META_GROUP:
-                turn = position.states[partition_of_group(group)].turn
-                if known() is not replica or replica.mode.turn > turn:
-                    return False
-        return position.epoch == self._epoch()
+        """Return False if a mode has changed, or a replica has diverged."""
+        return position.epoch == self._epoch() and all(
+            replica.mode.turn <= position.states[partition_of_group(group)].turn
+            for group, replica in self._host.replicas.items()
+            if group != META_GROUP
+        )
 
     def has_news(self, position: Position) -> bool:
         """Return True if the log of a local replica has grown since it was read."""
@@ -121,11 +114,10 @@ class VersionFeed:
         point: ReadPoint,
         since: Timestamp | None,
         states: dict[Partition, PartitionState],
-    ) -> AsyncGenerator[tuple[list[Change], int], None]:
+    ) -> AsyncGenerator[list[Change], None]:
         """Yield the snapshot at ``point``, or with ``since`` the later changes up to it.
 
-        Each page comes with the encoded size of its indexed properties. Finished partitions are
-        entered in ``states``. Raises a KotobaError.
+        Finished partitions are entered in ``states``. Raises a KotobaError.
         """
         for server, some in self._source.by_server(partitions, point).items():
             async with aclosing(self._source.pages(server, some, point, since, states)) as pages:
@@ -141,10 +133,10 @@ async def _changes_of(
     page: VersionPage,
     upto: Timestamp,
     is_snapshot: bool,
-) -> tuple[list[Change], int]:
+) -> list[Change]:
     assert index.search is not None
     kind, labels = EDGE if index.for_relationships else VERTEX, frozenset(index.search.labels)
-    changes, size, time_slice = list[Change](), 0, TimeSlice(_SLICE_US)
+    changes, time_slice = list[Change](), TimeSlice(_SLICE_US)
     deletions, previous = set(page.deletions), b""
     for at, (key, record) in enumerate(zip(page.keys, page.records, strict=True)):
         entity, timestamp = keys.split_version(key)
@@ -162,8 +154,8 @@ async def _changes_of(
         if not indexed or (entry := structure.entry_of(indexed)) is None:
             changes.append(Change(identity, timestamp))
         else:
-            size += len(content := encode_properties(indexed))
+            content = encode_properties(indexed)
             digest = sha256(content).digest()[:DIGEST_BYTES]
-            changes.append(Change(identity, timestamp, digest, entry))
+            changes.append(Change(identity, timestamp, digest, entry, len(content)))
         await time_slice.spend(20 + len(record) // 64 if is_indexed else 2)
-    return changes, size
+    return changes

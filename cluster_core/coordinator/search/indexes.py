@@ -75,8 +75,8 @@ class SearchIndexes:
         self._upkeep: dict[int, asyncio.Task[None]] = {}
         self._is_closed = False
 
-    def _used_bytes(self) -> int:
-        return sum(index.size_bytes for index in self.local.values())
+    def _used_bytes(self, with_historic: bool) -> int:
+        return sum(index.size_bytes(with_historic) for index in self.local.values())
 
     def of(self, definition: IndexDefinition) -> LocalIndex:
         """Return the index for a definition of the local catalog, and start it if it is new."""
@@ -86,6 +86,7 @@ class SearchIndexes:
                 index.close()
                 return index
             self.local[definition.id] = index
+            self._table.has_searches.set()  # starts run(), even if the index is dropped at once
             upkeep = _Upkeep(index, self._resources).run()
             self._upkeep[definition.id] = spawn(upkeep, name="search index upkeep")
         return index
@@ -110,7 +111,10 @@ class SearchIndexes:
                 if kept != declared.keys() and (saved := self._resources.saved) is not None:
                     kept = set(declared)
                     await self.workers.background(partial(saved.keep_only, kept))
-            self.metrics.size_bytes = self._used_bytes()
+            if not self._resources.has_room(for_historic=True):
+                for index in self.local.values():
+                    index.historic = None
+            self.metrics.size_bytes = self._used_bytes(with_historic=True)
             contents = [index.current for index in self.local.values()]
             self.metrics.backlog = sum(it.structure.backlog for it in contents if it is not None)
             del contents  # a discarded index must not stay in memory
@@ -182,7 +186,7 @@ class _Upkeep:
             return 0.0
         if structure.backlog:
             await resources.workers.background(structure.maintain)
-            if resources.used_bytes() > resources.bytes_max:
+            if not resources.has_room():
                 self._index.overflow()
                 return LOOK_EVERY_S
         if resources.saved is not None and self._is_save_due(content):

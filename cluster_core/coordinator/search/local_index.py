@@ -55,7 +55,12 @@ class Resources:
     saved: SavedCopies | None
     metrics: SearchMetrics
     bytes_max: int
-    used_bytes: Callable[[], int]
+    used_bytes: Callable[[bool], int]
+    """Returns the size of all indexes, with or without those of old snapshots."""
+
+    def has_room(self, more_bytes: int = 0, *, for_historic: bool = False) -> bool:
+        """The indexes of old snapshots only get the memory that the current ones leave."""
+        return self.used_bytes(for_historic) + more_bytes <= self.bytes_max
 
 
 @dataclass(slots=True, eq=False)
@@ -67,6 +72,7 @@ class Content:
     position: Position
     saved_revision: object = None
     """The revision of the rows in the saved copy."""
+    is_historic: bool = False
 
     @property
     def size_bytes(self) -> int:
@@ -74,7 +80,7 @@ class Content:
 
 
 class _Stale(Exception):
-    """The content cannot be advanced, because history has changed or has been collected."""
+    """The content must be rebuilt: its history has changed or is collected, or it is too large."""
 
 
 class LocalIndex:
@@ -99,10 +105,9 @@ class LocalIndex:
         self._paused_until = 0.0
         self._is_closed = False
 
-    @property
-    def size_bytes(self) -> int:
-        contents = (self.current, self.historic, *self._unfinished)
-        return sum(it.size_bytes for it in contents if it is not None)
+    def size_bytes(self, with_historic: bool) -> int:
+        contents = filter(None, (self.current, self.historic, *self._unfinished))
+        return sum(it.size_bytes for it in contents if with_historic or not it.is_historic)
 
     @property
     def is_paused(self) -> bool:
@@ -169,7 +174,7 @@ class LocalIndex:
             except OutcomeUnknown as error:  # nothing was written, so the statement may be retried
                 return NoLeader(error.detail)
             except KotobaError as error:
-                return error
+                return error.with_traceback(None)  # its frames would keep the content in memory
             return None
 
         task = spawn(run(), name="search index update")
@@ -214,8 +219,8 @@ class LocalIndex:
         """End the pause after an overflow, because memory has become free."""
         self._paused_until = 0.0
 
-    def _require_room(self, more_bytes: int = 0) -> None:
-        if self._resources.used_bytes() + more_bytes > self._resources.bytes_max:
+    def _require_room(self, content: Content, more_bytes: int = 0) -> None:
+        if not self._resources.has_room(more_bytes, for_historic=content.is_historic):
             raise self.too_large()
 
     # Advancing.
@@ -225,32 +230,35 @@ class LocalIndex:
         states = dict(content.position.states)
         try:
             changes = await self._changes(content, point, states)
-        except HistoryCollected:
+            if any(state.turn != content.position.states[it].turn for it, state in states.items()):
+                raise _Stale
+            while changes:
+                await self._apply(content, changes.pop(0))
+                if changes:
+                    await asyncio.sleep(0)
+        except (HistoryCollected, TooLarge):  # a build has no ended rows, so it may fit
             raise _Stale from None
-        if any(state.turn != content.position.states[it].turn for it, state in states.items()):
-            raise _Stale
-        while changes:
-            await self._apply(content, changes.pop(0))
-            if changes:
-                await asyncio.sleep(0)
         content.rows.settle(point.timestamp)
         content.position.states = states
 
     async def _changes(
         self, content: Content, point: ReadPoint, states: dict[Partition, PartitionState]
     ) -> list[list[Change]]:
-        """Return the changes that may concern the index, in batches."""
+        """Return the changes of indexed content, in batches."""
         rows, stale = content.rows, content.position.stale(point)
-        changes, added, size = list[Change](), set[bytes](), 0
+        changes, digests, size = list[Change](), dict[bytes, bytes](), 0
         pages = self._feed.changes(
             self.definition, content.structure, stale, point, rows.watermark, states
         )
         async with aclosing(pages):
-            async for page, page_bytes in pages:
-                added.update(it.identity for it in page if it.entry is not None)
-                changes += [it for it in page if it.identity in added or it.identity in rows]
-                if page_bytes:
-                    self._require_room((size := size + page_bytes) // 2)  # floats take half
+            async for page in pages:
+                for change in page:
+                    if change.digest != digests.get(change.identity, rows.digest(change.identity)):
+                        digests[change.identity] = change.digest
+                        changes.append(change)
+                        size += change.size_bytes
+                if size:
+                    self._require_room(content, size // 2)  # floats take half
         return list(in_chunks(changes, _CHANGES_PER_TURN))
 
     async def _apply(self, content: Content, changes: list[Change]) -> None:
@@ -258,7 +266,7 @@ class LocalIndex:
         if entries := content.rows.apply(changes):
             add = partial(content.structure.add, first_row, entries)
             await self._resources.workers.foreground(add, _ADD_US * len(entries))
-            self._require_room()
+            self._require_room(content)
 
     # Building and loading.
 
@@ -266,17 +274,17 @@ class LocalIndex:
         """The first structure of a kind imports its library."""
         return await self._resources.workers.foreground(partial(new_structure, self.definition))
 
-    async def _built(self, point: ReadPoint) -> Content:
+    async def _built(self, point: ReadPoint, *, is_historic: bool = False) -> Content:
         definition, position = self.definition, self._feed.start()
         rows = VersionedRows(point.timestamp, of_relationships=definition.for_relationships)
-        content = Content(rows, await self._structure(), position)
+        content = Content(rows, await self._structure(), position, is_historic=is_historic)
         pages = self._feed.changes(
             definition, content.structure, sorted(point.applied), point, None, position.states
         )
         self._unfinished.append(content)
         try:
             async with aclosing(pages):
-                async for page, _ in pages:
+                async for page in pages:
                     await self._apply(content, page)
                     self.progress = len(position.states) / len(point.applied)
         finally:
@@ -288,7 +296,7 @@ class LocalIndex:
 
     async def _build_historic(self, point: ReadPoint) -> None:
         self.historic = None
-        self.historic = await self._built(point)
+        self.historic = await self._built(point, is_historic=True)
         self.historic_used_at = asyncio.get_running_loop().time()
 
     async def _loaded(self, point: ReadPoint) -> Content | None:
@@ -307,7 +315,7 @@ class LocalIndex:
         return content
 
     async def _load(self, saved: SavedCopies, point: ReadPoint) -> Content | None:
-        position, structure = Position(self._feed.start().epoch), await self._structure()
+        position, structure = self._feed.start(), await self._structure()
         load = partial(saved.load, self.definition, structure)
         if (found := await self._resources.workers.background(load)) is None:
             return None
@@ -320,9 +328,9 @@ class LocalIndex:
             return None
         self._unfinished.append(content)
         try:
-            self._require_room()
+            self._require_room(content)
             await self._advance(content, point)
-        except _Stale:
+        except (_Stale, TooLarge):  # the graph may have shrunk since the copy was saved
             return None
         finally:
             self._unfinished.remove(content)

@@ -34,6 +34,8 @@ _INDEXES_PER_TURN: Final = 1_000
 POLL_INTERVAL_S: Final = 0.05
 LAST_POLL_MS: Final = 250
 """A wait for a constraint ends this long before its deadline, to report the build's progress."""
+SMALL_BUILD_S: Final = 1.0
+"""The creation of a search index waits this long for its build on this server."""
 
 
 class Schema:
@@ -78,6 +80,8 @@ class Schema:
             violation = None
             if is_constraint(declared):
                 violation = await self._await_build(declared, deadline, activity)
+            elif is_new and declared.search is not None:
+                await self._await_small_build(declared, deadline)
         finally:
             activity.builds_constraint = False
         if activity.reason is not None:
@@ -119,6 +123,12 @@ class Schema:
             await asyncio.sleep(POLL_INTERVAL_S)
             current = await self._table.current(declared, deadline)
         return None
+
+    async def _await_small_build(self, declared: IndexDefinition, deadline: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(SMALL_BUILD_S, left_ms(deadline) / 2_000)):
+                while self._searches.population(declared).state == "building":  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_INTERVAL_S / 5)
 
     async def _undo(self, declared: IndexDefinition, deadline: float) -> bool:
         """Drop an index unless it is ready, and so relied on. Return True if it is gone."""

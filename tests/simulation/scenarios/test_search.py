@@ -6,12 +6,16 @@ The schedules for their rules run with their mutants (``mutants/of_search.py``).
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from dataclasses import replace
 
 import pytest
 
+from cluster_core.catalog.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
 from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.search import local_index
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import TooLarge
 from tests.simulation.clients.search import INDEXES
@@ -27,7 +31,7 @@ from tests.simulation.schedules.search import (
     searched,
 )
 from tests.simulation.schedules.standby import caught_up, come_to, insist
-from tests.simulation.schedules.steps import IDLE, held
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, held, replica_of, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -97,6 +101,127 @@ def test_an_index_beyond_the_budget_fails_until_there_is_room():
 
     storage = replace(IDLE.storage, search_index_bytes_max=500_000)
     play_searched(scenario, 0, nodes=1, config=replace(IDLE, storage=storage))
+
+
+BIG_SEARCH = "CALL db.index.vector.queryNodes('big', 1, range(1, 1000)) YIELD node RETURN node.v[0]"
+BIG_NODES = "UNWIND range(1, $count) AS x CREATE (:Big {v: [y IN range(x, x + 999) | toFloat(y)]})"
+
+
+def play_within_budget(scenario):
+    """Run ``scenario`` on one server, whose index takes two thirds of the budget."""
+
+    async def prepared(world):
+        (node,) = await indexed(world)
+        await cypher(node, BIG_NODES, parameters={"count": 80})
+        await cypher(node, "CREATE VECTOR INDEX big FOR (n:Big) ON n.v")
+        await asyncio.sleep(SAVED_S)
+        await scenario(node)
+
+    storage = replace(IDLE.storage, search_index_bytes_max=500_000)
+    play_searched(prepared, 0, nodes=1, config=replace(IDLE, storage=storage))
+
+
+def test_updates_of_other_properties_take_nothing_from_the_budget():
+    async def scenario(node):
+        before = builds(node)
+        await cypher(node, "MATCH (n:Big) SET n.seen = true")
+        assert ((await cypher(node, BIG_SEARCH)).rows, builds(node)) == ([[1]], before)
+
+    play_within_budget(scenario)
+
+
+def test_an_index_is_rebuilt_if_it_fits_only_without_its_ended_rows():
+    async def scenario(node):
+        await cypher(node, "MATCH (n:Big) SET n.v = [x IN n.v | x + 1]")
+        assert (await cypher(node, BIG_SEARCH)).rows == [[2]]
+
+    play_within_budget(scenario)
+
+
+def test_the_index_of_an_old_snapshot_gives_way_to_the_current_one():
+    async def scenario(node):
+        past = (await cypher(node, "MATCH (n:Big) WHERE n.v[0] > 55 DELETE n")).timestamp
+        await cypher(node, "MATCH (n:Big) WHERE n.v[0] < 26 DELETE n")
+        await cypher(node, "DROP INDEX big")
+        await cypher(node, "CREATE VECTOR INDEX big FOR (n:Big) ON n.v")
+        await asyncio.sleep(SAVED_S)
+        assert (await cypher(node, BIG_SEARCH, as_of=past)).rows == [[1]]
+        before = builds(node)
+        await cypher(node, BIG_NODES, parameters={"count": 45})
+        assert ((await cypher(node, BIG_SEARCH)).rows, builds(node)) == ([[1]], before)
+        await asyncio.sleep(SAVED_S)
+        assert node.cluster.node.search_metrics.size_bytes <= 500_000
+
+    play_within_budget(scenario)
+
+
+def test_a_failed_build_frees_its_memory(monkeypatch):
+    structures, new_structure = weakref.WeakSet(), local_index.new_structure
+
+    def recorded(definition):
+        structures.add(structure := new_structure(definition))
+        return structure
+
+    async def scenario(node):
+        monkeypatch.setattr(local_index, "new_structure", recorded)
+        await cypher(node, "CREATE FULLTEXT INDEX words FOR (n:Text) ON EACH [n.t]")
+        words = " ".join(map(str, range(5_000)))
+        await cypher(node, "CREATE (:Text {t: $t})", parameters={"t": words})
+        with pytest.raises(TooLarge):
+            await cypher(node, "CALL db.index.fulltext.queryNodes('words', '1')")
+        await asyncio.sleep(0.1)
+        gc.collect()
+        assert not structures
+
+    play_within_budget(scenario)
+
+
+def test_a_saved_copy_beyond_the_budget_does_not_outlast_its_data():
+    async def scenario(node):
+        await node.stop()
+        storage = replace(IDLE.storage, search_index_bytes_max=100_000)
+        node.world.config = replace(IDLE, storage=storage)
+        await restart(node.world, node)
+        with pytest.raises(TooLarge):
+            await cypher(node, BIG_SEARCH)
+        await cypher(node, "MATCH (n:Big) WHERE n.v[0] > 1 DELETE n")
+        await asyncio.sleep(2 * SAVED_S)
+        assert (await cypher(node, BIG_SEARCH)).rows == [[1]]
+
+    play_within_budget(scenario)
+
+
+def test_an_index_outlives_a_replica_that_catches_up_by_snapshot():
+    async def scenario(world):
+        other, _, node = await indexed(world)
+        before, replicas = builds(node), dict(node.cluster.node.host.replicas)
+        paused = asyncio.create_task(node.pause(20))
+        await asyncio.sleep(5)
+        await cypher(other, "MATCH (d {v: [1]}) SET d.v = [4]")
+        for _ in range(20):
+            await cypher(other, "CREATE (:Filler {v: range(1, 999)})")
+        await paused
+        await settle(world, SAVED_S)
+        assert replica_of(node, 1) is not replicas[1]
+        assert (await searched(node), builds(node)) == ([2, 3, 4], before)
+
+    play_searched(scenario, 0, config=replace(IDLE, partition_count=1))
+
+
+def test_a_small_index_is_online_when_it_is_created_and_is_freed_however_soon_it_is_dropped():
+    async def scenario(world):
+        node, *_ = world.nodes
+        await settle(world, AT_HOME_S)
+        with pytest.MonkeyPatch.context() as patch:  # the catalog's next tick comes too late
+            patch.setattr(IndexTable, "_advance", lambda _: asyncio.sleep(SAVED_S))
+            await asyncio.sleep(SAVED_S / 2)
+            await cypher(node, INDEXES["near"])
+            assert (await cypher(node, "SHOW INDEXES YIELD state")).rows == [["ONLINE"]]
+            await cypher(node, "DROP INDEX near")
+        await asyncio.sleep(2 * SAVED_S)
+        assert not node.cluster.node.searches.local
+
+    play_searched(scenario, 0)
 
 
 def test_a_standby_copies_the_definitions_and_searches_before_and_after_its_promotion():
