@@ -42,6 +42,8 @@ SMALL_INDEX: Final = 256
 TOLERANCE: Final = 1.01
 """A match beyond the limit may score this much above the last hit, so that ties end a search."""
 
+_AUTOMATON_US: Final = 5_000
+"""Compiling a pattern or a fuzzy word can take tens of milliseconds, however small the index."""
 _LOCKED_ROWS: Final = 128
 _FILE: Final = "entries"
 _FILE_VERSION: Final = 1
@@ -160,7 +162,9 @@ class TextStructure:
         # Scoring reads an entry once for each term, and tests each of its words for a pattern.
         size = self._characters / max(self._live_rows, 1)
         per_entry = 1 + (len(query.terms) * (0.1 + size / 500)) + query.scans * size / 5
-        scans = query.scans and query.scans * (1000 + self._statistics.vocabulary_size // 4)
+        scans = query.scans and query.scans * (
+            _AUTOMATON_US + self._statistics.vocabulary_size // 4
+        )
         # Ties and invisible rows can make a search score every match. Charging for a tenth of
         # that keeps large searches off the event loop.
         scored += matches // 10

@@ -8,6 +8,7 @@ import pytest
 
 from cluster_core.search.text import TextStructure
 from cluster_core.search.text import structure as module
+from cluster_core.search.workers import INLINE_US_MAX
 
 WORDS = [
     "the",
@@ -160,3 +161,10 @@ def test_a_saved_copy_loads_up_to_a_row_and_an_unusable_one_is_refused(tmp_path)
     ]:
         with pytest.raises(ValueError, match="saved full-text index"):
             other.load(folder, row_count)
+
+
+@pytest.mark.parametrize("query", ["/.*a.{8}/", "word~2"])
+def test_an_automaton_is_never_built_on_the_event_loop(query):
+    structure = new()
+    assert structure.cost(structure.parse(query), 10) > INLINE_US_MAX
+    assert structure.cost(structure.parse("word"), 10) <= INLINE_US_MAX
