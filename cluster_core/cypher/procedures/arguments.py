@@ -83,7 +83,9 @@ async def _resolved(call: Invocation, of: Of, items: list[Datum]) -> list[Elemen
         try:
             digests = list(map(parse_cid, texts))
         except InvalidRequest:
-            raise argument_error(f"expected {kind} or its id, not another string") from None
+            raise argument_error(
+                f"expected {kind} or its id, but the string is not an id"
+            ) from None
         known.update(zip(texts, await call.store.by_digest(of, digests), strict=True))
     found = []
     for item in items:

@@ -229,5 +229,6 @@ def analyzer_named(name: object) -> Analyzer:
     if isinstance(name, str) and name in ANALYZERS:
         return ANALYZERS[name]
     raise InvalidRequest(
-        f"There is no full-text analyzer {name!r:.80}. Use one of: {', '.join(sorted(ANALYZERS))}."
+        f"There is no full-text analyzer {name!r:.80}. "
+        "CALL db.index.fulltext.listAvailableAnalyzers() lists them."
     )

@@ -209,8 +209,8 @@ def test_the_configuration_gets_defaults_and_clear_errors():
         "fulltext.eventually_consistent": False,
     }
     for config, message in [
-        ({"fulltext.analyzer": "klingon"}, "'klingon'. Use one of: arabic, "),
-        ({"fulltext.analyzer": ["english"]}, "Use one of"),
+        ({"fulltext.analyzer": "klingon"}, "'klingon'. CALL .*listAvailableAnalyzers"),
+        ({"fulltext.analyzer": ["english"]}, "no full-text analyzer"),
         ({"fulltext.eventually_consistent": 1}, "true or false"),
         ({"vector.dimensions": 3}, "no setting `vector.dimensions`"),
     ]:
