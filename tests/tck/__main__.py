@@ -22,6 +22,7 @@ from unittest.mock import patch
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.cypher import engine
+from cluster_core.search.workers import SearchRuntime
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import SimLoop
 from tests.tck.scenarios import Scenario, scenarios_in
@@ -37,6 +38,7 @@ CACHE_BYTES: Final = {"on": 1 << 30, "off": 0, "evicting": 1_500}
 async def _started(config: ClusterConfig) -> KotobaCluster:
     clock = SimClock(asyncio.get_running_loop())
     node = KotobaCluster("node1", config, clock=clock, random=random.Random(0))
+    node.lifecycle.search_runtime = SearchRuntime(has_threads=False)
     await node.start("node1:1")
     await node.ready()
     return node
