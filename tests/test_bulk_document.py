@@ -67,7 +67,7 @@ def bulk_load_export_and_delete(shell: Shell, port: int, tmp_path: Path) -> None
     shell.do(load.text)
     assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
 
-    to_files, to_pipe, to_archive = section("Export")
+    to_files, to_pipe, to_archive = session_of(ROOT / "docs/use/export.md")
     shell.do(to_files.text)
     (edge,) = map(json.loads, (tmp_path / "edges.ndjson").read_text().splitlines())
     assert edge["properties"] == {"since": 2020}
