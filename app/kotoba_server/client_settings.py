@@ -80,11 +80,15 @@ def key_in(path: Path) -> str:
 
 
 def _urls(text: str) -> str:
-    urls = [one.strip() for one in text.split(",")]
-    for url in urls:
-        if not re.fullmatch(r"https?://[^/\s]+/?", url) or not _names_a_place(url):
-            raise ValueError(f"must be like http://127.0.0.1:8080, not {url!r}")
-    return ",".join(url.rstrip("/") for url in urls)
+    return ",".join(_url(one.strip()) for one in text.split(","))
+
+
+def _url(text: str) -> str:
+    """Check a URL. Without a scheme it needs a port, because a bare word is probably a mistake."""
+    url = f"http://{text}" if re.fullmatch(r"[^/]+:[0-9]+/?", text) else text
+    if not re.fullmatch(r"https?://[^/\s]+/?", url) or not _names_a_place(url):
+        raise ValueError(f"must be like http://127.0.0.1:8080 or 127.0.0.1:8080, not {text!r}")
+    return text.rstrip("/")
 
 
 def _names_a_place(url: str) -> bool:
@@ -116,7 +120,8 @@ class ClientSettings:
         metadata=_read_by(
             _urls,
             "Any server of the cluster, or a comma-separated list, of which the first that is "
-            "ready is used. Redirects are followed.",
+            "ready is used. Redirects are followed. `host:port` means HTTP, or HTTPS with "
+            "`--tls-ca`.",
         ),
     )
     tls_ca: Path | None = field(
@@ -162,4 +167,6 @@ class ClientSettings:
 
     @property
     def urls(self) -> list[str]:
-        return self.url.split(",")
+        """The URLs, each with a scheme."""
+        scheme = "http" if self.tls_ca is None else "https"
+        return [url if "://" in url else f"{scheme}://{url}" for url in self.url.split(",")]

@@ -39,14 +39,15 @@ def backup(
     wait: Annotated[bool, typer.Option(help="Wait until this backup is complete.")] = True,
     as_json: _Json = False,
 ) -> None:
-    """Write an online backup from one consistent snapshot.
+    """Create a backup: online, from one consistent snapshot.
 
     \b
       kotoba backup s3://backups/graph
       kotoba backup /var/backups/graph --every 1m --full-every 1d
 
     The backup is incremental if the last one in the target can be continued. The servers write it
-    below one of their --backup-targets; a folder must be shared by all of them.
+    below one of their --backup-targets; a folder must be shared by all of them. To list, stop or
+    expire backups, use kotoba backups.
     """
     from kotoba_server.cli.commands.backup import back_up, seconds_of
 
@@ -87,7 +88,9 @@ def backups(
     as_json: _Json = False,
     watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
 ) -> None:
-    """Show the cluster's backup jobs, or the backups in a target (which needs no cluster).
+    """List, stop and expire the backups that kotoba backup creates.
+
+    Shows the cluster's backup jobs, or the backups in a target (which needs no cluster).
 
     \b
       kotoba backups s3://backups/graph

@@ -9,12 +9,12 @@ import typer
 
 from kotoba_server.cli.backups import backup, backups, verify
 from kotoba_server.cli.bulk import import_
+from kotoba_server.cli.command_groups import GroupedCommands
 from kotoba_server.cli.completion import completion
 from kotoba_server.cli.connection.connect import connect
 from kotoba_server.cli.cypher import cypher
 from kotoba_server.cli.delete import delete
 from kotoba_server.cli.export import export
-from kotoba_server.cli.global_options import OptionsAnywhere
 from kotoba_server.cli.indexes import indexes_app
 from kotoba_server.cli.keys import keys_app
 from kotoba_server.cli.members import members_app, partitions_app
@@ -26,7 +26,7 @@ from kotoba_server.command_errors import Misused
 
 __all__ = ["client_app"]
 
-client_app = new_app(OptionsAnywhere)
+client_app = new_app(GroupedCommands)
 client_app.add_typer(indexes_app, name="indexes")
 client_app.add_typer(members_app, name="members")
 client_app.add_typer(partitions_app, name="partitions")
@@ -129,7 +129,7 @@ def _query(
         int | None, typer.Option(help="Timeout of the query.", metavar="N")
     ] = None,
 ) -> None:
-    """Run a JSON query.
+    """Run a JSON query; for Cypher, use kotoba cypher.
 
     \b
     All persons:

@@ -30,5 +30,9 @@ Version = Annotated[
 def new_app(cls: type[typer.core.TyperGroup] | None = None) -> typer.Typer:
     """Create an application with plain help, whose errors :func:`kotoba_server.cli.run` reports."""
     return typer.Typer(
-        cls=cls, rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False
+        cls=cls,
+        rich_markup_mode=None,
+        pretty_exceptions_enable=False,
+        add_completion=False,
+        context_settings={"help_option_names": ["-h", "--help"]},
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 from collections.abc import Iterator
 from functools import partial
@@ -17,6 +18,7 @@ from kotoba_server.cli.client import client_app
 from kotoba_server.cli.examples import used
 from kotoba_server.cli.global_options import hoisted
 from kotoba_server.cli.server import server_app
+from kotoba_server.client_settings import ClientSettings
 from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.settings import NodeSettings, option_of
 from kotoba_server.version import package_version
@@ -199,3 +201,42 @@ def test_an_argument_can_be_read_from_a_file(tmp_path: Path) -> None:
     path.write_text('{"kind": "count"}')
     assert read_argument(f"@{path}") == '{"kind": "count"}'
     assert read_argument("{}") == "{}"
+
+
+@pytest.mark.slow
+def test_h_prints_the_help_of_every_command(capsys: pytest.CaptureFixture[str]) -> None:
+    for app, program in ((client_app, "kotoba"), (server_app, "kotoba-cluster")):
+        for name in (program, *dict(_commands(typer.main.get_command(app), program))):
+            assert run(app, program, [*name.split()[1:], "-h"]) == 0
+            assert capsys.readouterr().out.startswith(f"Usage: {name} ")
+
+
+def test_the_help_lists_each_command_once_under_its_subject(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert client("-h") == 0
+    sections = capsys.readouterr().out.partition("Data commands:")[2]
+    listed = re.findall(r"^  (\w+)", sections, re.MULTILINE)
+    assert sorted(listed) == sorted(typer.main.get_command(client_app).commands)
+    assert re.search(r"recovery commands:\n  backup +Create.*\n  backups +List", sections)
+
+
+@pytest.mark.parametrize(
+    ("given", "urls"),
+    [
+        ({"url": "127.0.0.1:8080"}, ["http://127.0.0.1:8080"]),
+        ({"url": "db:1/, [::1]:2,https://db"}, ["http://db:1", "http://[::1]:2", "https://db"]),
+        ({"url": "db:1,http://db:2", "tls_ca": "ca.pem"}, ["https://db:1", "http://db:2"]),
+    ],
+)
+def test_a_url_needs_no_scheme(given: dict[str, str], urls: list[str]) -> None:
+    assert ClientSettings.load(given).urls == urls
+
+
+@pytest.mark.parametrize("command", ["query", "op"])
+@pytest.mark.parametrize("statement", ["MATCH (n) RETURN n", "create (:A)", "EXPLAIN RETURN 1"])
+def test_cypher_in_place_of_json_points_to_kotoba_cypher(
+    command: str, statement: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert client(command, statement) == 2
+    assert capsys.readouterr().err.endswith(f"run: kotoba cypher '{statement}'\n")

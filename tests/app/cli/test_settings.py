@@ -220,7 +220,7 @@ def test_an_invalid_environment_variable_is_named_in_the_error(
 def test_the_url_of_the_client_is_checked() -> None:
     assert ClientSettings.load({"url": "http://a:1/"}).url == "http://a:1"
     with pytest.raises(SettingError, match="--url"):
-        ClientSettings.load({"url": "a:1"})
+        ClientSettings.load({"url": "ftp://a:1"})
 
 
 def test_a_secret_may_be_in_a_file(tmp_path: Path) -> None:

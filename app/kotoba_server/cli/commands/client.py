@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import shlex
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -35,6 +36,12 @@ __all__ = [
 _PIPE_WIDTH: Final = 1_000_000
 _CODE: Final = re.compile("[\\x00-\\x08\\x0b-\\x1f\\x7f-\\x9f]")
 """Control characters that can begin a terminal escape sequence."""
+_CYPHER: Final = re.compile(
+    r"\s*(//|/\*|(MATCH|OPTIONAL|CREATE|MERGE|RETURN|WITH|UNWIND|CALL|SHOW|DROP|LOAD|FOREACH"
+    r"|EXPLAIN|PROFILE|TERMINATE|USE|CYPHER)\b)",
+    re.IGNORECASE,
+)
+"""The start of a Cypher statement."""
 
 
 def status(url: str, *, as_json: bool) -> None:
@@ -164,9 +171,13 @@ def _typed_by_hand() -> Iterator[None]:
 def _parse(text: str) -> Any:
     from kotoba_server.cli.connection.json_input import BadJson, read_json
 
+    given = read_argument(text)
     try:
-        return read_json(read_argument(text))
+        return read_json(given)
     except BadJson as error:
+        if _CYPHER.match(given):
+            command = f"kotoba cypher {shlex.quote(text)}"
+            raise CommandFailed(f"this is Cypher, not JSON; run: {command}", exit_code=2) from None
         raise Misused(f"this cannot be sent: {error}") from None
 
 
