@@ -58,6 +58,7 @@ HEAD: Final = '''
     from msgspec import Struct, convert
     from msgspec.structs import force_setattr
 
+    from kotoba_client.property_access import PropertyAccess
     from kotoba_client.values import properties_from_json, value_from_json
 '''
 
@@ -141,7 +142,8 @@ def closed_sets(enums: Mapping[str, list[str]]) -> str:
 
 def struct(name: str, schema: Schema) -> str:
     required = set(schema.get("required", ()))
-    lines = [f"class {name}(Struct, frozen=True, kw_only=True, omit_defaults=True):"]
+    bases = "PropertyAccess, Struct" if name in ("Node", "Edge") else "Struct"
+    lines = [f"class {name}({bases}, frozen=True, kw_only=True, omit_defaults=True):"]
     lines += documentation(schema.get("description"))
     for field, part in schema["properties"].items():
         lines.append(f"    {field}: {type_of(part, optional=field not in required)}")

@@ -11,6 +11,7 @@ from kotoba_client._sync.client import Client
 from kotoba_client._sync.cypher_lines import cypher_lines
 from kotoba_client._sync.rows import Found, Rows, Traversal
 from kotoba_client.conditions import Condition, prop
+from kotoba_client.conversions import RowList
 from kotoba_client.cypher import Path, Table
 from kotoba_client.errors import (
     AlreadyExists,
@@ -154,6 +155,7 @@ __all__ = [
     "Resolved",
     "Restore",
     "RetryError",
+    "RowList",
     "Rows",
     "SearchHit",
     "Statistics",

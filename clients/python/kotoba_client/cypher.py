@@ -2,30 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from copy import copy
 from math import isfinite, isnan
-from typing import Any
+from typing import Any, overload
 
 import msgspec
+from msgspec.structs import force_setattr
 
+from kotoba_client.conversions import Columns, Convertible
 from kotoba_client.errors import Truncated
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
+from kotoba_client.paths import Path
 from kotoba_client.values import value_from_json
 
 __all__ = ["Path", "Table", "parameter_to_json", "row_from_json"]
 
 
-class Path(msgspec.Struct, frozen=True):
-    """A path in traversal order. Edge *i* joins nodes *i* and *i* + 1, in either direction."""
-
-    nodes: list[Node]
-    edges: list[Edge]
-
-
-class Table(msgspec.Struct, frozen=True, kw_only=True):
+class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
     """The result of a Cypher statement. Iteration yields each row as a dict keyed by column name.
 
     If a server limit cut the result short, iteration raises Truncated after the last row.
+
+    An index gives one such dict, and a slice gives a Table. A Table is true even without rows.
     """
 
     columns: list[str]
@@ -50,6 +50,38 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
         if self.truncated:
             raise Truncated(self.bound)
 
+    def __len__(self) -> int:
+        return len(self.rows)
+
+    def __bool__(self) -> bool:
+        return True
+
+    @overload
+    def __getitem__(self, index: int) -> dict[str, Any]: ...
+    @overload
+    def __getitem__(self, index: slice) -> Table: ...
+    def __getitem__(self, index: int | slice) -> dict[str, Any] | Table:
+        if isinstance(index, str):
+            raise TypeError(f"a result is indexed by row number, as in result[0][{index!r}]")
+        if self.truncated and not _is_within(index, len(self.rows)):
+            raise Truncated(self.bound)
+        if not isinstance(index, slice):
+            return dict(zip(self.columns, self.rows[index], strict=True))
+        part = copy(self)  # a new Table would decode the rows again
+        force_setattr(part, "rows", self.rows[index])
+        force_setattr(part, "truncated", False)
+        force_setattr(part, "bound", None)
+        return part
+
+    def _columns(self) -> Columns:
+        rows = self._values()
+        return {name: [row[at] for row in rows] for at, name in enumerate(self.columns)}
+
+    def _values(self) -> Iterable[Any]:
+        if self.truncated:
+            raise Truncated(self.bound)
+        return self.rows
+
     def value(self) -> Any:
         """Return the single value of a result such as ``RETURN count(*)``.
 
@@ -58,6 +90,13 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
         if len(self.rows) != 1 or len(self.columns) != 1:
             raise ValueError(f"there are {len(self.rows)} rows of {len(self.columns)} columns")
         return self.rows[0][0]
+
+
+def _is_within(index: int | slice, length: int) -> bool:
+    """Return True if ``index`` would select the same rows if more followed."""
+    if isinstance(index, slice):
+        return range(length)[index] == range(sys.maxsize)[index]
+    return 0 <= index < length
 
 
 _OF_THE_GRAPH: Mapping[str, type] = {"node": Node, "edge": Edge, "path": Path}

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from msgspec import Struct, convert
 from msgspec.structs import force_setattr
 
+from kotoba_client.property_access import PropertyAccess
 from kotoba_client.values import properties_from_json, value_from_json
 
 __all__ = [
@@ -351,7 +352,7 @@ class CypherStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The consistency provided, which may be stronger than requested."""
 
 
-class Edge(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Edge(PropertyAccess, Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One version of a graph edge."""
 
     cid: str
@@ -473,7 +474,7 @@ class Mistake(Struct, frozen=True, kw_only=True, omit_defaults=True):
     why: str
 
 
-class Node(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Node(PropertyAccess, Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One version of a graph node."""
 
     cid: str

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from datetime import date, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta
+from fractions import Fraction
 from typing import Final, Literal, TypeAlias, get_args
 
 __all__ = ["KINDS", "Native", "Temporal"]
@@ -13,6 +14,8 @@ KINDS: Final = get_args(Kind)
 
 Native: TypeAlias = date | time | datetime | timedelta
 
+_EPOCH: Final = datetime(1970, 1, 1)
+_SECOND_NS: Final = 10**9
 _DURATION: Final = r"P(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?[\d.]+)S)?)?"
 
 
@@ -50,10 +53,7 @@ class Temporal:
         Raises ValueError for a duration with months, or a year outside 1 to 9999.
         """
         if self.kind == "duration":
-            match = re.fullmatch(_DURATION, self.text)
-            if match is None:
-                raise ValueError(f"no timedelta is {self.text}")
-            days, hours, minutes, seconds = map(float, match.groups("0"))
+            days, hours, minutes, seconds = map(float, self._duration_fields())
             return timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
         if self.kind == "date":
             return date.fromisoformat(self.text)
@@ -64,6 +64,30 @@ class Temporal:
         text, _, zone = self.text.partition("[")
         value = datetime.fromisoformat(text)
         return value.astimezone(ZoneInfo(zone[:-1])) if zone else value
+
+    def to_nanoseconds(self) -> int:
+        """Return the exact time since 1970 or midnight, or the length with days of 24 hours.
+
+        Raises ValueError where :meth:`to_native` does, and for a time with an offset.
+        """
+        if self.kind == "duration":
+            days, hours, minutes, seconds = self._duration_fields()
+            whole = (int(days) * 24 + int(hours)) * 3600 + int(minutes) * 60
+            return whole * _SECOND_NS + int(Fraction(seconds) * _SECOND_NS)
+        if self.kind == "time":
+            raise ValueError(f"a time with an offset is not a number of nanoseconds: {self.text}")
+        text = f"1970-01-01T{self.text}" if self.kind == "localtime" else self.text
+        value = datetime.fromisoformat(text.partition("[")[0])
+        elapsed = value - (_EPOCH if value.tzinfo is None else _EPOCH.replace(tzinfo=UTC))
+        below_microsecond = re.search(r"\.\d{6}(\d{1,3})", text)
+        rest = int(below_microsecond[1].ljust(3, "0")) if below_microsecond else 0
+        return elapsed // timedelta(microseconds=1) * 1000 + rest
+
+    def _duration_fields(self) -> tuple[str, ...]:
+        match = re.fullmatch(_DURATION, self.text)
+        if match is None:
+            raise ValueError(f"no timedelta is {self.text}")
+        return match.groups("0")
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Temporal) and (self.kind, self.text) == (other.kind, other.text)

@@ -19,6 +19,7 @@ from kotoba_client._async.cypher_lines import cypher_lines
 from kotoba_client._async.rows import ROWS_MAX, AsyncFound, AsyncRows, AsyncTraversal
 from kotoba_client._async.world import Source
 from kotoba_client.conditions import Condition, Where
+from kotoba_client.conversions import RowList
 from kotoba_client.cypher import Table, parameter_to_json, row_from_json
 from kotoba_client.errors import KotobaError, NotFound, Truncated
 from kotoba_client.feed import Event
@@ -212,7 +213,7 @@ class AsyncClient:
         query: str | None = None,
         vector: Iterable[float] | None = None,
         limit: int = 10,
-    ) -> list[SearchHit]:
+    ) -> RowList[SearchHit]:
         """Return the best ``limit`` matches in a full-text or vector index, best first.
 
         Give exactly one of ``text`` (plain words, in which nothing is an operator), ``query``
@@ -227,7 +228,7 @@ class AsyncClient:
         answer = await self._answer(request, SearchAnswer)
         if answer.truncated:
             raise Truncated("bytes")
-        return answer.hits
+        return RowList(answer.hits, SearchHit)
 
     # Writes
 
@@ -415,10 +416,10 @@ class AsyncClient:
         hint = {} if source is None else {"source_cid": source}
         return await self._answer(self._get(f"/v1/edges/{quote(cid)}", hint, source), Edge)
 
-    async def get_many(self, cids: Sequence[NodeRef]) -> list[Entity]:
+    async def get_many(self, cids: Sequence[NodeRef]) -> RowList[Entity]:
         """Return up to 10,000 nodes and edges in the order of ``cids``, omitting missing ones."""
         found: Page[Any] = await self._query({"kind": "get", "cids": cids}, dict)
-        return [entity_from_json(row) for row in found.rows]
+        return RowList(map(entity_from_json, found.rows))
 
     async def history(self, node: NodeRef, *, limit: int = 100) -> list[Version]:
         """Return the retained versions of a node, newest first."""

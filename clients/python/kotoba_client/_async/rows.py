@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Mapping
 from typing import Any, Final, Generic, Protocol, TypeVar
 
+from kotoba_client.conversions import RowList
 from kotoba_client.errors import Truncated
 from kotoba_client.models import Counted, Graph, TraversedEdge, TraversedNode
 from kotoba_client.pages import Page
@@ -68,9 +69,28 @@ class AsyncRows(Generic[T]):
         page = await self.page(rows=1)
         return page.rows[0] if page.rows else None
 
-    async def all(self) -> list[T]:
+    async def all(self) -> RowList[T]:
         """Return all rows as a list."""
-        return [row async for row in self]
+        rows = [row async for row in self]
+        return RowList(rows, self._row)
+
+    async def to_pandas(self) -> Any:
+        """Return all rows as a ``pandas.DataFrame``, with a column for each property."""
+        return (await self.all()).to_pandas()
+
+    to_df = to_pandas
+
+    async def to_polars(self) -> Any:
+        """Like :meth:`to_pandas`, for a ``polars.DataFrame``."""
+        return (await self.all()).to_polars()
+
+    async def to_arrow(self) -> Any:
+        """Like :meth:`to_pandas`, for a ``pyarrow.Table``."""
+        return (await self.all()).to_arrow()
+
+    async def to_networkx(self, key: str | None = None) -> Any:
+        """Return all rows as a ``networkx.MultiDiGraph``, with nodes named by CID or ``key``."""
+        return (await self.all()).to_networkx(key)
 
 
 class AsyncFound(AsyncRows[T]):
@@ -113,6 +133,11 @@ class AsyncTraversal(AsyncRows[TraversedNode]):
         if page.truncated and self._limit is None:
             raise Truncated(page.bound)
         return page.rows[0]
+
+    async def to_networkx(self, key: str | None = None) -> Any:
+        """Return :meth:`graph` as a ``networkx.MultiDiGraph``."""
+        graph = await self.graph()
+        return RowList([*graph.nodes, *graph.edges]).to_networkx(key)
 
     async def count(self) -> int:
         """Count the reached nodes. The row limit does not apply."""

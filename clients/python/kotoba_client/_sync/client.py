@@ -21,6 +21,7 @@ from kotoba_client._sync.cypher_lines import cypher_lines
 from kotoba_client._sync.rows import ROWS_MAX, Found, Rows, Traversal
 from kotoba_client._sync.world import Source
 from kotoba_client.conditions import Condition, Where
+from kotoba_client.conversions import RowList
 from kotoba_client.cypher import Table, parameter_to_json, row_from_json
 from kotoba_client.errors import KotobaError, NotFound, Truncated
 from kotoba_client.feed import Event
@@ -214,7 +215,7 @@ class Client:
         query: str | None = None,
         vector: Iterable[float] | None = None,
         limit: int = 10,
-    ) -> list[SearchHit]:
+    ) -> RowList[SearchHit]:
         """Return the best ``limit`` matches in a full-text or vector index, best first.
 
         Give exactly one of ``text`` (plain words, in which nothing is an operator), ``query``
@@ -229,7 +230,7 @@ class Client:
         answer = self._answer(request, SearchAnswer)
         if answer.truncated:
             raise Truncated("bytes")
-        return answer.hits
+        return RowList(answer.hits, SearchHit)
 
     # Writes
 
@@ -413,10 +414,10 @@ class Client:
         hint = {} if source is None else {"source_cid": source}
         return self._answer(self._get(f"/v1/edges/{quote(cid)}", hint, source), Edge)
 
-    def get_many(self, cids: Sequence[NodeRef]) -> list[Entity]:
+    def get_many(self, cids: Sequence[NodeRef]) -> RowList[Entity]:
         """Return up to 10,000 nodes and edges in the order of ``cids``, omitting missing ones."""
         found: Page[Any] = self._query({"kind": "get", "cids": cids}, dict)
-        return [entity_from_json(row) for row in found.rows]
+        return RowList(map(entity_from_json, found.rows))
 
     def history(self, node: NodeRef, *, limit: int = 100) -> list[Version]:
         """Return the retained versions of a node, newest first."""

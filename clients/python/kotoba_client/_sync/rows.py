@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, Generic, Protocol, TypeVar
 
+from kotoba_client.conversions import RowList
 from kotoba_client.errors import Truncated
 from kotoba_client.models import Counted, Graph, TraversedEdge, TraversedNode
 from kotoba_client.pages import Page
@@ -69,9 +70,28 @@ class Rows(Generic[T]):
         page = self.page(rows=1)
         return page.rows[0] if page.rows else None
 
-    def all(self) -> list[T]:
+    def all(self) -> RowList[T]:
         """Return all rows as a list."""
-        return list(self)
+        rows = list(self)
+        return RowList(rows, self._row)
+
+    def to_pandas(self) -> Any:
+        """Return all rows as a ``pandas.DataFrame``, with a column for each property."""
+        return (self.all()).to_pandas()
+
+    to_df = to_pandas
+
+    def to_polars(self) -> Any:
+        """Like :meth:`to_pandas`, for a ``polars.DataFrame``."""
+        return (self.all()).to_polars()
+
+    def to_arrow(self) -> Any:
+        """Like :meth:`to_pandas`, for a ``pyarrow.Table``."""
+        return (self.all()).to_arrow()
+
+    def to_networkx(self, key: str | None = None) -> Any:
+        """Return all rows as a ``networkx.MultiDiGraph``, with nodes named by CID or ``key``."""
+        return (self.all()).to_networkx(key)
 
 
 class Found(Rows[T]):
@@ -114,6 +134,11 @@ class Traversal(Rows[TraversedNode]):
         if page.truncated and self._limit is None:
             raise Truncated(page.bound)
         return page.rows[0]
+
+    def to_networkx(self, key: str | None = None) -> Any:
+        """Return :meth:`graph` as a ``networkx.MultiDiGraph``."""
+        graph = self.graph()
+        return RowList([*graph.nodes, *graph.edges]).to_networkx(key)
 
     def count(self) -> int:
         """Count the reached nodes. The row limit does not apply."""

@@ -1,0 +1,127 @@
+"""The conversion methods of results, and the layout of nodes and edges as columns."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
+from typing import Any, Final, TypeAlias, TypeVar
+
+from kotoba_client.arrow import arrow_table
+from kotoba_client.column_types import column_type
+from kotoba_client.extras import require
+from kotoba_client.models import Edge, Node, SearchHit, TraversedEdge, TraversedNode
+from kotoba_client.networkx_graphs import networkx_graph
+from kotoba_client.pandas_frames import pandas_frame
+
+__all__ = ["Columns", "Convertible", "RowList"]
+
+T = TypeVar("T")
+
+Columns: TypeAlias = dict[str, list[Any]]
+
+_METADATA: Final[Mapping[type, tuple[str, ...]]] = {
+    Node: ("cid", "labels"),
+    Edge: ("cid", "label", "source_cid", "target_cid"),
+}
+_WRAPPERS: Final[Mapping[type, tuple[str, type, tuple[str, ...]]]] = {
+    TraversedNode: ("node", Node, ("depth", "via")),
+    TraversedEdge: ("edge", Edge, ("depth",)),
+    SearchHit: ("entity", Node, ("score",)),
+}
+"""Rows that hold an entity: its field, its type if there are no rows, and the other fields."""
+
+
+class Convertible:
+    """Base class of results that convert to the types of pandas, polars, Arrow and NetworkX.
+
+    With ``expand``, a column ``n`` of nodes, edges or maps becomes one column per property, such as
+    ``n.name``. A result that a server limit cut short raises Truncated.
+    """
+
+    __slots__ = ()
+
+    def _columns(self) -> Columns:
+        raise NotImplementedError
+
+    def _values(self) -> Iterable[Any]:
+        raise NotImplementedError
+
+    def to_pandas(self, expand: bool = False) -> Any:
+        """Return a ``pandas.DataFrame``. Nodes, edges and paths stay objects."""
+        return pandas_frame(_expanded(self._columns()) if expand else self._columns())
+
+    to_df = to_pandas
+
+    def to_arrow(self, expand: bool = False) -> Any:
+        """Return a ``pyarrow.Table``. :mod:`kotoba_client.arrow` lists the types."""
+        return arrow_table(_expanded(self._columns()) if expand else self._columns())
+
+    def to_polars(self, expand: bool = False) -> Any:
+        """Return a ``polars.DataFrame`` with the types of :meth:`to_arrow`."""
+        return require("polars", "polars").from_arrow(self.to_arrow(expand))
+
+    def to_networkx(self, key: str | None = None) -> Any:
+        """Return a ``networkx.MultiDiGraph`` of all nodes, edges and paths in the result.
+
+        Nodes are named by their CID, or by the property ``key``. The attributes are the properties,
+        and ``_labels`` or ``_label``. An end of an edge that is not in the result has none.
+        """
+        return networkx_graph(self._values(), key)
+
+
+class RowList(list[T], Convertible):
+    """A list of nodes or edges, or of rows that hold one. Each property converts to a column.
+
+    The names of the other columns, such as ``_cid``, start with an underscore.
+    """
+
+    def __init__(self, rows: Iterable[T] = (), row_type: type = Node) -> None:
+        super().__init__(rows)
+        self._row_type = row_type
+
+    def _columns(self) -> Columns:
+        if self._row_type not in _WRAPPERS:
+            return _entity_columns(self, self._row_type, {})
+        field, kind, others = _WRAPPERS[self._row_type]
+        extra = {name: [getattr(row, name) for row in self] for name in others}
+        return _entity_columns([getattr(row, field) for row in self], kind, extra)
+
+    def _values(self) -> Iterable[Any]:
+        return self
+
+
+def _entity_columns(entities: Sequence[Any], default: type, extra: Columns) -> Columns:
+    present = set(map(type, entities)) or {default}
+    names = (name for kind in _METADATA if kind in present for name in _METADATA[kind])
+    metadata = {name: [getattr(entity, name, None) for entity in entities] for name in names}
+    properties = _map_columns([entity and entity.properties for entity in entities])
+    return {
+        _unused(f"_{name}", properties): values for name, values in (metadata | extra).items()
+    } | properties
+
+
+def _map_columns(maps: Sequence[Mapping[str, Any] | None]) -> Columns:
+    keys = dict.fromkeys(chain.from_iterable(filter(None, maps)))
+    return {key: [entries.get(key) if entries else None for entries in maps] for key in keys}
+
+
+def _expanded(columns: Columns) -> Columns:
+    expanded: Columns = {}
+    for name, values in columns.items():
+        kind = column_type(values)
+        if kind in _METADATA:
+            parts = _entity_columns(values, kind, {})
+        else:
+            parts = _map_columns(values) if kind is dict else {}
+        if not parts:
+            expanded[name] = values
+        for key, part in parts.items():
+            expanded[_unused(f"{name}.{key}", columns, expanded)] = part
+    return expanded
+
+
+def _unused(name: str, *taken: Columns) -> str:
+    """Append underscores to ``name`` until it hides no other column."""
+    while any(name in columns for columns in taken):
+        name += "_"
+    return name
