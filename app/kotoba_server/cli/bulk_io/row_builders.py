@@ -179,4 +179,4 @@ def _name(field_: Any) -> str:
     """Convert a field to a node name or an edge label. Node names are often numbers."""
     if isinstance(field_, bool) or not isinstance(field_, (str, int, float)):
         raise BadValue("neither a string nor a number")
-    return str(field_)
+    return str(int(field_) if isinstance(field_, float) and field_.is_integer() else field_)

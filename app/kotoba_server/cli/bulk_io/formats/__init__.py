@@ -10,6 +10,7 @@ a file is read twice, as a source of each kind.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
@@ -32,6 +33,10 @@ class Format(NamedTuple):
 FORMATS: Final[dict[str, Format]] = {
     "csv": Format("delimited", (".csv", ".tsv")),
     "ndjson": Format("ndjson", (".ndjson", ".jsonl")),
+    "parquet": Format("parquet", (".parquet", ".pq"), re.compile(rb"PAR1[\x00-\x1f]").match),
+    "arrow": Format(
+        "arrow_ipc", (".arrow", ".arrows", ".feather"), re.compile(rb"ARROW1\0\0|\xff{4}").match
+    ),
 }
 
 
