@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+import sys
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
@@ -48,7 +49,9 @@ def test_the_python_example_prints_the_documented_output(
     example = tmp_path / "example.py"
     for program, printed in programs_of(ROOT / document):
         example.write_text(program.replace(SHOWN_ADDRESS, address))
-        assert run("python", "-W", "error", example, folder=tmp_path) == printed
+        # The clients' own environment has none of the optional libraries.
+        python = sys.executable if "import pandas" in program else "python"
+        assert run(python, "-W", "error", example, folder=tmp_path) == printed
 
 
 def test_a_wheel_has_all_of_the_python_client(tmp_path: Path) -> None:

@@ -49,6 +49,7 @@ from kotoba_client.errors import (
     Unreachable,
     UnsupportedMediaType,
 )
+from kotoba_client.load_results import LoadIncomplete, LoadResult, RowFailure
 from kotoba_client.models import (
     BackupJob,
     Change,
@@ -131,6 +132,8 @@ __all__ = [
     "InvalidRequest",
     "KotobaError",
     "Link",
+    "LoadIncomplete",
+    "LoadResult",
     "MergeEdge",
     "MergeNode",
     "MethodNotAllowed",
@@ -155,6 +158,7 @@ __all__ = [
     "Resolved",
     "Restore",
     "RetryError",
+    "RowFailure",
     "RowList",
     "Rows",
     "SearchHit",

@@ -11,6 +11,7 @@ from typing import Any, overload
 import msgspec
 from msgspec.structs import force_setattr
 
+from kotoba_client.array_values import is_float_array, to_python, without_nan
 from kotoba_client.conversions import Columns, Convertible
 from kotoba_client.errors import Truncated
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
@@ -129,16 +130,20 @@ def _from_json(value: Any) -> Any:
 
 
 def parameter_to_json(value: Any) -> Any:
-    """Encode Cypher-only values (maps, non-finite floats). Others are encoded like properties."""
-    if type(value) in (str, int):
+    """Encode Cypher-only values (maps, non-finite floats). Others are encoded like properties.
+
+    In a list of maps, such as ``DataFrame.to_dict("records")``, NaN stands for a missing value.
+    """
+    if value is None or type(value) in (str, int, bool):
         return value
+    if isinstance(value, float) and not isfinite(value):
+        return {"/": {"float": "NaN" if isnan(value) else "Infinity" if value > 0 else "-Infinity"}}
     if isinstance(value, list | tuple):
         if {float}.issuperset(map(type, value)) and all(map(isfinite, value)):
             return list(value)
-        return [parameter_to_json(item) for item in value]
+        return [parameter_to_json(without_nan(v) if type(v) is dict else v) for v in value]
     if isinstance(value, Mapping):
         entries = {key: parameter_to_json(item) for key, item in value.items()}
         return {"/": {"map": entries}} if entries.keys() == {"/"} else entries
-    if isinstance(value, float) and not isfinite(value):
-        return {"/": {"float": "NaN" if isnan(value) else "Infinity" if value > 0 else "-Infinity"}}
-    return value
+    converted = value if type(value) is float or is_float_array(value) else to_python(value)
+    return value if converted is value else parameter_to_json(converted)

@@ -5,6 +5,7 @@
     KotobaError
     ├── Unreachable               no server responded
     ├── Truncated                 a server limit cut the query result short
+    ├── LoadIncomplete            rows of a data frame failed; defined in ``load_results``
     └── ProblemError              a server returned an error; one class per error code
         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge
         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed, Terminated

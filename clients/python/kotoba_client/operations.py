@@ -11,6 +11,7 @@ from typing import TypeAlias
 
 from msgspec import Struct, field
 
+from kotoba_client.array_values import named_values, without_nan
 from kotoba_client.values import Value
 
 __all__ = [
@@ -55,6 +56,9 @@ class Operation(Struct, omit_defaults=True, tag_field="op"):
         labels = getattr(self, "labels", None)
         if isinstance(labels, str):
             setattr(self, "labels", (labels,))  # noqa: B010 - not all of them have some
+        for name in ("properties", "on_create"):
+            if hasattr(self, name):
+                setattr(self, name, without_nan(named_values(getattr(self, name))))
 
 
 class CreateNode(Operation, tag="create_node"):

@@ -33,19 +33,38 @@ class Temporal:
         self.text: Final = text
 
     @classmethod
-    def of(cls, value: Native) -> Temporal:
-        """Convert a standard library value. Naive times and datetimes become local ones."""
+    def of(cls, value: Native, nanosecond: int = 0) -> Temporal:
+        """Convert a standard library or pandas value. Naive times and datetimes become local ones.
+
+        ``nanosecond`` is the part of a time or datetime below a microsecond.
+        """
         if isinstance(value, timedelta):
-            sign, size = "-" * (value.days < 0), abs(value)
-            return cls("duration", f"{sign}P{size.days}DT{size.seconds}.{size.microseconds:06}S")
-        if isinstance(value, time):
-            return cls("localtime" if value.utcoffset() is None else "time", value.isoformat())
-        if not isinstance(value, datetime):
+            microseconds = (value.days * 86_400 + value.seconds) * 10**6 + value.microseconds
+            return cls.of_duration(microseconds * 1000 + getattr(value, "nanoseconds", 0))
+        if not isinstance(value, datetime | time):
             return cls("date", value.isoformat())
+        text = value.isoformat()
+        if nanosecond:
+            text = re.sub(
+                r"\.\d{6}",
+                rf"\g<0>{nanosecond:03}",
+                value.isoformat(timespec="microseconds"),
+                count=1,
+            )
+        if isinstance(value, time):
+            return cls("localtime" if value.utcoffset() is None else "time", text)
         if value.utcoffset() is None:
-            return cls("localdatetime", value.isoformat())
+            return cls("localdatetime", text)
         zone = getattr(value.tzinfo, "key", None)
-        return cls("datetime", f"{value.isoformat()}[{zone}]" if zone else value.isoformat())
+        return cls("datetime", f"{text}[{zone}]" if zone else text)
+
+    @classmethod
+    def of_duration(cls, nanoseconds: int) -> Temporal:
+        """Return the duration of this length, in days of 24 hours and seconds."""
+        seconds, fraction = divmod(abs(nanoseconds), _SECOND_NS)
+        days, seconds = divmod(seconds, 86_400)
+        digits = f"{fraction:09}".removesuffix("000")
+        return cls("duration", f"{'-' * (nanoseconds < 0)}P{days}DT{seconds}.{digits}S")
 
     def to_native(self) -> Native:
         """Convert to a standard library value, dropping nanoseconds.
@@ -84,10 +103,13 @@ class Temporal:
         return elapsed // timedelta(microseconds=1) * 1000 + rest
 
     def _duration_fields(self) -> tuple[str, ...]:
-        match = re.fullmatch(_DURATION, self.text)
+        match = re.fullmatch(_DURATION, self.text.removeprefix("-"))
         if match is None:
             raise ValueError(f"no timedelta is {self.text}")
-        return match.groups("0")
+        fields = match.groups("0")
+        if self.text.startswith("-"):
+            return tuple(f"-{field}".removeprefix("--") for field in fields)
+        return fields
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Temporal) and (self.kind, self.text) == (other.kind, other.text)

@@ -13,10 +13,12 @@ import json
 import uuid
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence, Set
+from itertools import chain
 from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from kotoba_client.array_values import is_float_array, to_python
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import KINDS, Native, Temporal
 
@@ -38,17 +40,31 @@ _LEFT_ALONE: Final = (
 )
 """Types that msgspec would encode as strings, which would lose their type."""
 
+_ARRAY: Final = uuid.uuid4().hex
+"""Placeholder for an array of floats, which msgspec encodes several times faster than ``json``."""
+
 
 def to_json(document: Any) -> bytes:
     """Encode ``document`` for the API. Accepts this package's types, mappings, lists and values.
 
     Raises ValueError for a non-finite float and TypeError for an unsupported type.
     """
-    plain = msgspec.to_builtins(document, builtin_types=_LEFT_ALONE, enc_hook=_plain)
+    arrays: list[bytes] = []
+
+    def set_arrays_aside(value: Any) -> object:
+        if not is_float_array(value):
+            return _plain(value)
+        arrays.append(msgspec.json.encode(value.tolist()))
+        return _ARRAY
+
+    plain = msgspec.to_builtins(document, builtin_types=_LEFT_ALONE, enc_hook=set_arrays_aside)
     text = json.dumps(
         plain, default=_spelled, allow_nan=False, ensure_ascii=False, separators=(",", ":")
     )
-    return text.encode()
+    if not arrays:
+        return text.encode()
+    parts = text.encode().split(f'"{_ARRAY}"'.encode())
+    return b"".join(chain.from_iterable(zip(parts, [*arrays, b""], strict=True)))
 
 
 def properties_from_json(properties: dict[str, Any]) -> dict[str, Any]:
@@ -77,7 +93,9 @@ def value_from_json(value: Any) -> Any:
 
 
 def _plain(value: object) -> object:
-    """Encoding hook for the collection types that msgspec does not support."""
+    """Encoding hook for the types that msgspec does not support."""
+    if (converted := to_python(value)) is not value:
+        return converted
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, Sequence | Set):

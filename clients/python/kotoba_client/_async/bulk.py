@@ -17,7 +17,7 @@ from kotoba_client.operations import Operation
 from kotoba_client.routing import Request, new_key, pause_s
 from kotoba_client.values import to_json
 
-__all__ = ["Outcome", "write_many"]
+__all__ = ["BATCH_BYTES", "Outcome", "write_batch", "write_many"]
 
 Outcome: TypeAlias = OperationAnswer | ProblemError
 
@@ -40,7 +40,7 @@ async def write_many(
     timeout_s: float,
 ) -> AsyncIterator[Outcome]:
     async def write(batch: bytes) -> list[Outcome]:
-        return await _write(connection, batch, timeout_s)
+        return await write_batch(connection, batch, timeout_s, new_key())
 
     async for outcomes in in_order(write, _batches(operations, batch_size), at_once):
         for outcome in outcomes:
@@ -62,18 +62,21 @@ async def _batches(operations: Source[Operation], size: int) -> AsyncIterator[by
         yield b"\n".join(lines)
 
 
-async def _write(connection: AsyncConnection, batch: bytes, timeout_s: float) -> list[Outcome]:
+async def write_batch(
+    connection: AsyncConnection, batch: bytes, timeout_s: float, idempotency_key: str | None
+) -> list[Outcome]:
     """Write one batch and return the outcome of each operation.
 
     While any operation has a retryable error, the whole batch is resent with the same idempotency
     key. Operations that already succeeded return their original responses and are not re-executed.
+    Without a key, the operations must be idempotent themselves.
     """
     request = Request(
         method="POST",
         path="/v1/operations/batch",
         body=batch,
         content_type="application/x-ndjson",
-        idempotency_key=new_key(),
+        idempotency_key=idempotency_key,
         repeatable=True,
         everywhere=True,
         answer_s=ANSWER_S,

@@ -16,13 +16,16 @@ import msgspec
 from kotoba_client._async.bulk import Outcome, write_many
 from kotoba_client._async.connection import AsyncConnection, Tls
 from kotoba_client._async.cypher_lines import cypher_lines
+from kotoba_client._async.loading import ensure_unique_index, find_ends, load
 from kotoba_client._async.rows import ROWS_MAX, AsyncFound, AsyncRows, AsyncTraversal
 from kotoba_client._async.world import Source
+from kotoba_client.array_values import Frame, named_values
 from kotoba_client.conditions import Condition, Where
 from kotoba_client.conversions import RowList
 from kotoba_client.cypher import Table, parameter_to_json, row_from_json
 from kotoba_client.errors import KotobaError, NotFound, Truncated
 from kotoba_client.feed import Event
+from kotoba_client.load_results import LoadResult
 from kotoba_client.models import (
     BackupJob,
     ClusterStatus,
@@ -59,7 +62,9 @@ from kotoba_client.operations import (
     place_of,
 )
 from kotoba_client.pages import Page, read_page
+from kotoba_client.progress import Progress
 from kotoba_client.routing import Request, new_key
+from kotoba_client.row_operations import EdgeRows, NodeKey, NodeRows, require_columns
 
 __all__ = ["AsyncClient"]
 
@@ -192,7 +197,7 @@ class AsyncClient:
     def _statement(
         self, statement: str, parameters: Mapping[str, Any] | None, idempotency_key: str | None
     ) -> Request:
-        given = {name: parameter_to_json(value) for name, value in (parameters or {}).items()}
+        given = {name: parameter_to_json(value) for name, value in named_values(parameters).items()}
         return Request(
             method="POST",
             path="/v1/cypher",
@@ -240,7 +245,7 @@ class AsyncClient:
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
         """Create a node. The response contains its ``cid``."""
-        return await self.write(CreateNode(labels, properties or {}), idempotency_key)
+        return await self.write(CreateNode(labels, named_values(properties)), idempotency_key)
 
     async def update_node(
         self,
@@ -256,7 +261,7 @@ class AsyncClient:
         A value of None removes the property. Raises PreconditionFailed if the node's version
         differs from ``if_version``.
         """
-        operation = UpdateNode(cid, properties or {}, labels, if_version)
+        operation = UpdateNode(cid, named_values(properties), labels, if_version)
         return await self.write(operation, idempotency_key)
 
     async def delete_node(
@@ -284,7 +289,7 @@ class AsyncClient:
 
         ``properties`` and ``labels`` are always applied, ``on_create`` only to a new node.
         """
-        operation = MergeNode(label, key, properties or {}, labels, on_create or {})
+        operation = MergeNode(label, key, named_values(properties), labels, named_values(on_create))
         return await self.write(operation, idempotency_key)
 
     async def create_edge(
@@ -297,7 +302,7 @@ class AsyncClient:
         idempotency_key: str | None = None,
     ) -> OperationAnswer:
         return await self.write(
-            CreateEdge(label, source, target, properties or {}), idempotency_key
+            CreateEdge(label, source, target, named_values(properties)), idempotency_key
         )
 
     async def update_edge(
@@ -337,7 +342,7 @@ class AsyncClient:
 
         With a ``key`` such as ``{"role": "author"}``, there can be one edge per key value.
         """
-        operation = MergeEdge(label, source, target, properties or {}, key)
+        operation = MergeEdge(label, source, target, named_values(properties), key)
         return await self.write(operation, idempotency_key)
 
     async def write(
@@ -397,6 +402,68 @@ class AsyncClient:
             batch_size=batch_size,
             at_once=at_once,
             timeout_s=self._timeout_s,
+        )
+
+    # Data frames
+
+    async def load_nodes(
+        self,
+        data: Any,
+        labels: Labels = (),
+        *,
+        key: str | Sequence[str] = (),
+        progress: Progress = True,
+        idempotency_key: str | None = None,
+    ) -> LoadResult:
+        """Write a node for each row of a pandas or polars DataFrame, or of an Arrow table.
+
+        With ``key`` columns, a row updates the node that has its key and the first label, and a
+        missing value removes that property. The unique index for this is created if necessary.
+
+        The load is not atomic. If rows fail, the others are written and LoadIncomplete is raised.
+        After any other error, repeat the call with ``idempotency_key=error.retry_with``.
+        """
+        frame, labels, key = Frame(data), _listed(labels), _listed(key)
+        require_columns(frame, key)
+        if key and not labels:
+            raise ValueError("a key identifies a node within a label, so give a label")
+        if key:
+            await ensure_unique_index(self, labels[0], key, self._timeout_s)
+        rows, subject = NodeRows(labels, key), f"{':'.join(labels)} nodes".lstrip()
+        return await load(
+            self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
+        )
+
+    async def load_edges(
+        self,
+        data: Any,
+        label: str,
+        *,
+        source: str = "source",
+        target: str = "target",
+        source_key: NodeKey | None = None,
+        target_key: NodeKey | None = None,
+        upsert: bool = False,
+        key: str | Sequence[str] = (),
+        progress: Progress = True,
+        idempotency_key: str | None = None,
+    ) -> LoadResult:
+        """Like :meth:`load_nodes`, for edges. The columns ``source`` and ``target`` name the ends.
+
+        ``source_key=("Airport", "code")`` finds an end by that label and property, and is the
+        default of ``target_key``. Without them, the columns hold CIDs. A row fails unless exactly
+        one node matches each end.
+
+        With ``upsert``, a row updates the edge with this label between its ends. ``key`` implies
+        ``upsert``, and names the columns that distinguish parallel edges.
+        """
+        frame, key = Frame(data), _listed(key)
+        require_columns(frame, [source, target, *key])
+        columns = [(source, _node_key(source_key)), (target, _node_key(target_key or source_key))]
+        ends = await find_ends(self.using(consistency="strong"), frame, columns)
+        rows, subject = EdgeRows(label, ends, key, upsert), f"{label} edges"
+        return await load(
+            self._connection, frame, rows, subject, progress, idempotency_key, self._timeout_s
         )
 
     # Reads
@@ -720,6 +787,15 @@ def _plain(
 
 def _listed(names: Labels) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
+
+
+def _node_key(key: NodeKey | None) -> NodeKey | None:
+    match key:
+        case None:
+            return None
+        case (str(label), str(name)):
+            return label, name
+    raise TypeError(f"expected a label and a property, such as ('Airport', 'code'), not {key!r}")
 
 
 def _json(where: Where) -> Mapping[str, Any] | None:

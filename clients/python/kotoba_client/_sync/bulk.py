@@ -19,7 +19,7 @@ from kotoba_client.operations import Operation
 from kotoba_client.routing import Request, new_key, pause_s
 from kotoba_client.values import to_json
 
-__all__ = ["Outcome", "write_many"]
+__all__ = ["BATCH_BYTES", "Outcome", "write_batch", "write_many"]
 
 Outcome: TypeAlias = OperationAnswer | ProblemError
 
@@ -42,7 +42,7 @@ def write_many(
     timeout_s: float,
 ) -> Iterator[Outcome]:
     def write(batch: bytes) -> list[Outcome]:
-        return _write(connection, batch, timeout_s)
+        return write_batch(connection, batch, timeout_s, new_key())
 
     for outcomes in in_order(write, _batches(operations, batch_size), at_once):
         yield from outcomes
@@ -63,18 +63,21 @@ def _batches(operations: Source[Operation], size: int) -> Iterator[bytes]:
         yield b"\n".join(lines)
 
 
-def _write(connection: Connection, batch: bytes, timeout_s: float) -> list[Outcome]:
+def write_batch(
+    connection: Connection, batch: bytes, timeout_s: float, idempotency_key: str | None
+) -> list[Outcome]:
     """Write one batch and return the outcome of each operation.
 
     While any operation has a retryable error, the whole batch is resent with the same idempotency
     key. Operations that already succeeded return their original responses and are not re-executed.
+    Without a key, the operations must be idempotent themselves.
     """
     request = Request(
         method="POST",
         path="/v1/operations/batch",
         body=batch,
         content_type="application/x-ndjson",
-        idempotency_key=new_key(),
+        idempotency_key=idempotency_key,
         repeatable=True,
         everywhere=True,
         answer_s=ANSWER_S,

@@ -1,0 +1,224 @@
+"""Conversion of numpy, pandas, polars and Arrow values to Python values.
+
+None of these libraries is imported here: whoever holds one of their values has imported it.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from math import isnan
+from types import NoneType
+from typing import Any, Final
+
+from kotoba_client.temporal import Native, Temporal
+
+__all__ = ["Frame", "is_float_array", "named_values", "to_python", "without_nan"]
+
+_PLAIN: Final = frozenset((str, int, bool, NoneType))
+_NANOSECONDS: Final = {
+    "W": 7 * 86_400 * 10**9,
+    "D": 86_400 * 10**9,
+    "h": 3_600 * 10**9,
+    "m": 60 * 10**9,
+    "s": 10**9,
+    "ms": 10**6,
+    "us": 10**3,
+    "ns": 1,
+}
+
+
+def to_python(value: Any) -> Any:
+    """Convert one of these libraries' values, and return any other value itself.
+
+    An array or Series becomes a list, a data frame a list of dicts, and a missing value None. Items
+    of the result may need conversion in turn.
+    """
+    if _is(value, "numpy", "ndarray", "generic"):
+        return _from_numpy(value)
+    pandas = sys.modules.get("pandas")
+    if pandas and (value is pandas.NA or value is pandas.NaT):
+        return None
+    if _is(value, "pandas", "Timestamp", "Timedelta"):
+        return Temporal.of(value)
+    if _is(value, "pyarrow", "Scalar"):
+        return _from_arrow_scalar(value)
+    if _is_frame(value):
+        frame = Frame(value)
+        return list(frame.rows(0, len(frame)))
+    return _column(value) if _is_column(value) else value
+
+
+def is_float_array(value: Any) -> bool:
+    """Return True for a numpy array of finite floats, such as an embedding."""
+    numpy = sys.modules.get("numpy")
+    if numpy is None or type(value) is not numpy.ndarray:
+        return False
+    return value.dtype.char in "efd" and value.ndim > 0 and bool(numpy.isfinite(value).all())
+
+
+def named_values(values: Any) -> Mapping[str, Any]:
+    """Return properties or parameters as a mapping. They may be None, or a row of a DataFrame."""
+    if type(values) is dict:
+        return values
+    if _is(values, "pandas", "Series"):
+        return dict(zip(values.index, _column(values), strict=True))
+    return values or {}
+
+
+def without_nan(record: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Replace NaN, which is how pandas marks a missing value, by None."""
+    if not any(map(_is_nan, record.values())):
+        return record
+    return {name: None if _is_nan(value) else value for name, value in record.items()}
+
+
+def _is_nan(value: Any) -> bool:
+    if type(value) in _PLAIN:
+        return False
+    return (isinstance(value, float) or _is(value, "numpy", "floating")) and isnan(value)
+
+
+class Frame:
+    """A pandas or polars DataFrame, or an Arrow table, read as rows of Python values.
+
+    NaN counts as missing. The named levels of a pandas index count as columns.
+    """
+
+    def __init__(self, data: Any) -> None:
+        if _is(data, "pandas", "DataFrame"):
+            if data.columns.nlevels > 1:
+                raise ValueError("the columns have several levels; give each column one name")
+            levels = [name for name in data.index.names if name is not None and name not in data]
+            columns = [(name, data.index.get_level_values(name).array) for name in levels]
+            columns += [(name, series.array) for name, series in data.items()]
+        elif _is(data, "polars", "DataFrame"):
+            columns = [(series.name, series) for series in data]
+        elif _is_frame(data):
+            columns = list(zip(data.column_names, data.columns, strict=True))
+        else:
+            kind = type(data).__name__
+            raise TypeError(f"expected a pandas or polars DataFrame or an Arrow table, not {kind}")
+        self.names = [str(name) for name, _ in columns]
+        for name, count in Counter(self.names).items():
+            if count > 1:
+                raise ValueError(f"{count} columns are named {name!r}")
+        self._columns = {str(name): column for name, column in columns}
+        self._length = len(data)
+
+    def __len__(self) -> int:
+        return self._length
+
+    def column(self, name: str) -> list[Any]:
+        return _column(self._columns[name])
+
+    def rows(self, start: int, stop: int) -> Iterator[dict[str, Any]]:
+        columns = {name: _column(column[start:stop]) for name, column in self._columns.items()}
+        for at in range(min(stop, self._length) - start):
+            yield {name: values[at] for name, values in columns.items()}
+
+
+def _is(value: object, module: str, *classes: str) -> bool:
+    library = sys.modules.get(module)
+    return any(isinstance(value, getattr(library, name, ())) for name in classes)
+
+
+def _is_frame(value: object) -> bool:
+    return (
+        _is(value, "pandas", "DataFrame")
+        or _is(value, "polars", "DataFrame")
+        or _is(value, "pyarrow", "Table", "RecordBatch")
+    )
+
+
+def _is_column(value: object) -> bool:
+    return (
+        _is(value, "pandas", "Series", "Index")
+        or _is(value, "pandas.api.extensions", "ExtensionArray")
+        or _is(value, "polars", "Series")
+        or _is(value, "pyarrow", "Array", "ChunkedArray")
+    )
+
+
+def _column(column: Any) -> list[Any]:
+    if _is(column, "polars", "Series"):
+        column = _from_polars(column)
+    if _is(column, "pyarrow", "Array", "ChunkedArray"):
+        has_nanoseconds = "[ns" in str(column.type)  # at any depth
+        column = map(_from_arrow_scalar, column) if has_nanoseconds else column.to_pylist()
+    elif not isinstance(column, list):
+        column = column.tolist()
+    return list(map(_cell, column))
+
+
+def _cell(value: Any) -> Any:
+    if type(value) in _PLAIN:
+        return value
+    if type(value) is not float and not is_float_array(value):
+        value = to_python(value)
+    return None if type(value) is float and isnan(value) else value
+
+
+def _from_polars(series: Any) -> Any:
+    """Return a list, or an Arrow array if ``to_list`` would drop nanoseconds."""
+    described = str(series.dtype)
+    return series.to_arrow() if "'ns'" in described or "Time" in described else series.to_list()
+
+
+def _from_numpy(value: Any) -> Any:
+    kind = value.dtype.kind
+    if value.ndim:
+        return list(value) if kind in "mMV" else value.tolist()
+    if _is(value, "numpy", "ndarray"):
+        return None if value is sys.modules["numpy"].ma.masked else to_python(value[()])
+    if kind in "mM":
+        return _from_numpy_time(value)
+    if value.dtype.names:
+        return {name: value[name] for name in value.dtype.names}
+    if kind == "c":
+        return complex(value)
+    return float(value) if kind == "f" else value.item()  # item() keeps a longdouble
+
+
+def _from_numpy_time(value: Any) -> Temporal | None:
+    numpy = sys.modules["numpy"]
+    if numpy.isnat(value):
+        return None
+    unit, step = numpy.datetime_data(value.dtype)
+    if value.dtype.kind == "M":
+        is_date = unit in ("Y", "M", "W", "D")
+        text = str(numpy.datetime_as_string(value, unit="D" if is_date else _clock_unit(unit)))
+        return Temporal("date" if is_date else "localdatetime", text)
+    count = int(value.astype("int64")) * step
+    if unit in ("Y", "M"):
+        return Temporal("duration", f"P{count}{unit}")
+    if unit not in _NANOSECONDS:
+        raise TypeError(f"a timedelta64 needs a unit from years to nanoseconds: {value!r}")
+    return Temporal.of_duration(count * _NANOSECONDS[unit])
+
+
+def _clock_unit(unit: str) -> str:
+    return "s" if unit in ("h", "m") else unit if unit in _NANOSECONDS else "ns"
+
+
+def _from_arrow_scalar(scalar: Any) -> Any:
+    """Like ``as_py``, which drops or refuses nanoseconds."""
+    pa = sys.modules["pyarrow"]
+    if not scalar.is_valid:
+        return None
+    if isinstance(scalar, pa.DictionaryScalar):
+        return _from_arrow_scalar(scalar.value)
+    if isinstance(scalar, pa.ListScalar):
+        return list(map(_from_arrow_scalar, scalar.values))
+    if isinstance(scalar, pa.StructScalar):
+        return {name: _from_arrow_scalar(field) for name, field in scalar.items()}
+    if getattr(scalar.type, "unit", None) != "ns":
+        return scalar.as_py()
+    if isinstance(scalar, pa.DurationScalar):
+        return Temporal.of_duration(scalar.value)
+    is_time = isinstance(scalar, pa.Time64Scalar)
+    coarse = pa.time64("us") if is_time else pa.timestamp("us", scalar.type.tz)
+    microseconds, nanosecond = divmod(scalar.value, 1000)
+    native: Native = pa.scalar(microseconds, coarse).as_py()
+    return Temporal.of(native, nanosecond)

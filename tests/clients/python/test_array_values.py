@@ -1,0 +1,139 @@
+"""Tests the encoding of numpy, pandas, polars and Arrow values as properties and parameters."""
+
+from __future__ import annotations
+
+import json
+from datetime import date, timedelta
+
+import numpy as np
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pytest
+
+from cluster_core.graph import values
+from kotoba_client import CreateNode, Temporal
+from kotoba_client.array_values import Frame
+from kotoba_client.cypher import parameter_to_json, row_from_json
+from kotoba_client.values import to_json, value_from_json
+
+NAN = float("nan")
+INSTANT = pd.Timestamp("2021-10-31T01:30:00.000000001Z").tz_convert("Europe/Berlin")
+BERLIN = Temporal("datetime", "2021-10-31T02:30:00.000000001+01:00[Europe/Berlin]")
+
+
+def stored(value):
+    """Return the value as the database would, after it was written as a property."""
+    sent = json.loads(to_json(CreateNode("A", {"x": value})))["properties"]["x"]
+    return value_from_json(values.value_to_json(values.value_from_json(sent)))
+
+
+def as_parameter(value):
+    return row_from_json([json.loads(to_json(parameter_to_json(value)))])[0]
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        *((np.dtype(code).type(7), 7) for code in np.typecodes["AllInteger"]),
+        *((np.dtype(code).type(1.5), 1.5) for code in np.typecodes["Float"]),
+        *((np.array([1.5], code), [1.5]) for code in np.typecodes["Float"]),
+        (np.True_, True),
+        (np.str_("é"), "é"),
+        (np.bytes_(b"a"), b"a"),
+        (np.array(2.5), 2.5),
+        (np.array([], float), []),
+        (np.array(["a", np.int8(1)], object), ["a", 1]),
+        (np.ma.array([1.0, 2.0], mask=[0, 1]), [1.0, None]),
+        *((missing, None) for missing in (pd.NA, pd.NaT, np.ma.masked)),
+        (np.datetime64("NaT", "s"), None),
+        (np.timedelta64("NaT", "s"), None),
+        (np.datetime64("2020-02"), Temporal("date", "2020-02-01")),
+        (np.array(["2020-02-03"], "M8[D]"), [Temporal("date", "2020-02-03")]),
+        (pd.Series([1.5, NAN]), [1.5, None]),
+        (pd.Series([2**53 + 1, None], dtype="Int64"), [2**53 + 1, None]),
+        (pd.Categorical(["a", None]), ["a", None]),
+        (pd.RangeIndex(2), [0, 1]),
+        (INSTANT, BERLIN),
+        (pd.Series([INSTANT, None]), [BERLIN, None]),
+        (pl.Series(pa.array([INSTANT], pa.timestamp("ns", "Europe/Berlin"))), [BERLIN]),
+        (pa.array([1], pa.time64("ns")), [Temporal("localtime", "00:00:00.000000001")]),
+        (pa.scalar(3), 3),
+    ],
+    ids=repr,
+)
+def test_a_value_is_sent_as_its_python_equivalent(value, expected) -> None:
+    assert repr(stored(value)) == repr(as_parameter(value)) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (np.datetime64("2020-01-01T05"), "2020-01-01T05:00"),
+        (np.datetime64(-1, "ns"), "1969-12-31T23:59:59.999999999"),
+        (np.timedelta64(14, "M"), "P1Y2M"),
+        (np.timedelta64(3, "10ms"), "PT0.03S"),
+        (pd.Timedelta(days=1, nanoseconds=1), "P1DT0.000000001S"),
+        (pd.Timedelta(-1), "PT-0.000000001S"),
+    ],
+)
+def test_times_keep_their_unit(value, text) -> None:
+    assert stored(value).text == text
+
+
+def test_a_negative_duration_converts_back_without_the_database() -> None:
+    length = -timedelta(days=1, seconds=0.5)
+    assert Temporal.of(length).to_native() == length
+
+
+@pytest.mark.parametrize(
+    "value", [np.complex64(1), np.clongdouble(1), np.array([NAN]), pd.Period("2020"), np.inf]
+)
+def test_a_value_that_cannot_be_stored_is_refused(value) -> None:
+    with pytest.raises((TypeError, ValueError)):
+        to_json(CreateNode("A", {"x": value}))
+
+
+def test_several_float_arrays_keep_their_places() -> None:
+    matrix = np.random.default_rng(0).random((2, 3), dtype="float32")
+    sent = as_parameter({"a": matrix, "b": "text", "c": [matrix[1], matrix[0]]})
+    assert sent == {"a": matrix.tolist(), "b": "text", "c": matrix[::-1].tolist()}
+
+
+def test_nan_is_missing_in_properties_and_records_but_not_as_a_number() -> None:
+    frame = pd.DataFrame({"name": ["a", None], "size": [NAN, 1.5]})
+    rows = [{"name": "a", "size": None}, {"name": None, "size": 1.5}]
+    assert as_parameter(frame) == as_parameter(frame.to_dict("records")) == rows
+    assert as_parameter(frame.to_records(index=False))[0]["name"] == "a"
+    assert CreateNode("A", frame.iloc[0]).properties == rows[0]
+    assert stored(NAN) is stored(np.float32(NAN)) is None
+    numbers = [NAN, np.float32(NAN), [NAN], np.array([NAN]), {"x": NAN}]
+    assert [repr(as_parameter(x)) for x in numbers] == [
+        *("nan", "nan", "[nan]", "[nan]", "{'x': nan}")
+    ]
+
+
+def test_the_three_kinds_of_frame_give_the_same_rows() -> None:
+    table = pa.table(
+        {
+            "n": [2**53 + 1, None],
+            "x": [NAN, 0.5],
+            "kind": pa.array(["a", None]).dictionary_encode(),
+            "day": [date(2020, 1, 2), None],
+            "at": pa.array([[INSTANT], None], pa.list_(pa.timestamp("ns", "Europe/Berlin"))),
+        }
+    )
+    first = {"n": 2**53 + 1, "x": None, "kind": "a", "day": Temporal("date", "2020-01-02")}
+    expected = [{**first, "at": [BERLIN]}, {**dict.fromkeys(table.column_names), "x": 0.5}]
+    for frame in (table, pl.from_arrow(table), table.to_pandas(types_mapper=pd.ArrowDtype)):
+        assert as_parameter(frame) == expected
+
+
+def test_a_named_index_is_a_column() -> None:
+    frame = pd.DataFrame({"code": ["a"], 7: [1]})
+    assert as_parameter(frame.set_index("code")) == as_parameter(frame) == [{"code": "a", "7": 1}]
+
+
+def test_columns_with_one_name_are_refused() -> None:
+    with pytest.raises(ValueError, match="2 columns are named 'a'"):
+        Frame(pd.DataFrame([[1, 2]], columns=["a", "a"]))

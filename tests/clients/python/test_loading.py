@@ -1,0 +1,174 @@
+"""Tests loading data frames into a real server, and reading them back."""
+
+from __future__ import annotations
+
+import numpy as np
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pytest
+
+from kotoba_client import (
+    AsyncClient,
+    Client,
+    IdempotencyKeyReused,
+    KotobaError,
+    LoadIncomplete,
+    LoadResult,
+    Unreachable,
+    progress,
+)
+from kotoba_client._sync import loading
+from kotoba_server.daemon.dev_cluster import LocalCluster
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory):
+    with LocalCluster(1, folder=tmp_path_factory.mktemp("cluster")) as one:
+        one.wait_settled(60.0)
+        yield one.urls[0]
+
+
+@pytest.fixture
+def db(url, monkeypatch):
+    monkeypatch.setattr(loading, "BATCH_ROWS", 2)
+    monkeypatch.setattr(loading, "LOOKUP_KEYS", 2)
+    with Client(url) as client:
+        yield client
+
+
+@pytest.fixture
+def label(request):
+    """A label that no other test uses, and that would break a statement."""
+    return f"{request.node.name}`) DELETE n //"
+
+
+def failures(load, *arguments, **options):
+    with pytest.raises(LoadIncomplete) as raised:
+        load(*arguments, **options)
+    return dict(raised.value.result.failures)
+
+
+@pytest.mark.parametrize("kind", [pd.DataFrame, pl.from_pandas, pa.table])
+def test_a_frame_round_trips(db, label, kind) -> None:
+    frame = pd.DataFrame(
+        {
+            "id": [1, 2, 3],
+            "a`}) $b": pd.array([2**53 + 1, None, 0], "Int64"),
+            "name": ["é", None, ""],
+            "ok": pd.array([True, None, False], "boolean"),
+            "at": pd.to_datetime([1, None, -1], utc=True).tz_convert("Asia/Tokyo"),
+            "took": pd.to_timedelta([-1, None, 10**15]),
+            "vector": list(np.eye(3)),
+        }
+    )
+    assert db.load_nodes(kind(frame), label) == LoadResult(created=3)
+    found = db.find_nodes(label, order_by="id").to_pandas()
+    pd.testing.assert_frame_equal(found[frame.columns], frame)
+
+
+def test_an_upsert_updates_and_reports_bad_keys(db, label) -> None:
+    db.load_nodes(pd.DataFrame({"id": [1, 2], "x": ["a", "b"]}), label, key="id")
+    again = pd.DataFrame({"id": [1, 2, 3], "x": ["c", None, "d"]})
+    assert db.load_nodes(again, label, key="id") == LoadResult(created=1, updated=2)
+    assert failures(db.load_nodes, pd.DataFrame({"id": [4, None, 4]}), label, key="id") == {
+        1: "the key column 'id' is empty",
+        2: "row 0 has the same id 4.0",
+    }
+    assert [n.get("x") for n in db.find_nodes(label, order_by="id")] == ["c", None, "d", None]
+
+
+def test_a_key_that_nodes_share_is_refused_and_leaves_no_index(db, label) -> None:
+    frame = pd.DataFrame({"id": [1, 1]})
+    db.load_nodes(frame, label)
+    with pytest.raises(KotobaError, match="share a key"):
+        db.load_nodes(frame, label, key="id")
+    assert {index.state for index in db.indexes() if index.label == label} <= {"dropping"}
+
+
+def test_a_misspelled_column_is_refused_before_any_write(db, label) -> None:
+    with pytest.raises(ValueError, match=r"no column 'di'; the columns are \['id'\]"):
+        db.load_nodes(pd.DataFrame({"id": [1]}), label, key="di")
+    assert label not in [index.label for index in db.indexes()]
+
+
+def test_a_bad_value_fails_only_its_row(db, label) -> None:
+    frame = pd.DataFrame({"x": [1, 2**64, np.inf, object(), "\ud800", "x" * (9 << 20), 2]})
+    assert list(failures(db.load_nodes, frame, label)) == [1, 2, 3, 4, 5]
+    assert db.find_nodes(label).count() == 2
+
+
+@pytest.mark.parametrize("key", ["id", ()])
+def test_edges_find_their_ends_with_and_without_an_index(db, label, key, monkeypatch) -> None:
+    db.load_nodes(pd.DataFrame({"id": [1, 2, 3]}), label, key=key)
+    frame = pd.DataFrame({"source": [1, 2, 1, 9, 3] * 4, "target": [2, 3, None, 1, 3] * 4})
+    queries, ask = [], Client._query
+    monkeypatch.setattr(Client, "_query", lambda *given: queries.append(given) or ask(*given))
+    failed = failures(db.load_edges, frame, label, source_key=(label, "id"))
+    assert len(queries) == (2 if key else 1)
+    assert (len(failed), failed[2]) == (8, "the column 'target' is empty")
+    assert failed[3] == f"no {label} node has id 9 (column 'source')"
+    graph = db.cypher("MATCH p = (:$($l))-->() RETURN p", {"l": label}).to_networkx("id")
+    assert sorted(graph.edges()) == sorted([(1, 2), (2, 3), (3, 3)] * 4)
+
+
+def test_an_ambiguous_end_is_reported(db, label) -> None:
+    db.load_nodes(pd.DataFrame({"day": pd.to_datetime(["2020-01-01"] * 2)}), label)
+    frame = db.find_nodes(label, limit=1).to_pandas()
+    ends = {"source": "day", "target": "day", "source_key": (label, "day")}
+    assert failures(db.load_edges, frame, label, **ends)[0].startswith(f"2 {label} nodes have day")
+
+
+def test_edges_are_upserted_by_their_ends_and_key(db, label) -> None:
+    a, b = db.create_node().cid, db.create_node().cid
+    frame = pl.DataFrame({"source": [a, a], "target": [b, b], "line": [1, 2]})
+    assert db.load_edges(frame, label, key="line") == LoadResult(created=2)
+    assert db.load_edges(frame, label, key="line") == LoadResult(updated=2)
+    assert failures(db.load_edges, frame, f"{label}2", upsert=True) == {
+        1: "row 0 has the same ends"
+    }
+    assert sorted(db.edges(a, label=label).to_polars()["line"]) == [1, 2]
+
+
+def test_an_interrupted_load_is_finished_without_duplicates(db, label, monkeypatch) -> None:
+    frame, write = pd.DataFrame({"id": range(30)}), loading.write_batch
+
+    def lose_a_response(connection, batch, timeout_s, key):
+        outcomes = write(connection, batch, timeout_s, key)
+        if key.endswith("-4"):
+            raise Unreachable("server", OSError())
+        return outcomes
+
+    with monkeypatch.context() as patch:
+        patch.setattr(loading, "write_batch", lose_a_response)
+        with pytest.raises(Unreachable) as raised:
+            db.load_nodes(frame, label)
+    key = raised.value.retry_with
+    assert db.load_nodes(frame, label, idempotency_key=key) == LoadResult(created=30)
+    with pytest.raises(IdempotencyKeyReused):
+        db.load_nodes(frame + 1, label, idempotency_key=key)
+    assert sorted(node["id"] for node in db.find_nodes(label)) == list(range(30))
+
+
+def test_progress_is_printed_or_passed_to_a_function(db, label, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(progress, "QUIET_S", 0)
+    frame, calls = pd.DataFrame({"id": range(3)}), []
+    db.load_nodes(frame, label, progress=lambda *counts: calls.append(counts))
+    db.load_nodes(frame, label, progress=False)
+    assert (calls, capsys.readouterr().err) == ([(2, 3), (3, 3)], "")
+    db.load_nodes(frame, label)
+    assert capsys.readouterr().err.endswith(f"{label} nodes: 3 of 3 rows (100%)\n")
+
+
+async def test_the_async_client_loads_and_converts(url, label) -> None:
+    async with AsyncClient(url) as db:
+        await db.load_nodes(pa.table({"id": [1, 2]}), label, key="id")
+        await db.load_edges(
+            pa.table({"source": [1], "target": [2]}), label, source_key=(label, "id")
+        )
+        nodes = await db.find_nodes(label, order_by="id").to_df()
+        graph = await db.traverse(nodes["_cid"][0]).to_networkx("id")
+        total = await db.cypher("UNWIND $rows AS row RETURN sum(row.id)", {"rows": nodes[["id"]]})
+    assert (list(graph.edges()), total.value()) == ([(1, 2)], 3)
