@@ -189,7 +189,8 @@ def _from_numpy_time(value: Any) -> Temporal | None:
     if value.dtype.kind == "M":
         is_date = unit in ("Y", "M", "W", "D")
         text = str(numpy.datetime_as_string(value, unit="D" if is_date else _clock_unit(unit)))
-        return Temporal("date" if is_date else "localdatetime", text)
+        sign = "+" if text.find("-") > 4 else ""  # ISO 8601 requires it after the year 9999
+        return Temporal("date" if is_date else "localdatetime", sign + text)
     count = int(value.astype("int64")) * step
     if unit in ("Y", "M"):
         return Temporal("duration", f"P{count}{unit}")

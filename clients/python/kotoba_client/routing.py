@@ -31,7 +31,16 @@ from kotoba_client.errors import (
 )
 from kotoba_client.values import to_json
 
-__all__ = ["Attempts", "Cluster", "Place", "Request", "new_key", "partition_of", "pause_s"]
+__all__ = [
+    "Attempts",
+    "Cluster",
+    "Place",
+    "Request",
+    "is_cid",
+    "new_key",
+    "partition_of",
+    "pause_s",
+]
 
 ANSWER_S: Final = 5.0
 """The default server-side timeout."""
@@ -48,6 +57,11 @@ OUT_OF_REACH_S: Final = 600.0
 DOUBLINGS_MAX: Final = 16
 """Cap on the backoff exponent. It is well past the maximums above; 1,024 would overflow a float."""
 _CID: Final = re.compile("b[a-z2-7]{58}")
+
+
+def is_cid(text: str) -> bool:
+    """Return True if ``text`` has the form of a node's or an edge's CID."""
+    return _CID.fullmatch(text) is not None
 
 
 def partition_of(cid: str, partition_count: int) -> int:
@@ -149,12 +163,12 @@ class Cluster:
 
     def leader(self, cid: str) -> str | None:
         """Return the last known leader of the partition of ``cid``."""
-        if not self.partition_count or not _CID.fullmatch(cid):
+        if not self.partition_count or not is_cid(cid):
             return None
         return self._leaders.get(partition_of(cid, self.partition_count))
 
     def leads(self, cid: str, url: str) -> None:
-        if self.partition_count and _CID.fullmatch(cid):
+        if self.partition_count and is_cid(cid):
             self._leaders[partition_of(cid, self.partition_count)] = url
 
 

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from kotoba_client.array_values import Frame, to_python
 from kotoba_client.operations import CreateEdge, CreateNode, MergeEdge, MergeNode, Operation
+from kotoba_client.routing import is_cid
 from kotoba_client.temporal import Temporal
 
 __all__ = ["EdgeRows", "End", "NodeKey", "NodeRows", "comparable", "require_columns"]
@@ -93,6 +94,11 @@ class End(NamedTuple):
         if value is None:
             raise ValueError(f"the column {self.column!r} is empty")
         if self.key is None:
+            if not is_cid(str(value)):
+                raise ValueError(
+                    f"{value!r:.80} is not a CID (column {self.column!r}); "
+                    "to find nodes by a property, pass source_key=(label, property)"
+                )
             return str(value)
         found = self.cids.get(comparable(value), ())
         if len(found) != 1:

@@ -58,9 +58,12 @@ def to_json(document: Any) -> bytes:
         return _ARRAY
 
     plain = msgspec.to_builtins(document, builtin_types=_LEFT_ALONE, enc_hook=set_arrays_aside)
-    text = json.dumps(
-        plain, default=_spelled, allow_nan=False, ensure_ascii=False, separators=(",", ":")
-    )
+    try:
+        text = json.dumps(
+            plain, default=_spelled, allow_nan=False, ensure_ascii=False, separators=(",", ":")
+        )
+    except ValueError as error:
+        raise ValueError("a property cannot be infinite, or a list with NaN") from error
     if not arrays:
         return text.encode()
     parts = text.encode().split(f'"{_ARRAY}"'.encode())

@@ -71,6 +71,7 @@ def test_a_value_is_sent_as_its_python_equivalent(value, expected) -> None:
     [
         (np.datetime64("2020-01-01T05"), "2020-01-01T05:00"),
         (np.datetime64(-1, "ns"), "1969-12-31T23:59:59.999999999"),
+        (np.datetime64("12000-01-01"), "+12000-01-01"),
         (np.timedelta64(14, "M"), "P1Y2M"),
         (np.timedelta64(3, "10ms"), "PT0.03S"),
         (pd.Timedelta(days=1, nanoseconds=1), "P1DT0.000000001S"),

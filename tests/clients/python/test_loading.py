@@ -121,6 +121,11 @@ def test_an_ambiguous_end_is_reported(db, label) -> None:
     assert failures(db.load_edges, frame, label, **ends)[0].startswith(f"2 {label} nodes have day")
 
 
+def test_ends_that_are_not_cids_need_a_key(db, label) -> None:
+    frame = pd.DataFrame({"source": ["AUS"], "target": ["LHR"]})
+    assert "pass source_key=" in failures(db.load_edges, frame, label)[0]
+
+
 def test_edges_are_upserted_by_their_ends_and_key(db, label) -> None:
     a, b = db.create_node().cid, db.create_node().cid
     frame = pl.DataFrame({"source": [a, a], "target": [b, b], "line": [1, 2]})
