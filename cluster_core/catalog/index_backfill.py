@@ -19,6 +19,11 @@ unused label therefore never waits for a long backfill.
 To drop an index, the leader logs DROPPING, which ends maintenance, waits for earlier intents,
 deletes the entries, and logs GONE. That marker stays, so that a leader with a stale catalog does
 not rebuild the index.
+
+A unique index of vertices needs a step before that, because a lookup in one partition answers for
+the vertices of all. Each partition first *retires* it: it refuses lookups, and still enforces the
+keys. Maintenance ends only when all partitions have done so and their earlier intents are decided.
+The reports carry their clocks, so every write that bypasses the index is later than every lookup.
 """
 
 from __future__ import annotations
@@ -28,7 +33,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from cluster_core.catalog.index_progress import Scanned, Violations
+from cluster_core.catalog.index_progress import ASKED_MAX, Scanned, Violations
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.catalog.unique_backfill import UniqueBackfill
@@ -37,10 +42,12 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId
+from cluster_core.common.versions import TWO_STEP_DROPS
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes import (
     IndexDefinition,
     IndexState,
+    has_node_keys,
     has_rule,
     is_constraint,
 )
@@ -133,8 +140,29 @@ class IndexBackfill:
 
     async def _drop_all(self) -> None:
         changing = self._table.cache().changing.values()
-        if dropped := [one for one in changing if one.state is IndexState.DROPPING]:
-            await _each(self._led(), lambda one: one.drop(dropped), GROUPS_MAX)
+        dropped = [one for one in changing if one.state is IndexState.DROPPING]
+        if not dropped:
+            return
+        partitions, in_use = self._led(), set[int]()
+        if self._router.cluster_version() >= TWO_STEP_DROPS:
+            in_use = await self._retire(list(filter(has_node_keys, dropped)), partitions)
+
+        async def drop(partition: PartitionIndexes) -> None:
+            await partition.drop(
+                [one for one in dropped if one.id not in in_use or not partition.enforces(one.id)]
+            )
+
+        await _each(partitions, drop, GROUPS_MAX)
+
+    async def _retire(
+        self, unique: list[IndexDefinition], partitions: list[PartitionIndexes]
+    ) -> set[int]:
+        """Retire dropped unique indexes. Return the ids of those that lookups may still use."""
+        in_use = {one.id for one in unique}
+        if enforced := [it for it in sorted(in_use) if any(one.enforces(it) for one in partitions)]:
+            await _each(partitions, lambda one: one.retire(unique), STARTING_MAX)
+            in_use -= await self._table.progress.retired(enforced[:ASKED_MAX])
+        return in_use
 
     async def _backfill(self, definition: IndexDefinition) -> None:
         partitions = [one for one in self._building() if definition.id in one.cursors]

@@ -29,6 +29,7 @@ from cluster_core.graph.indexes import (
     has_rule,
     name_of,
 )
+from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 
@@ -67,6 +68,7 @@ _T = TypeVar("_T")
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_ids: Final = msgspec.msgpack.Decoder(list[_IndexId]).decode
 _decode_states: Final = msgspec.msgpack.Decoder(_States).decode
+_decode_retired: Final = msgspec.msgpack.Decoder(list[tuple[int, GroupId]]).decode
 _decode_scanned: Final = msgspec.msgpack.Decoder(Scanned).decode
 _decode_violations: Final = msgspec.msgpack.Decoder(Violations).decode
 _decode_all_duplicates: Final = msgspec.msgpack.Decoder(list[tuple[int, Duplicate]]).decode
@@ -85,6 +87,7 @@ class IndexProgress:
         self._handlers: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {
             "index.progress": self._serve_states,
             "index.declared": self._serve_declared,
+            "index.retired": self._serve_retired,
             "index.scanned": self._serve_scanned,
             "index.twins": self._serve_duplicates,
             "index.violations": self._serve_violations,
@@ -182,6 +185,14 @@ class IndexProgress:
         answers = await self._ask_all("index.violations", [], _decode_violations) if ids else []
         return {index: text for answer in answers for index, text in answer if index in ids}
 
+    async def retired(self, ids: list[int]) -> set[int]:
+        """Return those of the dropped unique indexes on which no lookup can rely any more."""
+        groups: dict[int, set[GroupId]] = {index: set() for index in ids}
+        for answer in await self._ask_all("index.retired", ids, _decode_retired):
+            for index, group in answer:
+                groups.get(index, set()).add(group)
+        return {index for index in ids if len(groups[index]) == self._partition_count}
+
     async def await_lifted(self, index: int, deadline: float) -> None:
         """Wait until no partition enforces a dropped constraint, unless one is slow or down."""
         lifted: set[GroupId] = set()
@@ -253,9 +264,23 @@ class IndexProgress:
                 else [self._engine.get(DATA, keys.index_definition(group, one)) for one in ids]
             )
             definitions = (decode_definition(value) for value in values if value)
-            states[group] = {one.id: (one.state, one.since) for one in definitions}
+            states[group] = {
+                one.id: (one.state, one.since) for one in definitions if not one.still_enforced
+            }
             await time_slice.spend(len(values))
         return _encode(states)
+
+    async def _serve_retired(self, peer: NodeId, body: bytes) -> bytes:
+        """Report the partitions led here that refuse lookups, and hold none that they validated."""
+        ids, found = _decode_ids(body), []
+        for group in self._router.led_here():
+            replica, _ = self._router.leading(group)
+            values = (self._engine.get(DATA, keys.index_definition(group, one)) for one in ids)
+            for one in map(decode_definition, filter(None, values)):
+                is_awaited = one.still_enforced and _has_intent_before(replica, one.since)
+                if one.state >= IndexState.DROPPING and not is_awaited:
+                    found.append((one.id, group))
+        return _encode(found)
 
     async def _serve_declared(self, peer: NodeId, body: bytes) -> bytes:
         """Return those of the given indexes that the local catalog has, and has not dropped."""
@@ -282,3 +307,7 @@ class IndexProgress:
 
 def _goal(changing: IndexDefinition) -> IndexState:
     return IndexState.GONE if changing.state is IndexState.DROPPING else IndexState.READY
+
+
+def _has_intent_before(replica: Replica, timestamp: Timestamp) -> bool:
+    return any(intent.prepared <= timestamp for intent in replica.intents.stored())

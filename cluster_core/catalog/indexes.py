@@ -39,6 +39,7 @@ from cluster_core.graph.indexes import (
     IndexState,
     SearchSchema,
     decode_definition,
+    has_node_keys,
     is_constraint,
     is_extended_constraint,
     is_plain,
@@ -188,7 +189,7 @@ class IndexTable:
     def ready_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """Return the indexes on ``labels`` that reads may use at or above their ``since``."""
         ready = (one for one in self.cache().on(labels) if one.state is IndexState.READY)
-        return [one for one in ready if _has_node_keys(one) or not is_constraint(one)]
+        return [one for one in ready if has_node_keys(one) or not is_constraint(one)]
 
     def scannable_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """As :meth:`ready_on`, without unique indexes, which have no order."""
@@ -368,7 +369,7 @@ class IndexTable:
                 id=index,
                 since=draft.timestamp,
                 name=change.name or _distinct_name(evaluation, model, index),
-                bulk_claims=_has_node_keys(model) and version >= BULK_KEY_CLAIMS,
+                bulk_claims=has_node_keys(model) and version >= BULK_KEY_CLAIMS,
             )
         else:
             definition = _moved(before, IndexState.DROPPING, draft.timestamp)
@@ -485,12 +486,8 @@ def _next_id(draft: Draft, evaluation: Evaluation, count: int = 1) -> int:
 def _unique_among(
     definitions: Iterable[IndexDefinition], wanted: tuple[str, tuple[str, ...]]
 ) -> IndexDefinition | None:
-    alive = [one for one in definitions if one.state < IndexState.DROPPING and _has_node_keys(one)]
+    alive = [one for one in definitions if one.state < IndexState.DROPPING and has_node_keys(one)]
     return next((one for one in alive if (one.label, one.unique) == wanted), None)
-
-
-def _has_node_keys(index: IndexDefinition) -> bool:
-    return bool(index.unique) and not index.for_relationships
 
 
 def _named(

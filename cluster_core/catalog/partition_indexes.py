@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -179,7 +180,12 @@ class PartitionIndexes:
 
     async def move(self, definitions: Sequence[IndexDefinition], state: IndexState) -> None:
         """Log ``state`` for those of ``definitions`` that have not reached it."""
-        behind = [one for one in definitions if self.state_of(one.id) < state]
+        behind = [
+            one
+            for one in definitions
+            if self.state_of(one.id) < state
+            or (state is IndexState.DROPPING and self.enforces(one.id))
+        ]
         if not behind:
             return
         draft, replace = self._draft(), msgspec.structs.replace
@@ -298,6 +304,25 @@ class PartitionIndexes:
             await self._propose(draft)
 
     # Dropping.
+
+    def enforces(self, index: int) -> bool:
+        """Return True if this partition has built a unique index, and its writes still obey it."""
+        own = self.evaluation.definitions.get(index)
+        return own is not None and (own.state is IndexState.READY or own.still_enforced)
+
+    async def retire(self, definitions: Sequence[IndexDefinition]) -> None:
+        """Refuse lookups by these unique indexes from now on, but keep enforcing them."""
+        ready = [one for one in definitions if self.state_of(one.id) == IndexState.READY]
+        for at in range(0, len(ready), DEFINITIONS_MAX):
+            draft = self._draft()
+            retired = partial(
+                msgspec.structs.replace,
+                state=IndexState.DROPPING,
+                since=draft.timestamp,
+                still_enforced=True,
+            )
+            draft.define(*map(retired, ready[at : at + DEFINITIONS_MAX]))
+            await self._propose(draft)
 
     async def drop(self, definitions: Sequence[IndexDefinition]) -> None:
         """Stop maintaining these indexes, and delete their entries."""

@@ -24,6 +24,9 @@ TERMINATED_ERROR: Final = 8
 BULK_KEY_CLAIMS: Final = 8
 """A unique index is backfilled without a transaction for each vertex."""
 
+TWO_STEP_DROPS: Final = 8
+"""A dropped unique index is enforced until no partition serves lookups by it."""
+
 MANY_INDEXES: Final = 8
 """More than 64 indexes, and the requests that report on them and build them on a standby."""
 

@@ -54,9 +54,11 @@ __all__ = [
     "entry_changes",
     "entry_keys",
     "entry_value",
+    "has_node_keys",
     "has_rule",
     "indexed_by",
     "is_constraint",
+    "is_enforced",
     "is_extended_constraint",
     "is_plain",
     "kinds_of",
@@ -134,6 +136,8 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     property_type: str = ""
     """The types that a type constraint allows, such as ``INTEGER | LIST<STRING NOT NULL>``."""
     search: SearchSchema | None = None
+    still_enforced: bool = False
+    """In a partition, a DROPPING unique index that refuses lookups but that writes still obey."""
 
 
 _BASIC_FIELDS: Final = IndexDefinition.__struct_fields__.index("kind")
@@ -152,6 +156,10 @@ def encode_definition(index: IndexDefinition) -> bytes:
     return _encode(fields[:_BASIC_FIELDS] if is_basic else fields)
 
 
+def has_node_keys(index: IndexDefinition) -> bool:
+    return bool(index.unique) and not index.for_relationships
+
+
 def has_rule(index: IndexDefinition) -> bool:
     """Return True for a property constraint. Only a key, which is also unique, has entries."""
     return index.kind in ("exists", "type", "key")
@@ -159,6 +167,11 @@ def has_rule(index: IndexDefinition) -> bool:
 
 def is_constraint(index: IndexDefinition) -> bool:
     return bool(index.unique) or has_rule(index)
+
+
+def is_enforced(index: IndexDefinition) -> bool:
+    """Return True if writes must maintain the keys of a unique index."""
+    return index.state < IndexState.DROPPING or index.still_enforced
 
 
 def is_extended_constraint(index: IndexDefinition) -> bool:

@@ -15,7 +15,7 @@ from cluster_core.errors import AlreadyExists, Conflict, KeyMoved
 from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.edge_keys import require_lacks_key
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes import IndexDefinition, is_enforced
 from cluster_core.graph.parts import (
     ChangeKey,
     ChangeVertex,
@@ -151,7 +151,7 @@ def evaluate_ownership(part: ChangeKey | KeepKey | KeepVertex | LacksKey, view: 
 
 def _change_key(part: ChangeKey, view: View) -> Outcome:
     index = view.definition(index_of(part.key))
-    if index is not None and index.state >= IndexState.DROPPING:
+    if index is not None and not is_enforced(index):
         return Outcome()
     entry, owner = keys.unique(view.group, part.key), owner_of(view, part.key)
     is_given = owner in part.givers

@@ -24,7 +24,7 @@ from types import MappingProxyType
 from typing import Final, TypeVar
 
 from cluster_core.common.types import ID_BYTES, EntityId, Name, partition_of
-from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState, maintained
+from cluster_core.graph.indexes import IndexDefinition, Indexes, is_enforced, maintained
 from cluster_core.graph.ordering import order_key
 from cluster_core.graph.values import Value, value_to_json
 
@@ -66,7 +66,7 @@ NO_UNIQUE_INDEXES: Final[UniqueIndexes] = MappingProxyType({})
 
 
 def unique_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
-    """Return the unique indexes that writes of vertices must enforce: those BUILDING or READY."""
+    """Return the unique indexes that writes of vertices must enforce."""
     return _by_label(one for one in definitions if not one.for_relationships)
 
 
@@ -78,7 +78,7 @@ def edge_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
 def _by_label(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
     by_label: dict[str, list[tuple[int, tuple[str, ...]]]] = {}
     for one in definitions:
-        if one.unique and one.state in (IndexState.BUILDING, IndexState.READY):
+        if one.unique and is_enforced(one):
             by_label.setdefault(one.label, []).append((one.id, one.unique))
     return {label: tuple(sorted(found)) for label, found in by_label.items()}
 

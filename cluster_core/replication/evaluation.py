@@ -182,7 +182,7 @@ class Evaluation:
         return self.definitions.get(index)
 
     def maintained_on(self, label: str) -> list[IndexDefinition]:
-        """The indexes and constraints on ``label`` that are BUILDING or READY."""
+        """The indexes and constraints on ``label`` that writes maintain."""
         ids = [index for _, index in self.indexes.get(label, ())]
         ids += [index for index, _ in self.unique_indexes.get(label, ())]
         ids += [index for index, _ in self.edge_indexes.get(label, ())]
@@ -484,7 +484,8 @@ class Draft:
         """Set the state of indexes. The next evaluation already obeys it."""
         for one in definitions:
             before = self._evaluation.definitions.get(one.id)
-            assert before is None or before.state < one.state, "a state only moves forward"
+            is_forward = before is None or _stage(before) < _stage(one)
+            assert is_forward, "a state only moves forward"
             self.put(keys.index_definition(self._evaluation.group, one.id), encode_definition(one))
         self._evaluation._define(definitions)
 
@@ -595,3 +596,7 @@ def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:
 def _definitions(engine: Engine, group: GroupId) -> list[IndexDefinition]:
     prefix = keys.table_prefix(group, keys.INDEX)
     return [decode_definition(value) for _, value in engine.scan(DATA, prefix, keys.after(prefix))]
+
+
+def _stage(index: IndexDefinition) -> tuple[IndexState, bool]:
+    return index.state, not index.still_enforced

@@ -82,4 +82,4 @@ def _indexes(
             yield msgspec.structs.replace(one, id=highest, state=IndexState.BUILDING)
         stays = is_wanted and not one.unique
         state = IndexState.BUILDING if stays else IndexState.DROPPING
-        yield msgspec.structs.replace(one, state=state)
+        yield msgspec.structs.replace(one, state=state, still_enforced=False)

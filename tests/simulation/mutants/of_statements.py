@@ -10,6 +10,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from cluster_core.catalog import index_progress
+from cluster_core.catalog.index_progress import IndexProgress
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import batch_commit, retry, statements, transactions
 from cluster_core.coordinator.statements.activity import Activity
@@ -33,7 +35,9 @@ from tests.simulation.schedules.statements import (
     commit_after_a_write,
     commit_after_an_unresolved_write,
     commit_beside_a_write_in_flight,
+    commit_prepared_before_a_drop,
     commit_when_the_past_is_gone,
+    commit_while_a_constraint_is_dropped,
     detach_what_is_held,
     repeat_a_statement,
     repeat_what_finds_nothing_to_do,
@@ -101,6 +105,20 @@ def omits_key_owners_from_read_set(patch: pytest.MonkeyPatch) -> None:
 def trusts_a_dropped_constraint(patch: pytest.MonkeyPatch) -> None:
     """The partition of a key's owner does not check that the unique index is still maintained."""
     patch.setattr(ReadTracker, "unique_index", _nothing)
+
+
+def lifts_a_constraint_partition_by_partition(patch: pytest.MonkeyPatch) -> None:
+    """A partition stops enforcing a dropped constraint while others still serve lookups."""
+
+    async def all_of_them(self: IndexProgress, ids: list[int]) -> set[int]:
+        return set(ids)
+
+    patch.setattr(IndexProgress, "retired", all_of_them)
+
+
+def lifts_a_constraint_under_prepared_lookups(patch: pytest.MonkeyPatch) -> None:
+    """A dropped constraint is lifted while a transaction that relied on it is undecided."""
+    patch.setattr(index_progress, "_has_intent_before", _nothing)
 
 
 def validates_without_in_flight_writes(patch: pytest.MonkeyPatch) -> None:
@@ -246,6 +264,16 @@ MUTANTS = [
         trusts_a_dropped_constraint,
         "it does so only while the unique index is maintained",
         commit_after_a_dropped_constraint,
+    ),
+    _seen_by(
+        lifts_a_constraint_partition_by_partition,
+        "a dropped unique index is enforced until no partition serves lookups by it",
+        commit_while_a_constraint_is_dropped,
+    ),
+    _seen_by(
+        lifts_a_constraint_under_prepared_lookups,
+        "a dropped unique index is enforced until validated lookups are decided",
+        commit_prepared_before_a_drop,
     ),
     _seen_by(
         validates_without_in_flight_writes,

@@ -9,12 +9,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
+import pytest
+
+from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.cypher.statements import CypherResult
-from cluster_core.errors import Conflict
+from cluster_core.errors import AlreadyExists, Conflict
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.operations import (
     BatchOperation,
@@ -48,7 +52,9 @@ __all__ = [
     "commit_after_a_write",
     "commit_after_an_unresolved_write",
     "commit_beside_a_write_in_flight",
+    "commit_prepared_before_a_drop",
     "commit_when_the_past_is_gone",
+    "commit_while_a_constraint_is_dropped",
     "detach_what_is_held",
     "repeat_a_statement",
     "repeat_what_finds_nothing_to_do",
@@ -123,6 +129,11 @@ _INCOMING: Final[_Case] = (
     f"{_X} MATCH (x)<-[r]-() RETURN count(r)",
     lambda on: CreateEdge("T", on.y, on.x),
 )
+_UNUSED_KEY: Final[_Case] = (
+    # It reads y, or there would be no participant if the key is in the home partition.
+    f"{_Y} OPTIONAL MATCH (p:Person {{email: $x}}) RETURN count(p)",
+    lambda on: CreateNode(("Person",), {"email": cid_text(on.x)}),
+)
 _NEAR: Final[tuple[_Case, ...]] = (
     _ENTITY,
     (f"{_X} MATCH (x)-[r:T]->() RETURN count(r)", lambda on: CreateEdge("T", on.x, on.x)),
@@ -135,10 +146,7 @@ _ALL: Final[tuple[_Case, ...]] = (
     *_NEAR,
     _INCOMING,
     (f"{_X} {_Y} MATCH (x)-[r:T]->(y) RETURN count(r)", lambda on: CreateEdge("T", on.x, on.y)),
-    (  # reads y, or there would be no participant if the key is in the home partition
-        f"{_Y} OPTIONAL MATCH (p:Person {{email: $x}}) RETURN count(p)",
-        lambda on: CreateNode(("Person",), {"email": cid_text(on.x)}),
-    ),
+    _UNUSED_KEY,
 )
 
 
@@ -193,11 +201,56 @@ async def commit_after_a_dropped_constraint(world: World) -> None:
     """The constraint is dropped, and a second vertex gets the value that was looked up."""
     async for stage, _ in _stages(world, [None]):
         commit = await _find_x_by_key(stage)
-        (name,) = (await _cypher(stage.node, "SHOW CONSTRAINTS YIELD name")).rows[0]
-        await _cypher(stage.node, f"DROP CONSTRAINT `{name}`")
+        await _drop_constraint(stage.node)
         await asyncio.sleep(2)  # until every partition has dropped it
         written = await stage.alone(CreateNode(("Person",), {"email": cid_text(stage.x)}))
         _require_before(await commit(), written, _BY_KEY)
+
+
+async def _drop_constraint(node: SimNode) -> None:
+    (name,) = (await _cypher(node, "SHOW CONSTRAINTS YIELD name")).rows[0]
+    await _cypher(node, f"DROP CONSTRAINT `{name}`")
+
+
+async def _try_to_create(stage: _Stage, email: str) -> Timestamp | None:
+    """Create a person in the partition of ``y``, or return None if the constraint refuses it."""
+    create = CreateNode(("Person",), {"email": email})
+    try:
+        return (await transact(stage.node, UpdateNode(stage.y, {"m": 1}), create)).timestamp
+    except AlreadyExists:
+        return None
+
+
+async def commit_while_a_constraint_is_dropped(world: World) -> None:
+    """The partition that validates a lookup has not heard of the drop, and the others have."""
+    async for stage, _ in _stages(world, [None]):
+        commit = await _find_x_by_key(stage)
+        with pytest.MonkeyPatch.context() as patch:
+            for step in ("retire", "drop"):
+                called = getattr(PartitionIndexes, step)
+                patch.setattr(PartitionIndexes, step, _except_in(stage.group, called))
+            await _drop_constraint(stage.node)
+            written = await _try_to_create(stage, cid_text(stage.x))
+            committed = await commit()
+            if written is not None:
+                _require_before(committed, written, _BY_KEY)
+        await asyncio.sleep(2)
+        assert await _try_to_create(stage, cid_text(stage.x)), "the constraint is still enforced"
+
+
+def _except_in(group: GroupId, step: Callable[..., Awaitable[None]]) -> Any:
+    async def skipping(self: PartitionIndexes, *arguments: Any) -> None:
+        if self.replica.group != group:
+            await step(self, *arguments)
+
+    return skipping
+
+
+async def commit_prepared_before_a_drop(world: World) -> None:
+    """A lookup is validated before the drop, and its transaction is decided after it."""
+    async for stage, (reading, writing) in _stages(world, [_UNUSED_KEY]):
+        write, drop = partial(stage.alone, writing(stage)), partial(_drop_constraint, stage.node)
+        await _write_while_held(stage, reading, write, drop)
 
 
 async def commit_beside_a_write_in_flight(world: World) -> None:
