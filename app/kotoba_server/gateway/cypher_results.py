@@ -1,4 +1,4 @@
-"""Cypher result serialization as JSON or NDJSON.
+"""Cypher result serialization as JSON or NDJSON, and the response that streams a large result.
 
 NDJSON has a line for the columns, a line for each row, and a last line. That is the summary, or
 ``{"error": <problem>}`` if a streamed statement fails after the status line has been sent.
@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from functools import partial
 from math import isfinite, isnan
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 import orjson
@@ -32,12 +32,55 @@ from kotoba_server.gateway.row_chunks import CHUNKED_ROWS_MIN, Column, row_chunk
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
 
-__all__ = ["StreamedResponse", "cypher_response"]
+__all__ = [
+    "Encoder",
+    "NdjsonEncoder",
+    "StreamedResponse",
+    "complete_response",
+    "cypher_response",
+    "summary_json",
+    "write_rows",
+]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _SHORT: Final = 16
 """A list of at most this many plain values, like most, is written in one call."""
 _INFINITIES: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
+
+
+class Encoder(Protocol):
+    """Encodes the parts of one result in a format that can be streamed."""
+
+    media_type: bytes
+
+    async def encode(self, part: CypherResult) -> bytes:
+        """Encode the next part. The last one, which has no ``rest``, ends the response."""
+        ...
+
+    def encode_error(self, problem: bytes) -> bytes:
+        """End the response with a problem document."""
+        ...
+
+
+class NdjsonEncoder:
+    """Writes a line for the columns, for each row, and for the summary or the error."""
+
+    media_type = NDJSON
+
+    def __init__(self, time_slice: TimeSlice, bytes_max: int) -> None:
+        self._time_slice = time_slice
+        self._bytes_max = bytes_max
+        self._is_first = True
+
+    async def encode(self, part: CypherResult) -> bytes:
+        out = bytearray()
+        for _ in _lines(part, out, self._bytes_max, is_first=self._is_first):
+            await self._time_slice.yield_now()
+        self._is_first = False
+        return bytes(out)
+
+    def encode_error(self, problem: bytes) -> bytes:
+        return b'{"error":%b}\n' % problem
 
 
 async def cypher_response(
@@ -48,34 +91,39 @@ async def cypher_response(
     write = partial(_lines, is_first=True) if as_lines else _document
     for _ in write(result, out, bytes_max):
         await time_slice.yield_now()
+    return complete_response(result, NDJSON if as_lines else JSON, bytes(out))
+
+
+def complete_response(result: CypherResult, media_type: bytes, body: bytes) -> HttpResponse:
     headers = [
-        (b"content-type", NDJSON if as_lines else JSON),
-        (b"content-length", b"%d" % len(out)),
+        (b"content-type", media_type),
+        (b"content-length", b"%d" % len(body)),
         NO_STORE,
         session_header(result.session),
     ]
-    return HttpResponse(200, headers, bytes(out))
+    return HttpResponse(200, headers, body)
 
 
 class StreamedResponse(Response):
-    """Sends a result that has more parts as NDJSON, no faster than the client reads it.
+    """Sends a result that has more parts, no faster than the client reads it.
 
     ``authorize`` is called before each further part. Afterwards ``status_code`` is that of the
-    error line, if there was one.
+    error that ended the response, if there was one.
     """
 
     def __init__(
         self,
         first: CypherResult,
         time_slice: TimeSlice,
-        bytes_max: int,
+        encoder: Encoder,
         authorize: Callable[[], None],
     ) -> None:
         super().__init__()
-        self.raw_headers = [(b"content-type", NDJSON), NO_STORE, session_header(first.session)]
+        media_type = (b"content-type", encoder.media_type)
+        self.raw_headers = [media_type, NO_STORE, session_header(first.session)]
         self._part = first
         self._time_slice = time_slice
-        self._bytes_max = bytes_max
+        self._encoder = encoder
         self._authorize = authorize
         self.held = ExitStack()
         """Resources of the request, which are released when the statement ends."""
@@ -88,7 +136,7 @@ class StreamedResponse(Response):
             return
         except Exception as exception:
             self.status_code, _, problem = error_response(exception, scope)
-            last = b'{"error":%b}\n' % problem
+            last = self._encoder.encode_error(problem)
         finally:
             self.held.close()
             if self._part.rest is not None:
@@ -96,25 +144,22 @@ class StreamedResponse(Response):
         await send({"type": "http.response.body", "body": last})
 
     async def _send_parts(self, send: Send) -> bytes:
-        """Send all parts but the last, and return the lines of that."""
-        is_first = True
+        """Send all parts but the last, and return the encoding of that."""
         while True:
-            out = bytearray()
-            for _ in _lines(self._part, out, self._bytes_max, is_first=is_first):
-                await self._time_slice.yield_now()
+            body = await self._encoder.encode(self._part)
             if self._part.rest is None:
-                return bytes(out)
-            await send({"type": "http.response.body", "body": bytes(out), "more_body": True})
+                return body
+            await send({"type": "http.response.body", "body": body, "more_body": True})
             await self._time_slice.yield_now()
             self._authorize()
-            part, is_first = await self._part.rest.next(), False
+            part = await self._part.rest.next()
             self._part = msgspec.structs.replace(part, notifications=self._part.notifications)
 
 
 def _document(result: CypherResult, out: bytearray, bytes_max: int) -> Iterator[None]:
     out += b'{"columns":%b,"rows":[' % orjson.dumps(result.columns)
-    yield from _rows(result.rows, out, b",", bytes_max)
-    out += b"]," + _rest(result).removeprefix(b"{")
+    yield from write_rows(result.rows, out, b",", bytes_max)
+    out += b"]," + summary_json(result).removeprefix(b"{")
 
 
 def _lines(
@@ -123,13 +168,13 @@ def _lines(
     if is_first:
         out += b'{"columns":%b}\n' % orjson.dumps(result.columns)
     if result.rows:
-        yield from _rows(result.rows, out, b"\n", bytes_max)
+        yield from write_rows(result.rows, out, b"\n", bytes_max)
         out += b"\n"
     if result.rest is None:
-        out += _rest(result) + b"\n"
+        out += summary_json(result) + b"\n"
 
 
-def _rows(
+def write_rows(
     rows: Sequence[Sequence[Datum]], out: bytearray, separator: bytes, bytes_max: int
 ) -> Iterator[None]:
     """Append ``rows`` to ``out``, yielding after each time slice. Raises TooLarge."""
@@ -171,7 +216,8 @@ def _is_finite(column: Column) -> bool:
     return all(map(isfinite, floats))
 
 
-def _rest(result: CypherResult) -> bytes:
+def summary_json(result: CypherResult) -> bytes:
+    """Encode all fields of a response but its columns and rows."""
     document: dict[str, Any] = {
         "truncated": result.truncated,
         "bound": result.bound,

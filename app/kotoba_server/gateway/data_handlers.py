@@ -24,6 +24,7 @@ from cluster_core.graph.entities import Vertex
 from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
 from cluster_core.graph.operations import CreateEdge, CreateNode, Operation
 from kotoba_server.gateway.access import Access, client_of, identity_of
+from kotoba_server.gateway.arrow_results import ArrowEncoder
 from kotoba_server.gateway.batch import (
     Batch,
     keys_of,
@@ -34,7 +35,12 @@ from kotoba_server.gateway.batch import (
 from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_after
 from kotoba_server.gateway.conditional import unless_cached
 from kotoba_server.gateway.cypher_requests import read_cypher_request
-from kotoba_server.gateway.cypher_results import StreamedResponse, cypher_response
+from kotoba_server.gateway.cypher_results import (
+    NdjsonEncoder,
+    StreamedResponse,
+    complete_response,
+    cypher_response,
+)
 from kotoba_server.gateway.edge_batch import read_edge_batch
 from kotoba_server.gateway.entity_reads import (
     await_strong,
@@ -56,6 +62,7 @@ from kotoba_server.gateway.rendering import (
     transaction_response,
 )
 from kotoba_server.gateway.requests import (
+    ARROW,
     JSON,
     NDJSON,
     Headers,
@@ -240,7 +247,8 @@ class DataHandlers:
             idempotency_key = None
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
-        as_lines = NDJSON in headers.get(b"accept", b"")
+        accepted = headers.get(b"accept", b"")
+        as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
         client = client_of(scope)
         client.wants_notifications = True
         with self._access.authorizing_statement(scope, kind):
@@ -254,7 +262,7 @@ class DataHandlers:
                 idempotency_key=idempotency_key,
                 principal=self._access.principal(scope, idempotency_key),
                 timeout_ms=times.timeout_ms,
-                stream=as_lines,
+                stream=as_lines or as_arrow,
                 client=client,
             )
             result = await while_connected(receive, running, None if only_reads else client.leave)
@@ -267,7 +275,11 @@ class DataHandlers:
                 raise
         most = self._limits.cypher_response_bytes_max
         if result.rest is not None:
-            return StreamedResponse(result, time_slice, most, partial(self._access.check, scope))
+            encoder = (ArrowEncoder if as_arrow else NdjsonEncoder)(time_slice, most)
+            return StreamedResponse(result, time_slice, encoder, partial(self._access.check, scope))
+        if as_arrow:
+            body = await ArrowEncoder(time_slice, most).encode(result)
+            return complete_response(result, ARROW, body)
         return await cypher_response(result, time_slice, most, as_lines=as_lines)
 
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:

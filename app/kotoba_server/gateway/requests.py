@@ -24,6 +24,7 @@ from kotoba_server.gateway.problems import (
 )
 
 __all__ = [
+    "ARROW",
     "JSON",
     "NDJSON",
     "Headers",
@@ -43,6 +44,7 @@ __all__ = [
 Headers = Mapping[bytes, bytes]
 
 JSON: Final = b"application/json"
+ARROW: Final = b"application/vnd.apache.arrow.stream"
 NDJSON: Final = b"application/x-ndjson"
 
 UNWATCHED_S: Final = 0.01

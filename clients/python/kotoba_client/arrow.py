@@ -36,7 +36,7 @@ from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
 from kotoba_client.values import Link
 
-__all__ = ["arrow_array", "arrow_table"]
+__all__ = ["STRUCT_FIELDS_MAX", "arrow_array", "arrow_table", "text_of"]
 
 STRUCT_FIELDS_MAX: Final = 1_000
 """Maps with more distinct keys become JSON text, because a struct stores each key in each row."""
@@ -84,7 +84,7 @@ def arrow_array(values: Sequence[Any]) -> Any:
         if 0 < len(keys) <= STRUCT_FIELDS_MAX:  # Parquet has no struct without fields
             fields = {key: [v.get(key) if v else None for v in values] for key in keys}
             return _struct(pa, fields, values)
-    return pa.array(list(map(_text, values)), pa.string())
+    return pa.array(list(map(text_of, values)), pa.string())
 
 
 def _temporal_type(pa: Any, column: TemporalColumn) -> Any:
@@ -107,7 +107,8 @@ def _nulls(pa: Any, values: Sequence[Any]) -> Any:
     return pa.array([value is None for value in values], pa.bool_())
 
 
-def _text(value: Any) -> str | None:
+def text_of(value: Any) -> str | None:
+    """Return the text that stands for a value in a mixed column."""
     if isinstance(value, Temporal | Link | bytes):
         value = _jsonable(value)
     if value is None or isinstance(value, str):

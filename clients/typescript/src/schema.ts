@@ -210,6 +210,10 @@ export interface paths {
          *     With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
          *     and one for the summary. A large result of a read is then streamed instead of truncated. If it
          *     fails after the first rows, the last line is `{"error": <problem>}` instead of the summary.
+         *
+         *     With `Accept: application/vnd.apache.arrow.stream` the response is an Arrow IPC stream, and a
+         *     large result is streamed too. The last record batch is empty, and its metadata has the key
+         *     `summary`. After a failure it has the key `error`, and an incomplete message follows.
          */
         post: operations["execute_cypher"];
         delete?: never;
@@ -5850,6 +5854,7 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["CypherAnswer"];
+                    "application/vnd.apache.arrow.stream": string;
                 };
             };
             /** @description `unauthorized`: Unauthorized */

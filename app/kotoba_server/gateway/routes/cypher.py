@@ -10,6 +10,7 @@ from fastapi import APIRouter, Body, Depends, Header, Request, Response
 from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import CYPHER_PATH
 from kotoba_server.gateway.rendering import to_fastapi
+from kotoba_server.gateway.requests import ARROW
 from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.routes.operations import IdempotencyKey
 from kotoba_server.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
@@ -25,6 +26,7 @@ from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 __all__ = ["router"]
 
 router: Final = APIRouter(route_class=RawRoute, tags=["cypher"])
+_BINARY: Final = {"schema": {"type": "string", "format": "binary"}}
 
 
 @dataclass
@@ -46,6 +48,7 @@ class _CypherInputs:
     summary="Run a Cypher statement",
     response_model=CypherAnswer,
     response_description="The rows, and what the statement changed.",
+    openapi_extra={"responses": {"200": {"content": {ARROW.decode(): _BINARY}}}},
     responses=problems(
         *BAD_BODY,
         "idempotency_key_reused",
@@ -69,6 +72,10 @@ async def execute_cypher(request: Request) -> Response:
     With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
     and one for the summary. A large result of a read is then streamed instead of truncated. If it
     fails after the first rows, the last line is `{"error": <problem>}` instead of the summary.
+
+    With `Accept: application/vnd.apache.arrow.stream` the response is an Arrow IPC stream, and a
+    large result is streamed too. The last record batch is empty, and its metadata has the key
+    `summary`. After a failure it has the key `error`, and an incomplete message follows.
     """
     response = await handlers_of(request).cypher(request.scope, request.receive)
     return response if isinstance(response, Response) else to_fastapi(response)
