@@ -67,7 +67,13 @@ def bulk_load_export_and_delete(shell: Shell, port: int, tmp_path: Path) -> None
     shell.do(load.text)
     assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
 
-    to_files, to_pipe, to_archive = session_of(ROOT / "docs/use/export.md")
+    exports = session_of(ROOT / "docs/use/export.md")
+    to_result, to_files, to_pipe, to_tables, to_graphml, to_archive = exports
+    for command in (to_result, to_tables, to_graphml):
+        shell.do(command.text)
+    assert (tmp_path / "ages.csv").read_text() == "p.name,p.age\nAlice,30\nBob,27\n"
+    assert (tmp_path / "edges.parquet").read_bytes().startswith(b"PAR1")
+    assert ">KNOWS<" in (tmp_path / "graph.graphml").read_text()
     shell.do(to_files.text)
     (edge,) = map(json.loads, (tmp_path / "edges.ndjson").read_text().splitlines())
     assert edge["properties"] == {"since": 2020}

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from kotoba_server.cli.options import AS_JSON
+from kotoba_server.command_errors import Misused
 
 __all__ = ["cypher"]
 
@@ -24,6 +25,23 @@ def cypher(
     param: Annotated[
         list[str] | None,
         typer.Option(help="The value of $NAME: JSON, or else a string.", metavar="NAME=VALUE"),
+    ] = None,
+    output: Annotated[
+        str | None,
+        typer.Option(
+            "--output",
+            "-o",
+            help="Write the rows of the last statement to this file; - for stdout.",
+            metavar="FILE",
+        ),
+    ] = None,
+    format_: Annotated[
+        str | None,
+        typer.Option(
+            "--format",
+            help="csv, tsv, parquet or ndjson. Default: by the suffix of --output, else a table.",
+            metavar="NAME",
+        ),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
     consistency: Annotated[
@@ -48,12 +66,20 @@ def cypher(
       kotoba cypher 'MATCH (p:Person {name: $name})-->(q) RETURN q' --param name=Ada
       kotoba cypher "EXPLAIN MATCH (p:Person)-->(q) RETURN count(q)"
       kotoba cypher @movies.cypher
+      kotoba cypher "MATCH (p:Person) RETURN p.name, p.age" --output people.csv
 
     Each statement is a transaction; execution stops at the first failure. Without statements, a
     prompt opens, with history and Tab completion of labels, types and properties.
     """
+    from kotoba_server.cli.exports.targets import STDOUT, TABLE_FORMATS, target_of
     from kotoba_server.cli.shell.session import run
 
+    target = None
+    if output is not None or format_ is not None:
+        if as_json:
+            raise Misused("--json does not go with --output or --format")
+        target = target_of(STDOUT if output is None else output, format_, TABLE_FORMATS)
     given = {"consistency": consistency, "as_of": as_of, "timeout_ms": timeout_ms}
     settings = {name: value for name, value in given.items() if value is not None}
-    raise typer.Exit(run(context.obj, statements, param or [], settings, as_json=as_json))
+    code = run(context.obj, statements, param or [], settings, as_json=as_json, target=target)
+    raise typer.Exit(code)

@@ -11,11 +11,23 @@ __all__ = ["export"]
 
 def export(
     context: typer.Context,
+    graph: Annotated[
+        str | None, typer.Argument(help="The whole graph as GraphML.", metavar="[FILE]")
+    ] = None,
+    *,
+    format_: Annotated[
+        str | None,
+        typer.Option(
+            "--format",
+            help="csv, tsv, parquet, ndjson or graphml. Default: by suffix, else ndjson.",
+            metavar="NAME",
+        ),
+    ] = None,
     nodes: Annotated[
-        str | None, typer.Option(help="Nodes as NDJSON; - for stdout.", metavar="FILE")
+        str | None, typer.Option(help="File for the nodes; - for stdout.", metavar="FILE")
     ] = None,
     edges: Annotated[
-        str | None, typer.Option(help="Edges as NDJSON; - for stdout.", metavar="FILE")
+        str | None, typer.Option(help="File for the edges; - for stdout.", metavar="FILE")
     ] = None,
     car: Annotated[
         str | None,
@@ -37,16 +49,20 @@ def export(
 
     \b
       kotoba export --nodes nodes.ndjson --edges edges.ndjson
+      kotoba export --nodes nodes.csv.gz --edges edges.parquet
+      kotoba export graph.graphml
       kotoba export --car graph.car
       kotoba export --nodes - | jq .properties.name
 
-    kotoba import reads the NDJSON again. The archive is CAR version 1, for IPLD tools; every
+    kotoba import reads these files again. The archive is CAR version 1, for IPLD tools; every
     block's hash is checked on the way. The summary goes to stderr. See docs/use/export.md.
     """
     from kotoba_server.cli.commands.bulk_export import export_files
 
     export_files(
         context.obj,
+        graph=graph,
+        format=format_,
         nodes=nodes,
         edges=edges,
         car=car,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import json
 import os
 from hashlib import sha256
 from pathlib import Path
@@ -21,8 +20,8 @@ from kotoba_server.cli.bulk_io import exporter
 from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.client import client_app
-from kotoba_server.cli.commands.bulk_export import _written
 from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.exports.targets import replacing
 from tests.app.bulk_io.fake_node import FakeNode
 
 ALICE = first_node_block(["Person"], {"name": "Alice"}, b"a" * 16)
@@ -70,15 +69,15 @@ def graph(node: FakeNode) -> FakeNode:
     return node
 
 
-async def export(node: FakeNode, **streams: io.BytesIO) -> Exported:
+async def export(node: FakeNode, **streams: Any) -> Exported:
     async with Api(node.url, patience_s=1.0) as api:
         given = {"nodes": None, "edges": None, "car": None} | streams
         return await Exporter(api, Meter(None), connections=3).export(**given)
 
 
 async def test_all_pages_come_from_one_snapshot(graph: FakeNode) -> None:
-    nodes, edges = io.BytesIO(), io.BytesIO()
-    done = await export(graph, nodes=nodes, edges=edges)
+    nodes, edges = [], []
+    done = await export(graph, nodes=nodes.extend, edges=edges.extend)
     assert (done.nodes, done.edges, done.timestamp) == (2, 1, "7.00000")
     asked = [one for one in graph.queries if one["query"]["kind"] != "count"]
     assert [(one["query"].get("cursor"), one.get("as_of")) for one in asked] == [
@@ -86,9 +85,8 @@ async def test_all_pages_come_from_one_snapshot(graph: FakeNode) -> None:
         ("next", None),
         (None, "7.00000"),
     ]
-    lines = [json.loads(line) for line in nodes.getvalue().splitlines()]
-    assert [line["cid"] for line in lines] == [text_of(ALICE), text_of(BOB)]
-    assert edges.getvalue().count(b"\n") == 1
+    assert [node["cid"] for node in nodes] == [text_of(ALICE), text_of(BOB)]
+    assert len(edges) == 1
 
 
 async def test_an_archive_holds_every_version_and_other_tools_read_it(graph: FakeNode) -> None:
@@ -182,9 +180,9 @@ def test_an_export_to_a_pipe_does_not_replace_the_pipe(graph: FakeNode, tmp_path
 def test_the_last_of_two_exports_to_one_file_wins_and_is_complete(tmp_path: Path) -> None:
     target, link = tmp_path / "nodes", tmp_path / "link"
     link.symlink_to(target)
-    with _written(str(target)) as slow:
+    with replacing(str(target)) as slow:
         slow.write(b"slow ")
-        with _written(str(link)) as fast:
+        with replacing(str(link)) as fast:
             fast.write(b"fast")
         assert target.read_bytes() == b"fast"
         slow.write(b"but whole")

@@ -12,6 +12,8 @@ A header names each column ``name:type``, as users of graph databases know it::
 ``name:date``         also ``time localtime datetime localdatetime duration``, as in ISO 8601
 ``name:point``        like ``{latitude: 52.5, longitude: 13.4}``. ``name:point{crs:WGS-84}`` sets
                       the system of values that state none
+``name:escaped``      a string, without its leading apostrophe, which protects it in spreadsheets
+``name:json``         any value, as in the HTTP API. The name too may be a JSON string
 ``name:int[]``        a list
 ``:ID``               what edges call this node; ``name:ID`` is a property as well
 ``:LABEL``            labels, several of them separated as lists are
@@ -39,6 +41,7 @@ from cluster_core.graph.cid import parse_any_cid
 from cluster_core.graph.spatial import Point, system_named
 from cluster_core.graph.temporal import TEMPORAL_TYPES, from_text
 from cluster_core.graph.values import INT_MAX, INT_MIN, value_to_json
+from kotoba_server.cli.connection.json_input import BadJson, read_json
 
 __all__ = [
     "BadColumn",
@@ -131,6 +134,11 @@ def parse_column(text: str) -> Column:
         raise _unknown(text, rest)
     if not name:
         raise BadColumn(f"{text!r} has a type but no name")
+    if kind == "json" and name.startswith('"'):
+        try:
+            name = read_json(name)
+        except BadJson as error:
+            raise BadColumn(f"{text!r}: {error}") from None
     return Column("property", name, kind, is_list)
 
 
@@ -192,6 +200,13 @@ def _bytes(text: str) -> dict[str, Any]:
     return {"/": {"bytes": b64encode(raw).decode().rstrip("=")}}
 
 
+def _json(text: str) -> Any:
+    try:
+        return read_json(text)
+    except BadJson as error:
+        raise BadValue(f"{text[:80]!r}: {error}") from None
+
+
 def _link(text: str) -> dict[str, str]:
     try:
         parse_any_cid(text)
@@ -240,6 +255,8 @@ _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "link": _link,
     **{kind: partial(_temporal, kind) for kind in TEMPORAL_TYPES},
     "point": _point,
+    "escaped": lambda text: text.removeprefix("'"),
+    "json": _json,
 }
 _TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", "point", *TEMPORAL_TYPES})
 

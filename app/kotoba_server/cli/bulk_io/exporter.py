@@ -1,4 +1,4 @@
-"""Graph exporter: writes nodes, edges and their blocks from one snapshot, as NDJSON or CAR.
+"""Graph exporter: reads nodes and edges from one snapshot, and writes their blocks as CAR.
 
 The first result page fixes the snapshot's timestamp. Cursors stay in that snapshot, and later
 queries read as of it. At most two pages are in memory, because the next one is prefetched.
@@ -16,12 +16,10 @@ MVCC garbage collection has removed: links to them lead out of the archive.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, BinaryIO, Final, Literal, NamedTuple
-
-import orjson
 
 from cluster_core.common.types import Digest
 from cluster_core.graph.blocks import decode_block, link_of, linked_digest
@@ -42,6 +40,8 @@ _BLOCKS_ASKED: Final = 500
 _TIMEOUT_MS: Final = 60_000
 
 What = Literal["nodes", "edges"]
+Sink = Callable[[Sequence[dict[str, Any]]], None]
+"""Takes each page of nodes or edges."""
 
 
 @dataclass(slots=True)
@@ -94,9 +94,9 @@ class Exporter:
         self._as_of = as_of
 
     async def export(
-        self, *, nodes: BinaryIO | None, edges: BinaryIO | None, car: BinaryIO | None
+        self, *, nodes: Sink | None, edges: Sink | None, car: BinaryIO | None
     ) -> Exported:
-        """Write the requested outputs: NDJSON of nodes, NDJSON of edges, and an archive of both."""
+        """Produce the requested outputs: nodes, edges, and an archive of both."""
         done = Exported(timestamp="")
         archive = None if car is None else CarWriter(car)
         node_pages: list[Link] = []
@@ -112,15 +112,15 @@ class Exporter:
         return done
 
     async def _take(
-        self, what: What, stream: BinaryIO | None, archive: CarWriter | None, done: Exported
+        self, what: What, sink: Sink | None, archive: CarWriter | None, done: Exported
     ) -> tuple[int, list[Link]]:
         """Export nodes or edges; return their count and their index pages in the archive."""
         index = None if archive is None else _Index(archive)
         count = 0
         self._meter.begin(what, await self._count(what))
         async for rows in one_ahead(self._pages(what)):
-            if stream is not None:
-                stream.write(_lines(rows))
+            if sink is not None:
+                sink(rows)
             if index is not None:
                 await self._archive(index, rows, done)
             count += len(rows)
@@ -246,7 +246,3 @@ def _place_of(row: dict[str, Any]) -> str:
     """Return the node whose partition holds the entity."""
     place: str = row.get("source_cid") or row["cid"]
     return place
-
-
-def _lines(rows: Sequence[dict[str, Any]]) -> bytes:
-    return b"".join(orjson.dumps(row, option=orjson.OPT_APPEND_NEWLINE) for row in rows)

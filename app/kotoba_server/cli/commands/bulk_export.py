@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import secrets
 import sys
 import time
-from collections.abc import Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO
 
 import orjson
 
@@ -17,12 +15,12 @@ from cluster_core.graph.car import BadBlock
 from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.exports.graph_files import GraphFile
+from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, replacing, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import write_privately
 
 __all__ = ["export_files"]
-
-_STDOUT: Final = "-"
 
 
 def export_files(
@@ -35,71 +33,74 @@ def export_files(
     connections: int,
     patience_s: float,
     as_json: bool,
+    graph: str | None = None,
+    format: str | None = None,
 ) -> None:
-    """Export to the given files; at least one is required."""
-    targets = [target for target in (nodes, edges, car) if target is not None]
-    if not targets:
-        raise Misused("nothing to export: give --nodes, --edges or --car FILE")
-    if car == _STDOUT:
+    """Export to the given files; at least one is required. ``graph`` takes nodes and edges."""
+    targets = _targets(nodes, edges, graph, format)
+    names = [target.name for target in set(targets.values())] + [car] * (car is not None)
+    if not names:
+        raise Misused("nothing to export: give --nodes, --edges or --car FILE, or FILE.graphml")
+    if car == STDOUT:
         raise CommandFailed("--car needs a file: its root is written last, in front", exit_code=2)
-    if len({Path(target).resolve() for target in targets}) < len(targets):
+    if len({Path(str(name)).resolve() for name in names}) < len(names):
         raise CommandFailed("two exports into one file", exit_code=2)
     write_privately()
     began = time.monotonic()
     try:
-        with contextlib.ExitStack() as files:
-            streams = [
-                None if target is None else files.enter_context(_written(target))
-                for target in (nodes, edges, car)
-            ]
-            done = asyncio.run(_export(url, streams, as_of, connections, patience_s, as_json))
+        with ExitStack() as stack:
+            opened: dict[Target, GraphFile] = {}
+            for what, target in targets.items():
+                if target not in opened:
+                    file = GraphFile(target, stack.enter_context(target.open()), what)
+                    opened[target] = stack.enter_context(closing(file))
+            files = {what: opened[target] for what, target in targets.items()}
+            archive = None if car is None else stack.enter_context(replacing(car))
+            done = asyncio.run(_read(url, files, archive, as_of, connections, patience_s, as_json))
+            with metered(quiet=as_json) as meter:
+                for file in opened.values():
+                    file.finish(meter)
     except BadBlock as error:
         raise CommandFailed(str(error)) from None
     except KeyboardInterrupt:
         raise CommandFailed("interrupted; nothing was written", exit_code=130) from None
     _tell(done, time.monotonic() - began, with_car=car is not None, as_json=as_json)
+    for target in opened:
+        if target.note and not as_json:
+            print(target.note, file=sys.stderr)
 
 
-async def _export(
+def _targets(
+    nodes: str | None, edges: str | None, graph: str | None, format: str | None
+) -> dict[str, Target]:
+    """Return the targets of nodes and of edges. Only GraphML has both in one."""
+    if graph is not None and (nodes is not None or edges is not None):
+        raise Misused("give one FILE for the whole graph, or --nodes and --edges")
+    named = {"nodes": nodes or graph, "edges": edges or graph}
+    targets = {what: target_of(name, format, GRAPH_FORMATS) for what, name in named.items() if name}
+    if (last := targets.get("edges")) is not None:
+        is_shared = last == targets.get("nodes")
+        if is_shared and last.format != "graphml":
+            raise Misused("two exports into one file; only GraphML holds both nodes and edges")
+        if last.format == "graphml" and not is_shared:
+            raise Misused("GraphML holds edges with their nodes: kotoba export graph.graphml")
+    return targets
+
+
+async def _read(
     url: str,
-    streams: list[BinaryIO | None],
+    files: dict[str, GraphFile],
+    car: BinaryIO | None,
     as_of: str | None,
     connections: int,
     patience_s: float,
     quiet: bool,
 ) -> Exported:
-    nodes, edges, car = streams
+    nodes, edges = (files[what].add if what in files else None for what in ("nodes", "edges"))
     with metered(quiet=quiet) as meter:
         async with Api(url, patience_s=patience_s, waiting=meter.waiting) as api:
             exporter = Exporter(api, meter, connections=connections, as_of=as_of)
             return await exporter.export(nodes=nodes, edges=edges, car=car)
-
-
-@contextlib.contextmanager
-def _written(target: str) -> Iterator[BinaryIO]:
-    """Yield a stream whose content replaces ``target`` only if the block succeeds."""
-    if target == _STDOUT:
-        yield sys.stdout.buffer
-        sys.stdout.buffer.flush()
-        return
-    path = Path(target)
-    if is_kept := path.exists() and not path.is_file():
-        part = path  # a device or pipe must not be replaced by a file
-    else:
-        path = path.resolve()
-        part = path.with_name(f"{path.name}.{secrets.token_hex(4)}.part")
-    try:
-        # Create exclusively: in a shared folder, an existing name may be a link.
-        with part.open("wb" if is_kept else "xb") as stream:
-            yield stream
-        if not is_kept:
-            part.replace(path)
-    except OSError as error:
-        why = (error.strerror or str(error)).lower()
-        raise CommandFailed(f"cannot write {path}: {why}") from None
-    finally:
-        if not is_kept:
-            part.unlink(missing_ok=True)
 
 
 def _tell(done: Exported, seconds: float, *, with_car: bool, as_json: bool) -> None:

@@ -200,15 +200,15 @@ class Output(Console):
             yield one if is_plain else Segment(_CODE.sub("", one.text), one.style)
 
 
-def console() -> Console:
+def console(*, stderr: bool = False) -> Console:
     """Return the console for tables.
 
     Piped output is not wrapped. Markup is off, because labels and zones may look like it.
     """
-    made = Output(highlight=False, markup=False, emoji=False)
+    made = Output(stderr=stderr, highlight=False, markup=False, emoji=False)
     if made.is_terminal:
         return made
-    return Output(highlight=False, markup=False, emoji=False, width=_PIPE_WIDTH)
+    return Output(stderr=stderr, highlight=False, markup=False, emoji=False, width=_PIPE_WIDTH)
 
 
 def print_json(value: Any) -> None:

@@ -28,8 +28,8 @@ _MEASURES: Final = {
 }
 
 
-def print_answer(console: Console, answer: dict[str, Any]) -> None:
-    """Print a response of ``POST /v1/cypher``."""
+def print_answer(console: Console, answer: dict[str, Any], saved_rows: int = 0) -> None:
+    """Print a response of ``POST /v1/cypher``, of which ``saved_rows`` went to a file instead."""
     columns, rows = answer["columns"], answer["rows"]
     if rows:
         cells = [dict(zip(columns, map(_cell, row), strict=True)) for row in rows]
@@ -38,11 +38,11 @@ def print_answer(console: Console, answer: dict[str, Any]) -> None:
     if "plan" in answer:
         _print_plan(console, answer["plan"])
         console.print()
-    console.print(Text(", ".join(_summary(answer)), "dim"), soft_wrap=True)
+    console.print(Text(", ".join(_summary(answer, len(rows) + saved_rows)), "dim"), soft_wrap=True)
 
 
-def _summary(answer: dict[str, Any]) -> Iterator[str]:
-    statistics, count = answer["statistics"], len(answer["rows"])
+def _summary(answer: dict[str, Any], count: int) -> Iterator[str]:
+    statistics = answer["statistics"]
     changes = {name: number for name, number in statistics.items() if name not in _COSTS and number}
     if "plan" in answer and answer["plan"]["rows"] is None:
         yield "not run"

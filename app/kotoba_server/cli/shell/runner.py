@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Generator, Mapping
+from contextlib import closing
 from typing import Any, Final
 
 import httpx
 import orjson
+from rich.console import Console
 
 from kotoba_client import (
     Client,
@@ -22,9 +24,12 @@ from kotoba_client import (
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 from kotoba_server.cli.connection.single_request import failure_line
+from kotoba_server.cli.exports.targets import Target
 from kotoba_server.cli.shell.formatting import pointer, print_answer
+from kotoba_server.cli.shell.saving import save_result
 from kotoba_server.cli.shell.scripts import Statement, statements_in
-from kotoba_server.command_errors import Misused
+from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.private_files import write_privately
 
 __all__ = ["Runner"]
 
@@ -60,18 +65,40 @@ class Runner:
             try:
                 answer = self.ask(statement.text)
             except KotobaError as error:
-                print(_complaint(error, statement), file=sys.stderr)
-                return 2 if isinstance(error, InvalidRequest) else 1
+                return _report(error, statement)
             if self._as_json:
                 print_json(answer)
             else:
-                print_answer(console(), answer)
-                for notification in answer.get("notifications", ()):
-                    print(_notice(notification, statement), file=sys.stderr)
+                _show(console(), answer, statement)
+        return 0
+
+    def save(self, script: str, target: Target) -> int:
+        """Like :meth:`run`, but write the last result to ``target``, and all else to stderr."""
+        *earlier, last = statements_in(script)
+        output, statement = console(stderr=True), last
+        write_privately()
+        try:
+            with target.open() as stream:  # first, so that a bad name stops the script unrun
+                for statement in earlier:
+                    _show(output, self.ask(statement.text), statement)
+                statement = last
+                with closing(self._lines(last.text)) as lines:
+                    saved = save_result(lines, target, stream)
+        except KotobaError as error:
+            return _report(error, statement)
+        except KeyboardInterrupt:
+            raise CommandFailed(f"interrupted{_NOT_KNOWN}", exit_code=130) from None
+        _show(output, saved.answer, last, saved.row_count)
+        for note in saved.notes:
+            print(_printable(f"kotoba: {note}"), file=sys.stderr)
         return 0
 
     def ask(self, statement: str) -> dict[str, Any]:
         """Send one statement and return the response. Raises KotobaError."""
+        columns, *rows, summary = self._lines(statement)
+        return {**columns, "rows": rows, **summary}
+
+    def _lines(self, statement: str) -> Generator[Any, None]:
         body = {"statement": statement, "parameters": self.parameters, **self._settings}
         try:
             content = orjson.dumps(body)
@@ -85,8 +112,21 @@ class Runner:
             timed=False,
             streamed=True,
         )
-        columns, *rows, summary = cypher_lines(self._node.ask(request))
-        return {**columns, "rows": rows, **summary}
+        return cypher_lines(self._node.ask(request))
+
+
+def _show(
+    output: Console, answer: dict[str, Any], statement: Statement, saved_rows: int = 0
+) -> None:
+    print_answer(output, answer, saved_rows)
+    for notification in answer.get("notifications", ()):
+        print(_notice(notification, statement), file=sys.stderr)
+
+
+def _report(error: KotobaError, statement: Statement) -> int:
+    """Print the error, and return the exit code."""
+    print(_complaint(error, statement), file=sys.stderr)
+    return 2 if isinstance(error, InvalidRequest) else 1
 
 
 def _complaint(error: KotobaError, statement: Statement) -> str:

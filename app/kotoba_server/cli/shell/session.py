@@ -10,6 +10,7 @@ from kotoba_client import Client
 from kotoba_server.cli.commands.client import read_argument
 from kotoba_server.cli.connection.api_key import api_key
 from kotoba_server.cli.connection.tls_trust import tls_for
+from kotoba_server.cli.exports.targets import Target
 from kotoba_server.cli.shell.runner import Runner
 from kotoba_server.cli.shell.scripts import statements_in
 from kotoba_server.command_errors import Misused
@@ -24,6 +25,7 @@ def run(
     settings: Mapping[str, Any],
     *,
     as_json: bool,
+    target: Target | None = None,
 ) -> int:
     """Run the script that ``text`` is or names, or else the prompt. Return the exit code."""
     with Client(url, api_key=api_key(), tls=tls_for(url), timeout_s=0) as node:
@@ -31,10 +33,12 @@ def run(
         for parameter in parameters:
             runner.set(parameter)
         if text is None and sys.stdin.isatty():
+            if target is not None:
+                raise Misused("--output and --format need a statement")
             from kotoba_server.cli.shell.prompt import converse
 
             return converse(runner, url)
         script = read_argument("-" if text is None else text)
         if not any(statements_in(script)):
             raise Misused("there is no statement")
-        return runner.run(script)
+        return runner.run(script) if target is None else runner.save(script, target)

@@ -1,0 +1,176 @@
+"""Nodes or edges as a table with the importer's headers, in CSV, TSV or Parquet.
+
+A property whose values differ in type, or would not be read back as they are, gets a JSON column.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Any, BinaryIO, Final
+
+from kotoba_client.values import value_from_json
+from kotoba_server.cli.exports.delimited import is_formula, line_of
+from kotoba_server.cli.exports.properties import JSON, json_header, json_text, kind_of, plain_text
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["DelimitedTable", "ParquetTable"]
+
+Entity = dict[str, Any]
+
+COLUMNS_MAX: Final = 10_000
+_LEADING: Final = {
+    "nodes": {":ID": "cid", ":LABEL": "labels"},
+    "edges": {":START_ID": "source_cid", ":END_ID": "target_cid", ":TYPE": "label"},
+}
+_LIST_DELIMITER: Final = ";"
+_PLAIN_NAME: Final = re.compile(r"\w([\w .()/%#-]*[\w.)%#])?")
+_NULL_LIKE: Final = re.compile(r"(?i)\s*(n/?a|#n/a|null|none|nan|\\n)\s*")
+"""Text that readers take for a missing value."""
+
+
+class _Table:
+    """Infers the type of each property. Subclasses say which type a single value needs."""
+
+    def __init__(self, what: str) -> None:
+        self._leading = _LEADING[what]
+        self._kinds: dict[str, set[str]] = {}
+
+    def observe(self, entities: Sequence[Entity]) -> None:
+        for entity in entities:
+            for name, value in entity["properties"].items():
+                self._kinds.setdefault(name, set()).add(self._kind_of(value))
+        if len(self._kinds) > COLUMNS_MAX:
+            raise CommandFailed(f"more than {COLUMNS_MAX:,} property names; export as NDJSON")
+
+    def _kind_of(self, value: Any) -> str:
+        raise NotImplementedError
+
+    def _columns(self) -> dict[str, str]:
+        return {name: _common_kind(name, self._kinds[name]) for name in sorted(self._kinds)}
+
+
+def _common_kind(name: str, kinds: set[str]) -> str:
+    if kinds == {"string", "escaped"}:
+        kinds = {"escaped"}
+    return next(iter(kinds)) if len(kinds) == 1 and _PLAIN_NAME.fullmatch(name) else JSON
+
+
+def _header(name: str, kind: str, *, is_typed: bool) -> str:
+    return json_header(name) if kind == JSON else f"{name}:{kind}" if is_typed else name
+
+
+class DelimitedTable(_Table):
+    """CSV or TSV. Text that a spreadsheet would run, or a reader change, is escaped."""
+
+    def __init__(self, what: str, delimiter: str) -> None:
+        super().__init__(what)
+        self._delimiter = delimiter
+
+    def observe(self, entities: Sequence[Entity]) -> None:
+        super().observe(entities)
+        labels = {one for entity in entities for one in entity.get("labels", [entity.get("label")])}
+        for label in labels:
+            if not _is_plain_item(label) or is_formula(label):
+                raise CommandFailed(f"CSV cannot hold the label {label!r}; use Parquet or NDJSON")
+
+    def _kind_of(self, value: Any) -> str:
+        kind = kind_of(value)
+        if kind == "string":
+            return JSON if "\0" in value else "escaped" if _needs_escape(value) else kind
+        if kind in ("int", "float", "bool", JSON):
+            return kind
+        texts = list(map(plain_text, value if type(value) is list else [value]))
+        return kind if all(map(_is_plain_item, texts)) and not is_formula(texts[0]) else JSON
+
+    def write(self, stream: BinaryIO, batches: Iterable[Sequence[Entity]]) -> None:
+        columns = self._columns()
+        header = [_header(name, kind, is_typed=kind != "string") for name, kind in columns.items()]
+        stream.write(line_of([*self._leading, *header], self._delimiter).encode())
+        for entities in batches:
+            for entity in entities:
+                properties = entity["properties"]
+                cells = [_cell(entity[field] or None, "") for field in self._leading.values()]
+                cells += [_cell(properties.get(name), kind) for name, kind in columns.items()]
+                stream.write(line_of(cells, self._delimiter).encode())
+
+
+def _needs_escape(text: str) -> bool:
+    return not text or text[0].isspace() or is_formula(text) or bool(_NULL_LIKE.fullmatch(text))
+
+
+def _is_plain_item(text: str) -> bool:
+    return text == text.strip() != "" and _LIST_DELIMITER not in text and "\0" not in text
+
+
+def _cell(value: Any, kind: str) -> str | None:
+    if value is None:
+        return None
+    if kind == JSON:
+        return json_text(value)
+    if kind == "escaped" and (value.startswith("'") or _needs_escape(value)):
+        return f"'{value}"
+    return _LIST_DELIMITER.join(map(plain_text, value if type(value) is list else [value]))
+
+
+class ParquetTable(_Table):
+    """Parquet. A type that Arrow cannot hold exactly is text, and is declared in the header."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(what)
+        self._as_text: set[str] = set()
+        self._samples: dict[str, Any] = {}
+        """For each property, a value that determines its Arrow type."""
+
+    def observe(self, entities: Sequence[Entity]) -> None:
+        super().observe(entities)
+        for entity in entities:
+            for name, value in entity["properties"].items():
+                self._samples.setdefault(name, value)
+                if not _is_native(value):
+                    self._as_text.add(name)
+
+    def _kind_of(self, value: Any) -> str:
+        return kind_of(value)
+
+    def write(self, stream: BinaryIO, batches: Iterable[Sequence[Entity]]) -> None:
+        from kotoba_server.arrow_batches import BatchSchema
+        from kotoba_server.cli.exports.parquet import write_parquet
+
+        columns = self._columns()
+
+        def cells(properties: dict[str, Any]) -> list[Any]:
+            return [self._cell(properties.get(name), name, kind) for name, kind in columns.items()]
+
+        def rows(entities: Sequence[Entity]) -> list[list[Any]]:
+            fields = self._leading.values()
+            return [[*map(one.get, fields), *cells(one["properties"])] for one in entities]
+
+        header = [_header(n, kind, is_typed=n in self._as_text) for n, kind in columns.items()]
+        schema = BatchSchema([*self._leading, *header])
+        leading = [[""] if field == "labels" else "" for field in self._leading.values()]
+        schema.observe([[*leading, *cells(self._samples)]])
+        write_parquet(stream, schema.batch([]).schema, (schema.batch(rows(b)) for b in batches))
+
+    def _cell(self, value: Any, name: str, kind: str) -> Any:
+        if value is None:
+            return None
+        if kind == JSON:
+            return json_text(value)
+        if name not in self._as_text:
+            return value_from_json(value)
+        return list(map(plain_text, value)) if type(value) is list else plain_text(value)
+
+
+def _is_native(value: Any) -> bool:
+    """Return whether Arrow holds the value exactly, with times in microseconds."""
+    if type(value) is list:
+        return all(map(_is_native, value))
+    if type(value) is not dict:
+        return True
+    kind, text = kind_of(value), plain_text(value)
+    if re.search(r"\.\d{7}", text):
+        return False
+    if kind in ("date", "localdatetime") or (kind == "datetime" and text.endswith("Z")):
+        return text[:4].isdigit() and text[:4] != "0000"
+    return kind in ("bytes", "localtime")

@@ -1,0 +1,81 @@
+"""Writers of Cypher results: CSV, TSV, Parquet and NDJSON."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import closing
+from math import isfinite
+from typing import Any, BinaryIO
+
+import orjson
+
+from kotoba_client.arrow import text_of
+from kotoba_client.cypher import row_from_json
+from kotoba_server.cli.bulk_io.progress import Meter
+from kotoba_server.cli.exports.delimited import DELIMITERS, is_formula, line_of
+from kotoba_server.cli.exports.spool import Spool
+from kotoba_server.cli.exports.targets import Target
+
+__all__ = ["write_result"]
+
+Batches = Iterable[list[list[Any]]]
+
+
+def write_result(
+    target: Target, stream: BinaryIO, columns: Sequence[str], batches: Batches, meter: Meter
+) -> list[str]:
+    """Write the rows. Return notes on the values that the format could not hold as they are."""
+    if target.format == "parquet":
+        return _parquet(target, stream, columns, batches, meter)
+    if target.format in DELIMITERS:
+        return _delimited(stream, columns, batches, DELIMITERS[target.format])
+    for rows in batches:
+        objects = (dict(zip(columns, row, strict=True)) for row in rows)
+        stream.write(b"".join(orjson.dumps(one) + b"\n" for one in objects))
+    return []
+
+
+def _delimited(
+    stream: BinaryIO, columns: Sequence[str], batches: Batches, delimiter: str
+) -> list[str]:
+    protected = 0
+
+    def cell(value: Any) -> str | None:
+        nonlocal protected
+        if type(value) is int or (type(value) is float and isfinite(value)):
+            return repr(value)
+        text = text_of(value)
+        if text is None or not is_formula(text):
+            return text
+        protected += 1
+        return f"'{text}"
+
+    stream.write(line_of(map(cell, columns), delimiter).encode())
+    for rows in batches:
+        lines = (line_of(map(cell, row_from_json(row)), delimiter) for row in rows)
+        stream.write("".join(lines).encode())
+    note = (
+        f"{protected:,} field{'s' * (protected != 1)} got a leading apostrophe, so that "
+        "spreadsheets run no formula; Parquet and NDJSON keep text unchanged"
+    )
+    return [note] if protected else []
+
+
+def _parquet(
+    target: Target, stream: BinaryIO, columns: Sequence[str], batches: Batches, meter: Meter
+) -> list[str]:
+    from kotoba_server.arrow_batches import BatchSchema
+    from kotoba_server.cli.exports.parquet import write_parquet
+
+    schema = BatchSchema(columns)
+    with closing(Spool(target.spool_folder)) as spool:
+        for rows in batches:
+            spool.add(rows)
+            schema.observe(list(map(row_from_json, rows)))
+        spooled = spool.batches(meter, "writing")
+        converted = (schema.batch(list(map(row_from_json, rows))) for rows in spooled)
+        write_parquet(stream, schema.batch([]).schema, converted)
+    return [
+        f"column {name!r} is written as text, because no Parquet type holds all its values"
+        for name in schema.columns_as_text()
+    ]
