@@ -66,6 +66,7 @@ def _column(text: str) -> tuple[str, str]:
 
 def _source(kind: Kind, text: str, options: InputOptions, columns: Mapping[str, str]) -> Source:
     labels, path = _labels_and_path(kind, text)
+    path, part = _path_and_part(path)
     if path.exists() and not path.is_file():
         why = "not a regular file; it has to be read more than once"
         raise CommandFailed(f"cannot read {path}: {why}", exit_code=2)
@@ -75,14 +76,20 @@ def _source(kind: Kind, text: str, options: InputOptions, columns: Mapping[str, 
     except OSError as error:
         why = (error.strerror or str(error)).lower()
         raise CommandFailed(f"cannot read {path}: {why}", exit_code=2) from None
-    chosen = options.format or guess_format(path)
+    try:
+        chosen = options.format or guess_format(path)
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
     if chosen is None or chosen not in FORMATS:
         raise CommandFailed(f"{path}: give --format, one of {', '.join(FORMATS)}", exit_code=2)
+    if part is not None and not FORMATS[chosen].has_parts:
+        raise CommandFailed(f"{text}: #NAME selects a sheet or a JSON array", exit_code=2)
     delimiter = "\t" if ".tsv" in path.name.lower() else ","
     return Source(
         path=path,
         kind=kind,
         format=chosen,
+        part=part,
         labels=labels,
         header=options.node_header if kind == "nodes" else options.edge_header,
         columns=columns,
@@ -101,6 +108,15 @@ def _labels_and_path(kind: Kind, text: str) -> tuple[tuple[str, ...], Path]:
     if kind == "edges" and len(labels) > 1:
         raise CommandFailed(f"--edges {text}: an edge has one label", exit_code=2)
     return labels, Path(after)
+
+
+def _path_and_part(path: Path) -> tuple[Path, str | None]:
+    """Split ``book.xlsx#People``, unless a file has that whole name."""
+    for place, character in enumerate(path.name):
+        file = path.parent / path.name[:place]
+        if character == "#" and file.is_file() and not path.exists():
+            return file, path.name[place + 1 :]
+    return path, None
 
 
 def _character(text: str | None) -> str | None:

@@ -53,6 +53,8 @@ class Source:
     kind: Kind
     format: str
     """A key of ``formats.FORMATS``."""
+    part: str | None = None
+    """The sheet of a workbook, or the array of a JSON object."""
     labels: tuple[str, ...] = ()
     header: str | None = None
     """The header of a CSV file that has none."""
@@ -88,6 +90,7 @@ class Source:
             self.list_delimiter,
         )
         hashing = sha256(orjson.dumps(options))
+        hashing.update(b"" if self.part is None else orjson.dumps(self.part))
         with self.path.open("rb") as stream:
             while piece := stream.read(_PIECE_BYTES):
                 hashing.update(piece)

@@ -17,8 +17,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final, NamedTuple
 
-from cluster_core.csv_input.errors import Unreadable
-from cluster_core.csv_input.unpacking import BUFFER_BYTES, READ_ERRORS, unpacked
+from kotoba_server.cli.bulk_io.formats import signatures
+from kotoba_server.cli.bulk_io.formats.content import BadSource
 
 __all__ = ["FORMATS", "Format", "guess_format", "module_of"]
 
@@ -27,12 +27,17 @@ class Format(NamedTuple):
     module: str
     suffixes: tuple[str, ...] = ()
     recognizes: Callable[[bytes], object] | None = None
-    """Tests the start of the content, unpacked if possible. A match overrides the suffix."""
+    """Tests the start of the unpacked content. The first match overrides the suffix."""
+    has_parts: bool = False
+    """If true, ``Source.part`` selects one of several tables in a file."""
 
 
 FORMATS: Final[dict[str, Format]] = {
     "csv": Format("delimited", (".csv", ".tsv")),
-    "ndjson": Format("ndjson", (".ndjson", ".jsonl")),
+    "apoc": Format("apoc", (), signatures.is_apoc),
+    "ndjson": Format("ndjson", (".ndjson", ".jsonl"), signatures.is_json_lines),
+    "json": Format("json_arrays", (".json",), signatures.is_json, has_parts=True),
+    "graphml": Format("graphml", (".graphml",), signatures.is_graphml),
     "parquet": Format("parquet", (".parquet", ".pq"), re.compile(rb"PAR1[\x00-\x1f]").match),
     "arrow": Format(
         "arrow_ipc", (".arrow", ".arrows", ".feather"), re.compile(rb"ARROW1\0\0|\xff{4}").match
@@ -45,19 +50,17 @@ def module_of(format: str) -> ModuleType:
 
 
 def guess_format(path: Path) -> str | None:
-    """Choose a format by the file's content, or else by its suffix, ignoring ``.gz``."""
-    head = _head(path)
+    """Choose a format by the file's content, or else by its suffix, ignoring ``.gz``.
+
+    Raises BadSource for a well-known format that cannot be imported.
+    """
+    head = signatures.head_of(path)
+    suffix = Path(path.name.lower().removesuffix(".gz")).suffix
+    by_suffix = next((name for name, one in FORMATS.items() if suffix in one.suffixes), None)
     for name, one in FORMATS.items():
         if one.recognizes is not None and one.recognizes(head):
-            return name
-    suffix = Path(path.name.lower().removesuffix(".gz")).suffix
-    return next((name for name, one in FORMATS.items() if suffix in one.suffixes), None)
-
-
-def _head(path: Path) -> bytes:
-    with path.open("rb") as raw:
-        try:
-            return unpacked(raw, refuse_bombs=False).read(BUFFER_BYTES)
-        except (Unreadable, *READ_ERRORS):
-            raw.seek(0)
-            return raw.read(BUFFER_BYTES)
+            is_line = (name, by_suffix) == ("json", "ndjson") and signatures.starts_line(head)
+            return by_suffix if is_line else name
+    if what := signatures.unsupported(head):
+        raise BadSource(f"{path} cannot be imported: it is {what}")
+    return by_suffix
