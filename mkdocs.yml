@@ -20,6 +20,7 @@ nav:
       - start/neo4j.md
   - Use:
       - use/import-export.md
+      - use/file-formats.md
       - use/export.md
       - use/cypher.md
       - use/cypher-functions.md

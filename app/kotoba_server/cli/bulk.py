@@ -41,9 +41,14 @@ def import_(
         str | None,
         typer.Option(
             "--format",
-            help="csv or ndjson. Default: by content and suffix.",
+            help="csv, ndjson, json, apoc, graphml, spreadsheet, parquet or arrow. Default: by "
+            "content and suffix.",
             metavar="NAME",
         ),
+    ] = None,
+    sheet: Annotated[
+        str | None,
+        typer.Option(help="The sheet of workbooks. For one file, use FILE#NAME.", metavar="NAME"),
     ] = None,
     delimiter: Annotated[
         str | None,
@@ -159,6 +164,7 @@ def import_(
         node_header=node_header,
         edge_header=edge_header,
         format=format_,
+        sheet=sheet,
         delimiter=delimiter,
         list_delimiter=list_delimiter,
         state=state,

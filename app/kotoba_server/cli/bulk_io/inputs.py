@@ -24,6 +24,7 @@ class InputOptions:
     node_header: str | None = None
     edge_header: str | None = None
     format: str | None = None
+    sheet: str | None = None
     delimiter: str | None = None
     list_delimiter: str = ";"
     update: bool = False
@@ -82,6 +83,8 @@ def _source(kind: Kind, text: str, options: InputOptions, columns: Mapping[str, 
         raise CommandFailed(str(error), exit_code=2) from None
     if chosen is None or chosen not in FORMATS:
         raise CommandFailed(f"{path}: give --format, one of {', '.join(FORMATS)}", exit_code=2)
+    if part is None and chosen == "spreadsheet":
+        part = options.sheet
     if part is not None and not FORMATS[chosen].has_parts:
         raise CommandFailed(f"{text}: #NAME selects a sheet or a JSON array", exit_code=2)
     delimiter = "\t" if ".tsv" in path.name.lower() else ","

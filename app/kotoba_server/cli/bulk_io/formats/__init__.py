@@ -38,6 +38,9 @@ FORMATS: Final[dict[str, Format]] = {
     "ndjson": Format("ndjson", (".ndjson", ".jsonl"), signatures.is_json_lines),
     "json": Format("json_arrays", (".json",), signatures.is_json, has_parts=True),
     "graphml": Format("graphml", (".graphml",), signatures.is_graphml),
+    "spreadsheet": Format(
+        "spreadsheet", (".xlsx", ".xlsm", ".xls", ".ods"), signatures.is_workbook, has_parts=True
+    ),
     "parquet": Format("parquet", (".parquet", ".pq"), re.compile(rb"PAR1[\x00-\x1f]").match),
     "arrow": Format(
         "arrow_ipc", (".arrow", ".arrows", ".feather"), re.compile(rb"ARROW1\0\0|\xff{4}").match
@@ -63,4 +66,6 @@ def guess_format(path: Path) -> str | None:
             return by_suffix if is_line else name
     if what := signatures.unsupported(head):
         raise BadSource(f"{path} cannot be imported: it is {what}")
+    if by_suffix == "spreadsheet" and head and not head.startswith(b"PK"):
+        return "csv"  # Many programs offer delimited text as a download for Excel.
     return by_suffix

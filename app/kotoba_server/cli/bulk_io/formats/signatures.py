@@ -16,6 +16,7 @@ __all__ = [
     "is_graphml",
     "is_json",
     "is_json_lines",
+    "is_workbook",
     "starts_line",
     "text_of",
     "unsupported",
@@ -25,6 +26,9 @@ _HEAD_BYTES: Final = 64 << 10
 _XML_ROOT: Final = re.compile(
     r"(?:<\?.*?\?>\s*|<!--.*?-->\s*|<!DOCTYPE[^>\[]*(?:\[.*?\])?\s*>\s*)*+<(?:[\w.-]+:)?([\w.-]+)",
     re.DOTALL | re.IGNORECASE,
+)
+_WORKBOOK: Final = re.compile(
+    rb"(?s)\xd0\xcf\x11\xe0|PK\x03\x04.*(xl/(work|_rels)|opendocument\.spreadsheet)"
 )
 _JSON: Final = re.compile(r'\[\s*(\{\s*["}]|\]\s*$)|\{\s*"(?:[^"\\]|\\.)*+"\s*:')
 _JSON_LINES: Final = re.compile(r'\{[ \t]*"[^\r\n]*\}[ \t]*[\r\n]\s*\{')
@@ -78,6 +82,10 @@ def head_of(path: Path) -> bytes:
 
 def text_of(head: bytes) -> str:
     return head.decode(json.detect_encoding(head), "replace").lstrip()
+
+
+def is_workbook(head: bytes) -> bool:
+    return _WORKBOOK.match(head) is not None
 
 
 def is_graphml(head: bytes) -> bool:
