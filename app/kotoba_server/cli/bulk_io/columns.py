@@ -78,7 +78,13 @@ _INT: Final = re.compile(r"[+-]?[0-9]{1,19}")
 _SAFE_DIGITS: Final = 18
 """Any number with this many digits fits in 64 bits."""
 _FIELD: Final = re.compile(r"(?P<kind>[A-Za-z_]+)(?:\((?P<space>[^()]*)\))?(?P<list>\[\])?")
-_POINT_OPTIONS: Final = re.compile(r"(?i)(:point(?:\[\])?)(\{[^{}]*\})(?=(?:\[\])?$)")
+_OPTIONS: Final = re.compile(
+    r"(:[A-Za-z_]+(?:\([^()]*\))?(?:\[\])?) ?(\{[^{}]*\})(?=(?:\([^()]*\)|\[\])?$)"
+)
+_GREMLIN: Final[dict[str, Role]] = {"~id": "id", "~label": "label", "~from": "start", "~to": "end"}
+_CARDINALITIES: Final = (None, "single", "set")
+"""What Gremlin CSV allows in parentheses after a type."""
+_HAS_ZONE: Final = re.compile(r"(?:Z|\]|:\d\d(?:[.,]\d+)?[+-][\d:]+)$")
 _POINT_TEXT: Final = re.compile(r"(?i)\{([^{}]*)\}|point\(\s*\{([^{}]*)\}\s*\)")
 _POINT_KEYS: Final = frozenset({"x", "y", "z", "longitude", "latitude", "height", "crs", "srid"})
 
@@ -103,19 +109,24 @@ class Column:
     space: str = ""
     crs: str = ""
     """The coordinate reference system of points that state none."""
+    zone: str = ""
+    """The time zone of times that state none."""
+    label: str = ""
+    """A label that an id column gives to every node."""
 
 
 def name_in(text: str) -> str:
     """Return the part of a header field before its type, or "" if it has no type."""
-    return _POINT_OPTIONS.sub(r"\1", text.strip()).rpartition(":")[0]
+    return _OPTIONS.sub(r"\1", text.strip()).rpartition(":")[0].rstrip()
 
 
 def parse_column(text: str) -> Column:
     """Parse one field of a header. Raises BadColumn."""
-    if options := _POINT_OPTIONS.search(text.strip()):
-        column = parse_column(_POINT_OPTIONS.sub(r"\1", text.strip()))
-        return replace(column, crs=_crs_in(text, options[2]))
-    name, colon, rest = text.strip().rpartition(":")
+    if options := _OPTIONS.search(text.strip()):
+        return _with_options(parse_column(_OPTIONS.sub(r"\1", text.strip())), text, options[2])
+    if text.strip() in _GREMLIN:
+        return Column(_GREMLIN[text.strip()])
+    name, colon, rest = (part.strip() for part in text.rpartition(":"))
     if not colon:
         if not rest:
             raise BadColumn("a column has no name; give it one, or use :IGNORE")
@@ -130,7 +141,7 @@ def parse_column(text: str) -> Column:
             raise BadColumn(f"{text!r}: only :ID, :START_ID and :END_ID have a space")
         return Column(role, name or None, space=space or "")
     kind = _ALIASES.get(kind.lower(), kind.lower())
-    if kind not in _CONVERSIONS or space is not None:
+    if kind not in _CONVERSIONS or space not in _CARDINALITIES:
         raise _unknown(text, rest)
     if not name:
         raise BadColumn(f"{text!r} has a type but no name")
@@ -142,14 +153,32 @@ def parse_column(text: str) -> Column:
     return Column("property", name, kind, is_list)
 
 
-def _crs_in(text: str, options: str) -> str:
+def _with_options(column: Column, text: str, options: str) -> Column:
+    """Apply ``neo4j-admin import``'s options in braces, such as ``{label:Person, id-type:int}``."""
     try:
-        entries = _point_entries(options)
-        if entries.keys() != {"crs"}:
-            raise ValueError("the only option of a point column is crs")
-        return system_named(entries["crs"]).name
-    except (BadValue, ValueError) as error:
+        for entry in options[1:-1].split(","):
+            key, _, value = (part.strip().strip("'\"") for part in entry.partition(":"))
+            column = _with_option(column, key.lower(), value)
+    except ValueError as error:
         raise BadColumn(f"{text!r}: {error}") from None
+    return column
+
+
+def _with_option(column: Column, key: str, value: str) -> Column:
+    kind = _ALIASES.get(value.lower(), value.lower())
+    if key == "crs" and column.kind == "point":
+        return replace(column, crs=system_named(value.lower()).name)
+    if key == "timezone" and column.kind in ("time", "datetime"):
+        from_text("datetime", "2000-01-01T00:00" + (value if value[:1] in "+-" else f"[{value}]"))
+        return replace(column, zone=value)
+    if key == "id-type" and column.role in _WITH_SPACE and kind in _CONVERSIONS:
+        return replace(column, kind=kind)
+    if key == "label" and column.role in _WITH_SPACE:
+        return replace(column, label=value if column.role == "id" else "")
+    raise ValueError(
+        "the options are crs for a point, timezone for a time or datetime, and label and id-type "
+        "for :ID"
+    )
 
 
 def _unknown(text: str, rest: str) -> BadColumn:
@@ -290,6 +319,8 @@ def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequ
 def _scalar(column: Column, field: Any) -> Any:
     if (kind := column.kind) is None or not isinstance(field, str):
         return field
+    if column.zone and not _HAS_ZONE.search(field := field.strip()):
+        field += column.zone if column.zone[0] in "+-" else f"[{column.zone}]"
     if column.crs:
         return _point(field.strip(), column.crs)
     return _CONVERSIONS[kind](field.strip() if kind in _TRIMMED else field)

@@ -12,11 +12,18 @@ from kotoba_server.cli.bulk_io.formats.content import BadSource, Table
 if TYPE_CHECKING:
     from kotoba_server.cli.bulk_io.sources import Kind, Source
 
-__all__ = ["HEADER_OF", "column_of", "columns_of"]
+__all__ = ["HEADER_OF", "column_of", "columns_of", "position_key"]
+
+
+def position_key(place: int) -> str:
+    """Return the name of the column at index ``place`` in ``--map``."""
+    return f"#{place + 1}"
 
 
 def columns_of(source: Source, table: Table) -> list[Column]:
-    columns = [column_of(source, text) for text in table.header]
+    columns = [
+        column_of(source, text, position_key(place)) for place, text in enumerate(table.header)
+    ]
     if table.is_text:
         columns = [
             replace(one, kind="string") if one.name is not None and one.kind is None else one
@@ -26,16 +33,29 @@ def columns_of(source: Source, table: Table) -> list[Column]:
     return columns
 
 
-def column_of(source: Source, text: str) -> Column:
-    """Parse a column from its ``--map`` entry, or else from the header."""
-    mapped = source.columns.get(text.strip())
-    if mapped is None:
-        name = name_in(text)
-        mapped = source.columns.get(name) if name else None
+def column_of(source: Source, text: str, key: str | None = None) -> Column:
+    """Return the planned column, or else parse its ``--map`` entry or its field of the header.
+
+    ``key`` is its position in a table.
+    """
+    key = key or text
+    column = source.implied.get(key) or _declared(source, text, key)
+    if column.role == "id" and source.kind == "edges":  # nothing refers to an edge
+        return replace(column, role="property" if column.name else "ignore", space="")
+    return column
+
+
+def _declared(source: Source, text: str, key: str) -> Column:
+    names = (key, text.strip(), name_in(text) or key)
+    mapped = next((source.columns[name] for name in names if name in source.columns), None)
     try:
-        return parse_column(text if mapped is None else mapped)
+        column = parse_column(text if mapped is None else mapped)
     except BadColumn as error:
-        raise BadSource(f"{source.path}: {error}") from None
+        advice = f"to rename the column, add --map '{source.path.name}:{key}=NAME'"
+        raise BadSource(f"{source.path}: {error}; {advice}") from None
+    if mapped is None and text.strip() == "~label" and source.kind == "edges":
+        return Column("type")
+    return column
 
 
 _BELONGS: Final[dict[Kind, frozenset[Role]]] = {
@@ -50,8 +70,8 @@ HEADER_OF: Final[dict[Role, str]] = {
     "type": ":TYPE",
 }
 _HOW_TO_MAP: Final = (
-    "; say which columns are the ends, and which one of the nodes they name, for example "
-    "--map from=:START_ID --map to=:END_ID --map name=name:ID"
+    "; name the ends source and target, or map them and the nodes' id, for example "
+    "--map buyer=:START_ID --map item=:END_ID --map name=name:ID"
 )
 
 
@@ -60,8 +80,10 @@ def _check_columns(source: Source, columns: Sequence[Column]) -> None:
     for role, name in HEADER_OF.items():
         if role in roles and role not in _BELONGS[source.kind]:
             raise BadSource(f"{source.path}: {name} does not belong in a file of {source.kind}")
-        if roles.count(role) > 1 and role != "label":
+        if roles.count(role) > 1 and role == "type":
             raise BadSource(f"{source.path}: {name} occurs more than once in the header")
+        if len({column.space for column in columns if column.role == role}) > 1:
+            raise BadSource(f"{source.path}: the {name} columns have different ID spaces")
     if source.kind == "edges":
         missing = [HEADER_OF[role] for role in ("start", "end") if role not in roles]
         advice = _HOW_TO_MAP if missing else ""
@@ -69,7 +91,13 @@ def _check_columns(source: Source, columns: Sequence[Column]) -> None:
             missing.append(":TYPE (or --edges LABEL=FILE)")
         if missing:
             raise BadSource(f"{source.path}: the header has no {', no '.join(missing)}{advice}")
-    names = [column.name for column in columns if column.name is not None]
-    for name in names:
-        if names.count(name) > 1:
-            raise BadSource(f"{source.path}: two columns are the property {name!r}")
+    names: set[str] = set()
+    for place, column in enumerate(columns):
+        if column.name is None or column.role == "ignore":
+            continue
+        if column.name in names:
+            raise BadSource(
+                f"{source.path}: two columns are the property {column.name!r}; to rename one, add "
+                f"--map '{source.path.name}:{position_key(place)}=NAME'"
+            )
+        names.add(column.name)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from kotoba_server.cli.bulk_io.columns import BadColumn, parse_column
 from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
+from kotoba_server.cli.bulk_io.mappings import with_mappings
+from kotoba_server.cli.bulk_io.plain_headers import with_roles
+from kotoba_server.cli.bulk_io.samples import sample_of
 from kotoba_server.cli.bulk_io.sources import BadSource, Kind, Source
 from kotoba_server.command_errors import CommandFailed, Misused
 
@@ -31,15 +33,20 @@ class InputOptions:
 
 
 def sources_of(options: InputOptions) -> list[Source]:
-    columns = dict(_column(text) for text in options.columns)
-    sources = [_source("nodes", text, options, columns) for text in options.nodes]
-    sources += [_source("edges", text, options, columns) for text in options.edges]
+    sources = [_source("nodes", text, options) for text in options.nodes]
+    sources += [_source("edges", text, options) for text in options.edges]
     if not options.list_delimiter:
         raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
     if not sources:
         raise Misused("nothing to import: give --nodes FILE or --edges FILE")
     try:
-        return sources + _other_kinds(sources)
+        sources = with_mappings(sources + _other_kinds(sources), options.columns)
+        samples = list(map(sample_of, sources))
+        sources = [
+            replace(source, notes=tuple(sample.notes))
+            for source, sample in zip(sources, samples, strict=True)
+        ]
+        return with_roles(sources, samples)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 
@@ -54,18 +61,7 @@ def _other_kinds(sources: Sequence[Source]) -> list[Source]:
     return [one for one in others if (one.path, one.kind) not in named and one.holds_both()]
 
 
-def _column(text: str) -> tuple[str, str]:
-    name, equals, column = text.rpartition("=")
-    try:
-        if not equals:
-            raise BadColumn(f"{text!r} is not like COLUMN=NAME:TYPE")
-        parse_column(column)
-    except BadColumn as error:
-        raise CommandFailed(f"--map: {error}", exit_code=2) from None
-    return name, column
-
-
-def _source(kind: Kind, text: str, options: InputOptions, columns: Mapping[str, str]) -> Source:
+def _source(kind: Kind, text: str, options: InputOptions) -> Source:
     labels, path = _labels_and_path(kind, text)
     path, part = _path_and_part(path)
     if path.exists() and not path.is_file():
@@ -95,7 +91,6 @@ def _source(kind: Kind, text: str, options: InputOptions, columns: Mapping[str, 
         part=part,
         labels=labels,
         header=options.node_header if kind == "nodes" else options.edge_header,
-        columns=columns,
         delimiter=_character(options.delimiter) or delimiter,
         list_delimiter=options.list_delimiter,
         empty_is_null=options.update,

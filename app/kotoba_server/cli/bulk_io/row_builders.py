@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from kotoba_server.cli.bulk_io.columns import BadValue, Column, Role, value_of, values_of
@@ -22,17 +23,20 @@ from kotoba_server.cli.bulk_io.rows import (
 if TYPE_CHECKING:
     from kotoba_server.cli.bulk_io.sources import Source
 
-__all__ = ["DocumentRows", "TableRows"]
+__all__ = ["DocumentRows", "TableRows", "flat_fields"]
 
 
 class TableRows:
     """Builds rows from cells in the order of ``columns``."""
 
     def __init__(self, source: Source, columns: Sequence[Column], *, is_text: bool) -> None:
-        self._source = source
+        added = (column.label for column in columns if column.label not in ("", *source.labels))
+        self._source = replace(source, labels=(*source.labels, *added))
         self._columns = columns
         self._is_text = is_text
-        self._places = {column.role: place for place, column in enumerate(columns)}
+        self._places: dict[Role, list[int]] = {}
+        for place, column in enumerate(columns):
+            self._places.setdefault(column.role, []).append(place)
 
     def rows(self, cells: Cells) -> Rows:
         """Convert by column, in a sixth of the time, if every row is valid and has its names."""
@@ -42,14 +46,14 @@ class TableRows:
             except BadValue:
                 pass
         return [
-            _assemble(self._source, line, zip(self._columns, fields, strict=True))
+            _assemble(self._source, line, zip(self._columns, fields, strict=True), joins=True)
             for line, fields in zip(cells.lines, zip(*cells.columns, strict=True), strict=True)
         ]
 
     def _column_batch(self, lines: Sequence[int], texts: Sequence[Sequence[Any]]) -> ColumnBatch:
         source, columns = self._source, self._columns
         places = [self._places[role] for role in ("id", "start", "end") if role in self._places]
-        named = tuple(Names(columns[place].space, self._names(texts[place])) for place in places)
+        named = tuple(Names(columns[own[0]].space, self._names(texts, own)) for own in places)
         properties = {
             column.name: values_of(column, own, source.list_delimiter)
             if self._is_text
@@ -59,17 +63,18 @@ class TableRows:
         }
         return ColumnBatch(lines, named, self._labels(texts), properties, source.empty_is_null)
 
-    def _names(self, cells: Sequence[Any]) -> Sequence[str]:
-        names = cells if self._is_text else list(map(_name, cells))
-        if not all(names):
+    def _names(self, texts: Sequence[Sequence[Any]], places: Sequence[int]) -> Sequence[str]:
+        """Return the names in a column. Several columns are concatenated to a composite id."""
+        parts = [list(map(str.strip if self._is_text else _name, texts[one])) for one in places]
+        if not all(map(all, parts)):
             raise BadValue("empty")
-        return names
+        return parts[0] if len(parts) == 1 else list(map("".join, zip(*parts, strict=True)))
 
     def _labels(self, texts: Sequence[Sequence[Any]]) -> Sequence[Any]:
         source, count = self._source, len(texts[0])
         if source.kind == "edges":
-            place = self._places.get("type")
-            return source.labels[:1] * count if place is None else self._names(texts[place])
+            places = self._places.get("type")
+            return source.labels[:1] * count if places is None else self._names(texts, places)
         labels = [source.labels] * count
         for column, own in zip(self._columns, texts, strict=True):
             if column.role == "label":
@@ -90,12 +95,12 @@ class DocumentRows:
             return document
         if not isinstance(document, dict):
             return BadRow(line, "not an object")
-        if isinstance(document.get("properties"), dict) and "/" not in document["properties"]:
-            return self._entity(line, document)
         try:
-            fields = [(self._of(name), value) for name, value in document.items()]
+            fields = [(self._of(name), value) for name, value in flat_fields(document).items()]
         except BadSource as error:
             return BadRow(line, str(error))
+        if _is_entity(document):
+            return self._entity(line, document, fields)
         return _assemble(self._source, line, fields)
 
     def _of(self, name: str) -> Column:
@@ -106,28 +111,67 @@ class DocumentRows:
                 self._known[name] = column
         return column
 
-    def _entity(self, line: int, document: dict[str, Any]) -> Row:
-        properties = document["properties"]
-        if self._source.kind == "nodes":
-            cid = document.get("cid")
-            key = None if cid is None else ("", str(cid))
-            labels = document.get("labels", [])
-            if not isinstance(labels, list):
-                return BadRow(line, "labels are not a list", key)
-            return NodeRow(line, key, [*self._source.labels, *labels], properties)
-        source, target = document.get("source_cid"), document.get("target_cid")
-        label = document.get("label") or next(iter(self._source.labels), None)
-        if not isinstance(source, str) or not isinstance(target, str) or not label:
+    def _entity(self, line: int, document: dict[str, Any], fields: list[tuple[Column, Any]]) -> Row:
+        """Build a row from an object with ``properties``. ``fields`` are the keys beside them."""
+        source, properties = self._source, document["properties"]
+        roles = {column.role for column, _ in fields}
+        for key, column in _ENTITY_COLUMNS[source.kind]:
+            if column.role not in roles and document.get(key) is not None:
+                fields.append((column, document[key]))
+                roles.add(column.role)
+        if source.kind == "edges" and not {"start", "end"} <= roles:
             return BadRow(line, "an edge needs label, source_cid and target_cid")
-        return EdgeRow(line, ("", source), ("", target), label, properties)
+        row = _assemble(source, line, fields)
+        if isinstance(row, BadRow):
+            return row
+        labels = document.get("labels", [])
+        key_ = row.key if isinstance(row, NodeRow) else None
+        if not isinstance(labels, list):
+            return BadRow(line, "labels are not a list", key_)
+        for name, value in row.properties.items():
+            if properties.get(name, value) != value:
+                return BadRow(line, f"{name!r} has one value in properties, another beside", key_)
+        row.properties.update(properties)
+        if isinstance(row, NodeRow):
+            row.labels.extend(labels)
+        return row
+
+
+_ENTITY_COLUMNS: Final = {
+    "nodes": (("cid", Column("id")),),
+    "edges": (
+        ("source_cid", Column("start")),
+        ("target_cid", Column("end")),
+        ("label", Column("type")),
+    ),
+}
+_NODE_KEYS: Final = frozenset({"properties", "labels", "cid"})
+_EDGE_KEYS: Final = frozenset({"properties", "label", "cid", "source_cid", "target_cid"})
+_METADATA: Final = frozenset({"version", "created_at", "updated_at"})
+"""What an export says about the stored entity with that ``cid``."""
+
+
+def flat_fields(document: Any) -> dict[str, Any]:
+    """Return the entries of an object that are columns: all but the parts of an exported entity."""
+    if not isinstance(document, dict):
+        return {}
+    if not _is_entity(document):
+        return document
+    parts = _EDGE_KEYS if "source_cid" in document else _NODE_KEYS
+    metadata = _METADATA if "cid" in document else ()
+    return {k: value for k, value in document.items() if k not in parts and k not in metadata}
+
+
+def _is_entity(document: dict[str, Any]) -> bool:
+    return isinstance(document.get("properties"), dict) and "/" not in document["properties"]
 
 
 _KNOWN_MAX: Final = 10_000
 """Maximum NDJSON keys whose parsed columns are cached."""
 
 
-def _assemble(source: Source, line: int, fields: Any) -> Row:
-    """Build a row from pairs of column and field."""
+def _assemble(source: Source, line: int, fields: Any, *, joins: bool = False) -> Row:
+    """Build a row from pairs of column and field. ``joins`` allows composite ids."""
     labels: list[str] = list(source.labels) if source.kind == "nodes" else []
     properties: dict[str, Any] = {}
     names: dict[Role, Key] = {}
@@ -146,16 +190,19 @@ def _assemble(source: Source, line: int, fields: Any) -> Row:
             if role == "label":
                 labels += _labels(field_, source.list_delimiter)
             else:
-                if role in names:
+                if role in names and not joins:
                     raise BadValue(f"another column is {HEADER_OF[role]} too")
-                names[role] = (column.space, _name(field_))
+                if name := _name(field_):
+                    names[role] = (column.space, names.get(role, ("", ""))[1] + name)
         except BadValue as error:
             why = why or f"{column.name or HEADER_OF[role]}: {error}"
     if source.kind == "nodes":
         key = names.get("id")
         return BadRow(line, why, key) if why else NodeRow(line, key, labels, properties)
-    if why:
-        return BadRow(line, why)
+    return BadRow(line, why) if why else _edge(source, line, names, properties)
+
+
+def _edge(source: Source, line: int, names: dict[Role, Key], properties: dict[str, Any]) -> Row:
     for role in _ENDS_OF_EDGES:
         if role not in names:
             return BadRow(line, f"{HEADER_OF[role]} is empty")
@@ -172,11 +219,11 @@ def _labels(field_: Any, list_delimiter: str) -> list[str]:
     labels = field_.split(list_delimiter) if isinstance(field_, str) else field_
     if not isinstance(labels, list) or not all(isinstance(label, str) for label in labels):
         raise BadValue("neither a string nor a list of strings")
-    return labels
+    return list(filter(None, map(str.strip, labels)))
 
 
 def _name(field_: Any) -> str:
     """Convert a field to a node name or an edge label. Node names are often numbers."""
     if isinstance(field_, bool) or not isinstance(field_, (str, int, float)):
         raise BadValue("neither a string nor a number")
-    return str(int(field_) if isinstance(field_, float) and field_.is_integer() else field_)
+    return str(int(field_) if isinstance(field_, float) and field_.is_integer() else field_).strip()

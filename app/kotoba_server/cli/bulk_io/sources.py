@@ -10,7 +10,7 @@ import asyncio
 import io
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
@@ -19,6 +19,7 @@ from typing import Final, Literal
 import orjson
 
 from cluster_core.csv_input.errors import Unreadable
+from kotoba_server.cli.bulk_io.columns import Column
 from kotoba_server.cli.bulk_io.formats import module_of
 from kotoba_server.cli.bulk_io.formats.content import (
     BadSource,
@@ -63,6 +64,12 @@ class Source:
     list_delimiter: str = ";"
     empty_is_null: bool = False
     """If true, an empty field removes the property from an existing entity."""
+    implied: Mapping[str, Column] = field(default_factory=dict)
+    """Planned columns, by position (``#1``) or JSON key. They override ``columns``."""
+    id_space: str | None = None
+    """The ID space of a node file whose id column planning found."""
+    notes: tuple[str, ...] = ()
+    """What was detected, as phrases for the user."""
 
     @property
     def size(self) -> int:
@@ -101,6 +108,15 @@ class Source:
     def rows(self) -> Reading:
         """Open the file and read its rows from the beginning."""
         return Reading(self)
+
+    @contextmanager
+    def content(self) -> Iterator[Content]:
+        """Open the file as its format reads it, before any conversion. Raises BadSource."""
+        try:
+            with self.path.open("rb", _BUFFER_BYTES) as raw:
+                yield module_of(self.format).read(self, raw)
+        except Unreadable as error:
+            raise BadSource(f"{self.path}: {error}") from None
 
     def holds_both(self) -> bool:
         """Return whether the file has nodes as well as edges. Raises BadSource."""

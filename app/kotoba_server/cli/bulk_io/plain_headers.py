@@ -1,0 +1,310 @@
+"""Roles for headers that declare none: finds ids, edge ends, labels and types by column name.
+
+A plain id column stays a property. Plain ids share one ID space, like ``:ID``. A file gets the
+space of its label instead if an edge column names that label (``Person.id``), or if the ids of two
+files overlap. The choice depends only on the files and options, so a resumed import repeats it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+from kotoba_server.cli.bulk_io.columns import Column, Role
+from kotoba_server.cli.bulk_io.headers import column_of
+from kotoba_server.cli.bulk_io.samples import Field, Sample
+from kotoba_server.cli.bulk_io.sources import BadSource, Source
+
+__all__ = ["with_roles"]
+
+_IDS: Final = ("id", "nodeid", "vertexid")
+_ENDS: Final = (
+    ("source", "target"),
+    ("from", "to"),
+    ("src", "dst"),
+    ("src", "dest"),
+    ("src", "tgt"),
+    ("src", "trg"),
+    ("source", "destination"),
+    ("source", "dest"),
+    ("origin", "destination"),
+    ("start", "end"),
+    ("node1", "node2"),
+    ("subject", "object"),
+    ("head", "tail"),
+)
+_END_SUFFIXES: Final = ("id", "nodeid", "node", "")
+_TYPES: Final = (
+    "relationshiptype",
+    "reltype",
+    "edgetype",
+    "relationship",
+    "relation",
+    "predicate",
+    "type",
+    "label",
+)
+_DIRECTIONS: Final = frozenset({"directed", "undirected", "mixed"})
+"""The values of Gephi's ``Type`` column."""
+_LABELS: Final = re.compile(r"[^\W\d]\w*(?:;\w+)*")
+_QUALIFIED_ID: Final = re.compile(r"(?i)([^\W\d]\w*)\.id(?:\.\d)?")
+
+
+class _Plain(NamedTuple):
+    field: Field
+    column: Column
+
+    @property
+    def word(self) -> str:
+        return _word(self.column.name or "")
+
+    @property
+    def values(self) -> list[str]:
+        return [str(cell) for cell in self.field.cells if cell not in (None, "")]
+
+
+@dataclass(slots=True)
+class _File:
+    source: Source
+    columns: list[_Plain]
+    implied: dict[str, Column] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+    id: _Plain | None = None
+    """The id column of a node file, declared or plain."""
+    space: str = ""
+
+    def having(self, role: Role) -> list[_Plain]:
+        return [one for one in self.columns if one.column.role == role]
+
+    def named(self, *words: str) -> _Plain | None:
+        """Return the property column with the first of ``words`` that is a name."""
+        found = {one.word: one for one in reversed(self.having("property"))}
+        return next((found[word] for word in words if word in found), None)
+
+    @property
+    def has_plain_id(self) -> bool:
+        return self.id is not None and self.id.column.role != "id"
+
+    @property
+    def nouns(self) -> list[str]:
+        """The words for this file's nodes: its labels, and its name in the singular."""
+        stem = _word(self.source.path.name.partition(".")[0]).rstrip("0123456789")
+        singulars = (stem, stem.removesuffix("s"), re.sub("ies$", "y", stem))
+        return [*map(_word, self.source.labels), *singulars]
+
+    @property
+    def own_space(self) -> str:
+        return next(iter(self.source.labels), self.source.path.name)
+
+
+class _End(NamedTuple):
+    file: _File
+    role: Role
+    plain: _Plain
+    space: str
+    """The space or label that the header names."""
+    nodes: list[_File]
+    """The files that it refers to, if the header names them."""
+
+
+def with_roles(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Source]:
+    """Add the roles that plain headers imply. Raises BadSource."""
+    files = [_file(source, sample) for source, sample in zip(sources, samples, strict=True)]
+    nodes = [file for file in files if file.source.kind == "nodes"]
+    edges = [file for file in files if file.source.kind == "edges"]
+    for file in nodes:
+        _find_id(file, is_needed=bool(edges))
+        _find_labels(file)
+    nodes = [file for file in nodes if file.id is not None]
+    ends = [end for file in edges for end in _ends(file, nodes)]
+    _assign_spaces(nodes, ends)
+    for end in ends:
+        _resolve(end, nodes)
+    for file in edges:
+        _find_type(file)
+    return [
+        replace(
+            file.source,
+            implied={**file.source.implied, **file.implied},
+            id_space=None if file.id is None else file.space,
+            notes=(*file.source.notes, *file.notes),
+        )
+        for file in files
+    ]
+
+
+def _word(name: str) -> str:
+    return re.sub(r"[\W_]", "", name.casefold())
+
+
+def _file(source: Source, sample: Sample) -> _File:
+    columns = []
+    for one in sample.fields:
+        try:
+            columns.append(_Plain(one, column_of(source, one.text, one.key)))
+        except BadSource:
+            continue  # reading reports it, for the file or for the objects with this key
+    return _File(source, columns)
+
+
+# Nodes
+
+
+def _find_id(file: _File, *, is_needed: bool) -> None:
+    if declared := file.having("id"):
+        file.id, file.space = declared[0], declared[0].column.space
+        return
+    found = file.named(*_IDS, *(f"{noun}id" for noun in file.nouns))
+    if found is None or found.column.is_list:
+        return
+    name = found.field.text.strip()
+    if file.source.columns.get(name) == name:  # `--map id=id` keeps a mere property
+        return
+    if any(isinstance(cell, (bool, list, dict)) for cell in found.field.cells):
+        return
+    if not is_needed and len(set(found.values)) < len(found.values):
+        file.notes.append(f"{name} repeats, so it does not identify the nodes")
+        return
+    file.id = found
+
+
+def _find_labels(file: _File) -> None:
+    """Find a column of labels. One without repeats, like Gephi's ``Label``, holds captions."""
+    found = file.named("labels", "label")
+    if found is None or file.source.labels or file.having("label"):
+        return
+    cells = [cell for cell in found.field.cells if cell]
+    texts = [";".join(map(str, cell)) if isinstance(cell, list) else cell for cell in cells]
+    if not texts or not all(isinstance(text, str) and _LABELS.fullmatch(text) for text in texts):
+        return
+    if found.word == "labels" or len(set(texts)) < len(texts):
+        file.implied[found.field.key] = replace(found.column, role="label")
+    else:
+        text = found.field.text
+        file.notes.append(f"{text} is a property; if it holds labels, add --map '{text}=:LABEL'")
+
+
+def _assign_spaces(nodes: Sequence[_File], ends: Sequence[_End]) -> None:
+    plain = [file for file in nodes if file.has_plain_id]
+    are_apart = _overlap([file for file in nodes if not file.space])
+    all_named = all(end.nodes for end in ends)
+    for file in plain:
+        assert file.id is not None
+        is_named = any(file is other for end in ends for other in end.nodes)
+        if are_apart or (is_named and all_named):
+            file.space = file.own_space
+        file.implied[file.id.field.key] = replace(file.id.column, role="id", space=file.space)
+
+
+def _overlap(nodes: Sequence[_File]) -> bool:
+    """Return whether files with different labels share an id."""
+    owners: dict[str, str] = {}
+    return any(
+        owners.setdefault(name, file.own_space) != file.own_space
+        for file in nodes
+        if file.id is not None
+        for name in file.id.values
+    )
+
+
+# Edges
+
+
+def _ends(file: _File, nodes: Sequence[_File]) -> list[_End]:
+    roles: tuple[Role, Role] = ("start", "end")
+    pair = _named_pair(file) or _referring_pair(file, nodes)
+    ends = []
+    for place, role in enumerate(roles):
+        if declared := file.having(role):
+            for one in declared:
+                space = one.column.space
+                ends.append(_End(file, role, one, space, _called(_word(space), nodes)))
+        elif pair and pair[place].column.role == "property":
+            one = pair[place]
+            qualified = _QUALIFIED_ID.fullmatch(one.column.name or "")
+            space = qualified[1] if qualified else ""
+            ends.append(_End(file, role, one, space, _referred_to(one, nodes)))
+    return ends
+
+
+def _named_pair(file: _File) -> Sequence[_Plain]:
+    starts, ends = file.having("start"), file.having("end")
+    for suffix in _END_SUFFIXES:
+        for first, second in _ENDS:
+            start = starts[0] if starts else file.named(first + suffix)
+            end = ends[0] if ends else file.named(second + suffix)
+            if start and end:
+                return start, end
+    return ()
+
+
+def _referring_pair(file: _File, nodes: Sequence[_File]) -> Sequence[_Plain]:
+    """Return the ends, in the file's order, if exactly two columns are named like node ids."""
+    found = [
+        one
+        for one in file.having("property")
+        if _QUALIFIED_ID.fullmatch(one.column.name or "") or _referred_to(one, nodes)
+    ]
+    is_declared = file.having("start") or file.having("end")
+    return found if len(found) == 2 and not is_declared else ()
+
+
+def _referred_to(plain: _Plain, nodes: Sequence[_File]) -> list[_File]:
+    """Find the nodes that a column such as ``Person.id``, ``person1Id`` or ``isbn`` names."""
+    word = re.sub(r"\d?id\d?$", "id", plain.word)
+    if word in _IDS:
+        return []
+    called = _called(word.removesuffix("id"), nodes) if word.endswith("id") else []
+    return called or [file for file in nodes if word and file.id and file.id.word == word]
+
+
+def _called(noun: str, nodes: Sequence[_File]) -> list[_File]:
+    labelled = [file for file in nodes if noun in map(_word, file.source.labels)]
+    return (labelled or [file for file in nodes if noun in file.nouns]) if noun else []
+
+
+def _resolve(end: _End, nodes: Sequence[_File]) -> None:
+    """Give an end the space of the nodes that it refers to."""
+    column = end.plain.column
+    is_declared = column.role == end.role
+    candidates = end.nodes or ([] if end.space else nodes)
+    spaces = {file.space for file in candidates}
+    if is_declared and (
+        not any(file.has_plain_id for file in candidates)
+        or any(file.space == end.space for file in nodes)
+    ):
+        return
+    if not spaces and not any(file.space or file.source.labels for file in nodes) and nodes:
+        spaces = {""}
+    if len(spaces) > 1:
+        spaces = {_space_with(end, candidates, spaces)}
+    space = next(iter(spaces), end.space)
+    implied = replace(column, space=space) if is_declared else Column(end.role, space=space)
+    end.file.implied[end.plain.field.key] = implied
+
+
+def _space_with(end: _End, nodes: Sequence[_File], spaces: Collection[str]) -> str:
+    """Choose the only space that has any of the end's sampled values."""
+    values = set(end.plain.values)
+    found = {file.space for file in nodes if file.id and not values.isdisjoint(file.id.values)}
+    if len(found) == 1:
+        return found.pop()
+    path, text = end.file.source.path, end.plain.field.text
+    names = sorted(found or spaces)
+    raise BadSource(
+        f"{path}: column {text!r} could refer to {' or '.join(one or ':ID' for one in names)}, "
+        f"which have separate ids; say which, for example "
+        f"--map '{path.name}:{text}=:{end.role.upper()}_ID({names[-1]})'"
+    )
+
+
+def _find_type(file: _File) -> None:
+    if file.source.labels or file.having("type"):
+        return
+    for found in filter(None, map(file.named, _TYPES)):
+        values = {value.casefold() for value in found.values}
+        if not values or not values <= _DIRECTIONS:
+            file.implied[found.field.key] = Column("type")
+            return
