@@ -18,7 +18,7 @@ from kotoba_client import AsyncClient, Client
 from kotoba_server.cli.demo.code_graph import read_code_graph, standard_library
 from kotoba_server.cli.demo.load import load_edges, load_vertices
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import BROWSER, OPTIONS, Visitor, drawn, eventually, place_of
+from tests.dashboard.visit import BROWSER, OPTIONS, Visitor, drawn, eventually, place_of, run
 from tests.documents import ROOT
 
 IMAGES: Final = ROOT / "docs/images"
@@ -27,7 +27,11 @@ MODULE: Final = "http.client"
 QUERY: Final = (
     f"MATCH path = (:Module {{name: '{MODULE}'}})-[:IMPORTS*1..2]-() RETURN path LIMIT 32"
 )
-WRITTEN_S: Final = 120.0
+PROFILED: Final = (
+    "PROFILE MATCH (m:Module)<-[:IMPORTS]-(other) WHERE other.name STARTS WITH 'http'\n"
+    "RETURN m.name, count(*) AS importers ORDER BY importers DESC LIMIT 10"
+)
+WRITTEN_S: Final = 45.0
 PAUSE_S: Final = 0.02
 
 
@@ -49,15 +53,16 @@ def photograph(
     """Save the screenshots in ``folder``. Their charts show ``written_s`` seconds of writes."""
     in_background(lambda: asyncio.run(load(cluster.urls, library)), page)
     page.reload()  # the first screenshot shows the fully loaded graph
-    page.get_by_text("Try", exact=True).wait_for()
+    eventually(lambda: drawn(page)["nodes"])
     with somebody_writing(cluster.urls):
-        box = page.get_by_role("textbox", name="Query")
-        box.fill(QUERY)
-        box.press("Control+Enter")
+        run(page, QUERY)
         eventually(lambda: MODULE in drawn(page)["nodes"])
-        page.wait_for_timeout(written_s * 1_000)
         eventually(lambda: is_chosen(page))
         take(page, folder, "dashboard")
+        page.keyboard.press("Escape")
+        run(page, PROFILED)
+        take(page, folder, "plan")
+        page.wait_for_timeout(written_s * 1_000)
         cluster.kill("node3")
         page.get_by_role("button", name="What to do").click()
         page.get_by_role("link", name="Cluster").click()
@@ -69,7 +74,7 @@ def is_chosen(page: Any) -> bool:
     """Click the module and report if it is selected. A click can miss while the layout moves."""
     page.mouse.click(*place_of(page, MODULE))
     page.wait_for_timeout(2_000)
-    return bool(page.get_by_text("Where it lives").count())
+    return bool(page.get_by_text("Storage").count())
 
 
 def in_background(act: Any, page: Any) -> None:

@@ -1,4 +1,4 @@
-"""Tests the accessibility of both dashboard pages with axe-core."""
+"""Tests the accessibility of the dashboard pages with axe-core."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kotoba_client import Client
-from tests.dashboard.visit import Visitor, drawn, eventually, place_of
+from tests.dashboard.visit import Visitor, drawn, eventually, place_of, run
 from tests.documents import ROOT
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
@@ -29,15 +29,19 @@ def test_pages_have_no_accessibility_violations(
     eventually(lambda: drawn(page)["nodes"])
     look(page, "the graph")
     page.mouse.click(*place_of(page, "Ada"))
-    expect(page.get_by_label("Selected")).to_contain_text("Where it lives")
+    expect(page.get_by_label("Selected")).to_contain_text("Storage")
     look(page, "what is selected")
     page.get_by_role("button", name="Table", exact=True).click()
     look(page, "the table")
-    if width > 1_000:  # the query box is collapsed on a phone
-        page.get_by_role("textbox", name="Query").fill("PROFILE MATCH (n:Person) RETURN n, 1")
-        page.get_by_role("button", name="Run", exact=True).click()
-        expect(page.get_by_role("region", name="The plan")).to_be_visible()
-        look(page, "a plan")
+    run(page, ":param one => 1\nPROFILE MATCH (n:Person|Unknown) RETURN n, $one, 'text' // comment")
+    expect(page.get_by_role("region", name="The plan")).to_be_visible()
+    look(page, "a plan")
+    page.get_by_role("link", name="Schema").click()
+    expect(page.get_by_role("region", name="Labels")).to_contain_text("name")
+    look(page, "the schema")
+    page.get_by_role("link", name="Activity").click()
+    expect(page.get_by_text("No statement is running")).to_be_visible()
+    look(page, "the activity")
     page.get_by_role("link", name="Cluster").click()
     expect(page.get_by_role("heading", name="API keys")).to_be_visible()
     look(page, "the cluster")

@@ -40,6 +40,10 @@ def test_a_dead_server_is_shown_with_a_remedy_and_so_is_its_return(
     expect(health).to_contain_text(re.compile("node3 (is down|does not answer)"), timeout=SOON_MS)
     expect(member(page, "node3")).to_contain_text("does not answer")
     expect(health).to_contain_text("node3 is down. Reads and writes go on.")
+    replicas = page.locator("section", has=page.get_by_role("heading", name="Partition"))
+    expect(replicas.get_by_role("button", name="Make leader")).to_have_count(1)
+    dead = replicas.get_by_role("listitem").filter(has_text="node3")
+    expect(dead.get_by_role("button")).to_have_count(0)
 
     health.get_by_role("button", name="What to do").click()
     panel = page.get_by_role("region", name="node3")
@@ -64,28 +68,28 @@ def issues(cluster: LocalCluster) -> list[dict[str, Any]]:
 
 def test_a_partition_is_selected_and_its_leader_changed(page: Any) -> None:
     card = page.locator("section", has=page.get_by_role("heading", name="Partition"))
-    page.get_by_role("region", name="Members and their partitions").focus()
+    page.get_by_role("region", name="Servers and their partitions").focus()
     page.keyboard.press("ArrowRight")
     expect(card).to_contain_text("Partition 1")
     page.get_by_label("Partition 9 at node1").click()
     expect(card).to_contain_text("Partition 9")
-    follower = card.get_by_role("listitem").filter(has_text="let it lead").first
+    follower = card.get_by_role("listitem").filter(has_text="Make leader").first
     name = follower.locator("b").inner_text()
     follower.get_by_role("button").click()
     expect(page.get_by_label(f"Partition 9 at {name}: leads")).to_be_attached()
 
 
 def test_a_new_member_and_its_incoming_replicas_are_shown(page: Any, cluster: LocalCluster) -> None:
-    page.get_by_role("button", name="Add a member").click()
+    page.get_by_role("button", name="Add a server").click()
     expect(page.get_by_text("kotoba-cluster --node-id=node4")).to_be_visible()
     page.get_by_role("button", name="Pause moves").click()
     expect(page.get_by_text("Rebalancing is paused")).to_be_visible()
     cluster.add()
     cluster.start("node4")
     expect(member(page, "node4")).to_contain_text(cluster.nodes["node4"].address)
-    expect(page.get_by_label(re.compile("at node4: (copy|leads)"))).to_have_count(0)
+    expect(page.get_by_label(re.compile("at node4: (follower|leads)"))).to_have_count(0)
 
     page.get_by_role("button", name="Resume moves").click()
     moving = page.get_by_label(re.compile("^Partition .*: (arriving|leaving)"))
     expect(moving.first).to_be_attached()
-    eventually(page.get_by_label(re.compile("at node4: (copy|leads)")).count)
+    eventually(page.get_by_label(re.compile("at node4: (follower|leads)")).count)

@@ -1,55 +1,162 @@
-"""Tests Cypher statements in the dashboard's query box."""
+"""Tests the Cypher editor, results and downloads, and the schema and activity pages."""
 
 from __future__ import annotations
 
+import csv
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.dashboard.visit import Visitor, drawn, eventually
+from kotoba_client import Client, KotobaError
+from tests.dashboard.visit import Visitor, button, drawn, eventually, place_of, run, write
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 
-def state(page: Any, statement: str) -> None:
-    box = page.get_by_role("textbox", name="Query")
-    box.fill(statement)
-    box.press("Control+Enter")
-
-
 def test_statements_write_read_fail_and_are_explained(visitor: Visitor) -> None:
     page = visitor.open()
-    expect(page.get_by_role("heading", name="Put something in")).to_be_visible()
-    state(
-        page, "CREATE (:P {name: 'Ada'})-[:KNOWS]->(:P {name: 'Bob'})-[:KNOWS]->(:P {name: 'Cy'})"
-    )
+    expect(page.get_by_role("heading", name="The graph is empty")).to_be_visible()
+    run(page, "CREATE (:P {name: 'Ada'})-[:KNOWS]->(:P {name: 'Bob'})-[:KNOWS]->(:P {name: 'Cy'})")
     expect(page.get_by_role("heading", name="Done")).to_be_visible()
     expect(page.get_by_role("status").filter(has_text="3 nodes created")).to_be_visible()
 
-    state(page, "MATCH p = ({name: 'Ada'})-->() RETURN p")
+    run(page, "MATCH p = ({name: 'Ada'})-->() RETURN p")
     eventually(lambda: set(drawn(page)["nodes"]) == {"Ada", "Bob"} and drawn(page)["edges"] == 1)
     expect(page.get_by_role("application")).to_be_visible()
 
-    state(page, "MATCH (n {name: 'Cy'}) RETURN n, 0.0 / 0 AS x, {on: date('2026-01-02')} AS `<b>`")
-    expect(page.get_by_role("columnheader")).to_have_text(["n", "x", "<b>"])
-    expect(page.get_by_role("cell")).to_have_text(["Cy", "NaN", "{on: 2026-01-02}"])
+    run(page, "MATCH (n {name: 'Cy'}) RETURN n, 0.0 / 0 AS x, {on: date('2026-01-02')} AS `<b>`")
+    expect(page.get_by_role("columnheader")).to_have_text(["n", "n.name", "x", "<b>"])
+    expect(page.get_by_role("cell")).to_have_text(["Cy", "Cy", "NaN", "{on: 2026-01-02}"])
 
-    state(page, "MATCH (n)\nRETURN '😀', nobody.name")
+    run(page, "MATCH (n)\nRETURN '😀', nobody.name")
     expect(page.get_by_role("alert")).to_contain_text("Line 2, column 13")
-    expect(page.locator(".at-fault")).to_have_text("nobody")
+    expect(page.locator(".cm-lintRange-error")).to_have_text("nobody")
 
     examples = page.locator(".example")
     expect(examples).to_have_count(6)
     for place in range(5):
-        page.get_by_text("Cypher", exact=True).click()
-        with page.expect_response("**/v1/cypher") as answered:
-            examples.nth(place).click()
-        assert answered.value.json()["rows"]
+        page.get_by_text("Examples", exact=True).click()
+        examples.nth(place).click()
+        button(page, "Run").wait_for()
+        expect(page.get_by_role("alert")).to_be_empty()
+        expect(page.locator(".summary")).not_to_contain_text("0 rows")
     expect(page.get_by_role("region", name="The plan")).to_contain_text("2 rows")
+    expect(page.get_by_role("region", name="The plan")).to_contain_text(" ms (")
 
     page.set_viewport_size({"width": 390, "height": 844})
-    page.get_by_text("Cypher", exact=True).click()
+    page.get_by_text("Examples", exact=True).click()
     expect(examples.first).to_be_in_viewport(ratio=1)
     assert page.evaluate("() => document.documentElement.scrollWidth") == 390
+
+
+@pytest.fixture
+def page(visitor, cluster):
+    with Client(*cluster.urls) as db:
+        db.cypher(
+            "MERGE (:`Sea Port` {name: 'Bergen', depth: 9})"
+            "-[:SAILS {days: 2}]->(:Isle {name: 'Skye'})"
+        )
+    opened = visitor.open()
+    eventually(lambda: drawn(opened)["nodes"])
+    return opened
+
+
+def test_a_script_runs_up_to_its_first_error_and_keeps_each_result(page):
+    run(page, "RETURN 'a;b' AS x; // c;\nMATCH (n:Ilse) RETURN n; RETURN nobody; CREATE (:Never)")
+    alert = page.get_by_role("alert")
+    expect(alert).to_contain_text("Line 2, column 33: `nobody` is not defined")
+    expect(alert).to_contain_text("ended at statement 3 of 4")
+    expect(alert).to_contain_text("Line 2, column 10: No node has the label `Ilse`")
+    page.get_by_label("Statement whose result").select_option(index=0)
+    expect(page.get_by_role("cell")).to_have_text(["a;b"])
+    run(page, "MATCH (n:Never) RETURN count(n)")
+    expect(page.get_by_role("cell")).to_have_text(["0"])
+    editor = write(page, "draft")
+    editor.press("Control+ArrowUp")
+    expect(editor).to_have_text("MATCH (n:Never) RETURN count(n)")
+    editor.press("Control+ArrowDown")
+    expect(editor).to_have_text("draft")
+
+
+def test_parameters_come_from_fields_and_commands_and_keep_their_types(page):
+    write(page, "RETURN $text, $half / 2, $long")
+    for name, value in {"$text": "it's", "$half": "1.0", "$long": "9007199254740993"}.items():
+        page.get_by_label(name).fill(value)
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("cell")).to_have_text(["it's", "0.5", "9007199254740993"])
+    run(page, ":param day => date('2026-01-02')\n:param {code: '007'}\nRETURN $day.year, $code")
+    expect(page.get_by_role("cell")).to_have_text(["2026", "007"])
+    run(page, ":params clear\nRETURN $day")
+    expect(page.get_by_role("alert")).to_contain_text("day")
+    page.get_by_label("$day").fill("[1,")
+    run(page, "RETURN $day")
+    expect(page.get_by_role("alert")).to_contain_text("$day is not valid JSON")
+
+
+def test_names_are_completed_from_the_schema(page):
+    completions = {
+        "MATCH (n:Se": "MATCH (n:`Sea Port`",
+        "MATCH ()-[:SA": "MATCH ()-[:SAILS",
+        "MATCH (n:`Sea Port`) RETURN n.d": "MATCH (n:`Sea Port`) RETURN n.depth",
+        "MATCH ()-[r:SAILS {d": "MATCH ()-[r:SAILS {days",
+        "RETURN toUpp": "RETURN toUpper",
+        "CALL db.schema.vis": "CALL db.schema.visualization",
+        ":sch": ":schema",
+    }
+    for typed, completed in completions.items():
+        editor = write(page, typed)
+        expect(
+            page.locator(".cm-tooltip-autocomplete:not(.cm-tooltip-autocomplete-disabled)")
+        ).to_be_visible()
+        editor.press("Tab")
+        expect(editor).to_have_text(completed)
+
+
+def test_the_schema_shows_labels_connections_indexes_and_constraints(page):
+    run(page, "CREATE CONSTRAINT isles FOR (n:Isle) REQUIRE n.name IS UNIQUE")
+    run(page, "CALL db.schema.visualization()")
+    page.mouse.click(*place_of(page, "Isle"))
+    expect(page.get_by_label("Selected")).to_contain_text("isles")
+    expect(button(page, "Delete")).to_have_count(0)
+    write(page, ":schema").press("Control+Enter")
+    expect(page.get_by_role("region", name="Constraints")).to_contain_text(":Isle(name)")
+    expect(page.get_by_role("region", name="Indexes")).to_contain_text(":Isle(name)")
+    expect(page.get_by_role("region", name="Labels")).to_contain_text("depth, name")
+    eventually(lambda: {"Sea Port", "Isle"} <= set(drawn(page)["nodes"]))
+    button(page, "SAILS").click()
+    eventually(lambda: set(drawn(page)["nodes"]) == {"Bergen", "Skye"})
+
+
+def downloaded(page: Any, choice: str) -> Path:
+    page.get_by_text("Download", exact=True).click()
+    with page.expect_download() as started:
+        button(page, choice).click()
+    return Path(started.value.path())
+
+
+def test_results_download_as_png_and_as_csv_whose_formulas_stay_text(page):
+    assert downloaded(page, "Graph as PNG").read_bytes().startswith(b"\x89PNG")
+    run(
+        page,
+        """MATCH (n:Isle) RETURN n, -1 AS `=h`, '=1+1' AS a,
+        ' @x' AS b, 'é,"\\n' AS c, null AS d""",
+    )
+    with downloaded(page, "Table as CSV").open(encoding="utf-8-sig", newline="") as file:
+        header, row = csv.reader(file)
+    assert header == ["elementId(n)", "labels(n)", "n.name", "'=h", "a", "b", "c", "d"]
+    assert row[1:] == ["Isle", "Skye", "-1", "'=1+1", "' @x", 'é,"\n', ""]
+
+
+def test_a_statement_on_another_server_is_listed_and_stopped(page, cluster):
+    endless = "UNWIND range(1, 100000) AS a UNWIND range(1, 100000) AS b RETURN sum(a % b)"
+    page.get_by_role("link", name="Activity").click()
+    with Client(cluster.urls[1]) as db, ThreadPoolExecutor() as pool:
+        outcome = pool.submit(db.cypher, endless)
+        page.get_by_role("row", name=endless).get_by_role("button", name="Stop").click()
+        expect(page.get_by_text("No statement is running")).to_be_visible()
+        with pytest.raises(KotobaError, match="terminated"):
+            outcome.result()

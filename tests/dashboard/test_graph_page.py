@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -10,7 +9,7 @@ import pytest
 
 from kotoba_client import Client, CreateEdge, CreateNode
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import CORE, Visitor, drawn, eventually, place_of
+from tests.dashboard.visit import CORE, Visitor, button, drawn, eventually, place_of, run
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
@@ -65,9 +64,10 @@ def select(page: Any, name: str, **how: Any) -> Any:
 @pytest.mark.slow
 def test_the_page_first_shows_cluster_health_and_contents(page: Any) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("All is well")
-    expect(page.get_by_text("All 3 members answer.")).to_be_visible()
+    expect(page.get_by_text("All 3 servers are up.")).to_be_visible()
     expect(label(page, "Person")).to_contain_text("5")
     expect(label(page, "KNOWS")).to_contain_text("4")
+    expect(page.get_by_role("textbox", name="Query")).to_have_text("MATCH (n) RETURN n LIMIT 60")
     assert {"Ada", "Grace", "Linus", MARKUP} <= set(drawn(page)["nodes"])
 
 
@@ -77,46 +77,48 @@ def test_content_is_never_rendered_as_markup(page: Any) -> None:
     eventually(lambda: set(drawn(page)["nodes"]) == {MARKUP})
     panel = select(page, MARKUP)
     expect(panel).to_contain_text("<img src=x onerror=alert(2)>")
-    for view in ("Table", "JSON", "Picture"):
+    for view in ("Table", "JSON", "Graph"):
         page.get_by_role("button", name=view, exact=True).click()
     assert page.locator("img, body script").count() == 0
 
 
 @pytest.mark.slow
-def test_suggested_queries_run(page: Any) -> None:
-    page.get_by_role("button", name="Where do most KNOWS lead?").click()
-    row = page.get_by_role("row").nth(1)
-    expect(row).to_contain_text(re.compile("Grace|Alan|Linus|Edsger"))
-    page.get_by_role("button", name=re.compile("How does .* reach .*")).click()
-    expect(page.get_by_text("3 nodes, 2 edges")).to_be_visible()
+def test_a_click_on_a_label_runs_cypher_with_the_label_quoted(page: Any, db: Client) -> None:
+    name = "a`) DETACH DELETE n; //"
+    db.create_node(name, {"name": "Quoted"})
+    label(page, name).click()
+    eventually(lambda: set(drawn(page)["nodes"]) == {"Quoted"})
+    expect(page.get_by_role("textbox", name="Query")).to_have_text(
+        "MATCH (n:`a``) DETACH DELETE n; //`) RETURN n LIMIT 50"
+    )
 
 
 @pytest.mark.slow
-def test_a_query_is_written_run_corrected_and_found_again(page: Any) -> None:
-    box = page.get_by_role("textbox", name="Query")
-    box.fill('{"kind": "find_nodes", "labels": ["Person"], "colour": "red"}')
-    box.press("Control+Enter")
+def test_a_json_query_is_written_run_corrected_and_found_again(page: Any) -> None:
+    run(page, '{"kind": "find_nodes", "labels": ["Person"], "colour": "red"}')
     expect(page.get_by_role("alert")).to_contain_text("colour is not known here")
-    box.fill('{"kind": find_nodes}')
-    page.get_by_role("button", name="Run", exact=True).click()
+    run(page, '{"kind": find_nodes}')
     expect(page.get_by_role("alert")).to_contain_text("Names and strings need double quotes")
     assert "Ada" in drawn(page)["nodes"], "the last picture stays"
 
     ada = '{"kind": "find_nodes", "where": {"property": "name", "op": "eq", "value": "Ada"}}'
-    box.fill(ada)
-    page.get_by_role("button", name="Run", exact=True).click()
+    run(page, ada)
     eventually(lambda: set(drawn(page)["nodes"]) == {"Ada"})
-    page.get_by_role("button", name="Table", exact=True).click()
-    expect(page.get_by_role("row")).to_have_count(2)
-    page.get_by_role("button", name="JSON", exact=True).click()
+    button(page, "Table").click()
+    expect(page.get_by_role("cell")).to_have_text(["Ada", "Ada", "36"])
+    button(page, "JSON").click()
     expect(page.get_by_label("The result as JSON")).to_contain_text('"age": 36')
+    button(page, "Graph").click()
 
-    box.fill('{"kind": "find_nodes", "labels": ["Nobody"]}')
-    box.press("Control+Enter")
-    page.get_by_role("button", name="Picture", exact=True).click()
-    expect(page.get_by_role("heading", name="Nothing matches")).to_be_visible()
+    run(page, '{"kind": "find_nodes", "labels": ["Nobody"]}')
+    expect(page.get_by_role("heading", name="No rows")).to_be_visible()
+    run(page, '{"kind": "count", "of": "edges", "group_by": "@label"}')
+    expect(page.get_by_role("row", name="KNOWS")).to_contain_text("4")
+    run(page, '{"op": "create_node", "labels": ["Memo"], "properties": {"name": "Memo"}}')
+    eventually(lambda: set(drawn(page)["nodes"]) == {"Memo"})
     page.get_by_text("History", exact=True).click()
     page.get_by_title(ada).click()
+    button(page, "Run").click()
     eventually(lambda: set(drawn(page)["nodes"]) == {"Ada"})
 
 
@@ -164,16 +166,18 @@ def test_a_node_is_changed_and_deleted(page: Any, db: Client) -> None:
 @pytest.mark.slow
 def test_changes_show_as_they_happen(page: Any, db: Client) -> None:
     db.create_node("Ship", {"name": "Argo"})
-    latest = page.get_by_role("region", name="What happens now")
-    expect(latest.get_by_role("button", name="Argo")).to_contain_text("created")
     expect(label(page, "Ship")).to_contain_text("1")
+    page.get_by_role("link", name="Activity").click()
+    latest = page.get_by_role("region", name="Latest changes")
+    expect(latest.get_by_role("button", name="Argo")).to_contain_text("created")
     latest.get_by_role("button", name="Pause").click()
     db.create_node("Ship", {"name": "Beagle"})
-    expect(label(page, "Ship")).to_contain_text("2")
-    expect(latest.get_by_role("button", name="Beagle")).to_have_count(0)
     latest.get_by_role("button", name="Argo").click()
     expect(page.get_by_label("Selected")).to_contain_text("Argo")
-    latest.get_by_role("button", name="Go on").click()
+    expect(label(page, "Ship")).to_contain_text("2")
+    page.get_by_role("link", name="Activity").click()
+    latest.get_by_role("button", name="Resume").click()
+    expect(latest.get_by_role("button", name="Beagle")).to_have_count(0)
     db.update_node(find(db, "Beagle").cid, {"name": "Calypso"})
     expect(latest.get_by_role("button", name="Calypso")).to_be_visible()
 
@@ -224,7 +228,7 @@ def test_an_edit_does_not_overwrite_a_concurrent_write(page: Any, db: Client) ->
     db.update_node(made.cid, {"name": "Savings", "balance": 2})
     expect(panel.get_by_role("heading", level=2)).to_have_text("Savings")
     panel.get_by_role("button", name="Save").click()
-    expect(panel.get_by_role("alert")).to_contain_text("Somebody else has changed it")
+    expect(panel.get_by_role("alert")).to_contain_text("changed concurrently")
     panel.get_by_role("button", name="Cancel").click()
     expect(panel.get_by_role("button", name="Edit")).to_be_visible()
     assert find(db, "Savings").properties["balance"] == 2
@@ -254,14 +258,14 @@ def test_an_edge_is_chosen_changed_and_deleted(page: Any, db: Client) -> None:
     label(page, "OWES").click()
     eventually(lambda: set(drawn(page)["nodes"]) == {"Ada", "Linus"})
     page.get_by_role("button", name="Table", exact=True).click()
-    page.get_by_role("row", name="a pint").get_by_role("button").click()
+    page.get_by_role("row", name="a pint").get_by_role("button", name="OWES").click()
     panel = page.get_by_label("Selected")
     panel.get_by_role("button", name="Edit").click()
     panel.get_by_label("Value of name").fill("two pints")
     panel.get_by_role("button", name="Save").click()
     eventually(lambda: db.get_edge(made.cid).properties == {"name": "two pints"})
-    for button in ("Delete", "Keep", "Delete", "Delete"):
-        panel.get_by_role("button", name=button).click()
+    for name in ("Delete", "Keep", "Delete", "Delete"):
+        panel.get_by_role("button", name=name).click()
     expect(label(page, "OWES")).to_have_count(0)
 
 
@@ -278,22 +282,25 @@ def test_the_small_buttons_perform_their_actions(page: Any) -> None:
     expect(panel).to_have_count(0)
 
     zoom = f"{CORE}.zoom()"
+    place_of(page, "Ada")  # the canvas has grown
     whole = page.evaluate(zoom)
-    page.get_by_role("button", name="Smaller").click()
+    page.get_by_role("button", name="Zoom out").click()
     eventually(lambda: page.evaluate(zoom) < whole)
     small = page.evaluate(zoom)
     page.get_by_role("button", name="Show all").click()
     eventually(lambda: page.evaluate(zoom) > small)
 
+    run(page, "RETURN 1")
     page.get_by_text("History", exact=True).click()
-    page.get_by_role("button", name="Forget them").click()
+    page.get_by_role("button", name="Clear the history").click()
     expect(page.get_by_text("Queries that you run appear here.")).to_be_attached()
 
     unanswered: list[Any] = []
-    page.route("**/v1/query", lambda route: unanswered.append(route))  # noqa: PLW0108 (it looks at the signature)
-    with page.expect_request("**/v1/query"):
+    page.route("**/v1/cypher", lambda route: unanswered.append(route))  # noqa: PLW0108 (it looks at the signature)
+    with page.expect_request("**/v1/cypher"):
         page.get_by_role("button", name="Run", exact=True).click()
     page.get_by_role("button", name="Stop", exact=True).click()
     expect(page.get_by_role("button", name="Run", exact=True)).to_be_visible()
+    expect(page.get_by_role("alert")).to_contain_text("Stopped")
     for route in unanswered:
         route.abort()

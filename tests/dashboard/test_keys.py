@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor, eventually
+from tests.dashboard.visit import Visitor, eventually, run
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
@@ -40,8 +40,7 @@ def test_the_first_key_enables_authentication_and_views_follow_the_role(
 
     # Queries made with a key must not be visible to a later visitor without it.
     reader.goto(f"{cluster.urls[0]}/#graph")
-    reader.get_by_role("textbox", name="Query").fill('{"kind": "count", "of": "nodes"}')
-    reader.get_by_role("button", name="Run", exact=True).click()
+    run(reader, '{"kind": "count", "of": "nodes"}')
     eventually(lambda: "count" in reader.evaluate("JSON.stringify(sessionStorage)"))
     assert "count" not in reader.evaluate("JSON.stringify(localStorage)")
 

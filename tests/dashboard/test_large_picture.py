@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
 from kotoba_client import Client, CreateEdge, CreateNode
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor, drawn, eventually, place_of
+from tests.dashboard.visit import Visitor, drawn, eventually, place_of, run
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
@@ -46,24 +46,22 @@ def test_the_page_stays_responsive_while_laying_out_two_thousand_nodes(
     page = visitor.open()
     eventually(lambda: drawn(page)["nodes"])
     page.evaluate(HELD_WORKER)
-    ask(page, '{"kind": "find_nodes", "labels": ["Star"], "limit": 2000}')
-    expect(page.get_by_text("2,000 nodes, 1,980 edges")).to_be_visible()
+    run(page, "MATCH (n:Star) RETURN n")
+    expect(
+        page.get_by_text("2,000 nodes (the most that are drawn), 1,980 relationships")
+    ).to_be_visible()
     page.get_by_role("button", name="Table", exact=True).click()
     table = page.get_by_role("region", name="The result as a table")
     expect(table.get_by_role("row")).to_have_count(501)
     table.get_by_role("button", name="More rows").click()
     expect(table.get_by_role("row")).to_have_count(1_001)
-    table.get_by_role("rowheader").nth(700).get_by_role("button").click()
+    table.get_by_role("row").nth(700).get_by_role("button").click()
     expect(page.get_by_label("Selected")).to_contain_text("Star")
-    page.get_by_role("button", name="Picture", exact=True).click()
+    page.get_by_role("button", name="Graph", exact=True).click()
     assert len(drawn(page)["nodes"]) < NODES
 
     page.evaluate("release()")
     eventually(lambda: len(drawn(page)["nodes"]) == NODES)
-    page.get_by_role("button", name="Larger").click()
+    page.get_by_role("button", name="Close").click()
     page.mouse.click(*place_of(page, "n0"))
-
-
-def ask(page: Any, query: str) -> None:
-    page.get_by_role("textbox", name="Query").fill(query)
-    page.get_by_role("button", name="Run", exact=True).click()
+    expect(page.get_by_label("Selected").get_by_role("heading", level=2)).to_have_text("n0")

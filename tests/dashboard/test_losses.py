@@ -31,13 +31,14 @@ def test_the_dashboard_fails_over_and_reports_when_no_server_is_left(
     page = visitor.open(viewport={"width": 1280, "height": 720})
     health = page.get_by_role("region", name="Health")
     expect(health).to_contain_text("node4")
-    expect(page.get_by_role("heading", name="Put something in")).to_be_visible()
+    expect(page.get_by_role("heading", name="The graph is empty")).to_be_visible()
     cluster.kill("node1")
     expect(health).to_contain_text("node1 is down. Reads and writes go on.")
     expect(health.get_by_role("button", name="node4")).to_be_in_viewport(ratio=0.99)
     with Client(*cluster.urls) as db:
         db.create_node("Ship", {"name": "Argo"})
-    expect(page.get_by_role("region", name="What happens now")).to_contain_text("Argo")
+    page.get_by_role("link", name="Activity").click()
+    expect(page.get_by_role("region", name="Latest changes")).to_contain_text("Argo")
 
     cluster.kill("node2")
     cluster.kill("node3")

@@ -9,7 +9,18 @@ from typing import Any, Final, Self
 
 from tests import waiting
 
-__all__ = ["BROWSER", "OPTIONS", "PATIENCE_MS", "Visitor", "drawn", "eventually", "place_of"]
+__all__ = [
+    "BROWSER",
+    "OPTIONS",
+    "PATIENCE_MS",
+    "Visitor",
+    "button",
+    "drawn",
+    "eventually",
+    "place_of",
+    "run",
+    "write",
+]
 
 BROWSER: Final = shutil.which("chromium")
 OPTIONS: Final = (
@@ -79,6 +90,25 @@ class Visitor:
 def eventually(holds: Callable[[], Any], within_s: float = PATIENCE_MS / 1_000) -> Any:
     """Wait until ``holds`` returns a true value, and return it."""
     return waiting.eventually(holds, within_s)
+
+
+def button(page: Any, name: str) -> Any:
+    return page.get_by_role("button", name=name, exact=True)
+
+
+def write(page: Any, script: str) -> Any:
+    """Replace the text of the editor, and return the editor."""
+    editor = page.get_by_role("textbox", name="Query")
+    editor.press("Control+A")
+    page.keyboard.insert_text(script)
+    return editor
+
+
+def run(page: Any, script: str) -> None:
+    """Run a script once the opening view has filled the editor, and wait for its end."""
+    eventually(lambda: not page.locator(".cm-placeholder").count())
+    write(page, script).press("Control+Enter")
+    button(page, "Run").wait_for()
 
 
 def drawn(page: Any) -> dict[str, Any]:

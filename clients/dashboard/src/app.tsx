@@ -1,22 +1,29 @@
-/** Application shell: navigation, the health banner and the two pages. */
+/** Application shell: navigation, the health banner and the pages. */
 
-import { signal } from "@preact/signals";
+import { ActivityPage } from "./activity/page.js";
 import { Band } from "./cluster/band.js";
 import { madeKey } from "./cluster/keys.js";
 import { cluster, isAdmin, wantsKey } from "./cluster/live.js";
 import { ClusterActions, ClusterPage } from "./cluster/page.js";
+import { ClusterPanel } from "./cluster/panel.js";
 import { Complaint } from "./complaint.js";
-import { GraphPage } from "./graph/page.js";
 import { Logo } from "./icons.js";
+import { QueryPage } from "./query/page.js";
+import { page, PAGES } from "./route.js";
+import { SchemaPage } from "./schema/page.js";
 import { SignIn, SignOut } from "./sign-in.js";
 
-/** The URL fragment, which selects the page. */
-const place = signal(location.hash);
-addEventListener("hashchange", () => (place.value = location.hash));
+const CONTENTS = {
+  graph: QueryPage,
+  schema: SchemaPage,
+  activity: ActivityPage,
+  cluster: ClusterPage,
+};
 
 export function App() {
   if (wantsKey.value && madeKey.value === undefined) return <SignIn />;
-  const isCluster = place.value === "#cluster";
+  const isCluster = page.value === "cluster";
+  const Content = CONTENTS[page.value];
   return (
     <>
       <header class="top">
@@ -24,17 +31,16 @@ export function App() {
           <Logo /> kotoba
         </a>
         <nav aria-label="Pages">
-          <a href="#graph" aria-current={isCluster ? undefined : "page"}>
-            Graph
-          </a>
-          <a href="#cluster" aria-current={isCluster ? "page" : undefined}>
-            Cluster
-          </a>
+          {Object.entries(PAGES).map(([name, title]) => (
+            <a key={name} href={`#${name}`} aria-current={name === page.value ? "page" : undefined}>
+              {title}
+            </a>
+          ))}
         </nav>
         <div class="side">
           {cluster.value && (
             <span>
-              seen by <b>{cluster.value.status.node_id}</b>
+              connected to <b>{cluster.value.status.node_id}</b>
             </span>
           )}
           <SignOut />
@@ -42,7 +48,10 @@ export function App() {
         </div>
       </header>
       <Band>{isCluster && isAdmin.value ? <ClusterActions /> : undefined}</Band>
-      <main>{isCluster ? <ClusterPage /> : <GraphPage />}</main>
+      <main class={`at-${page.value}`}>
+        <Content />
+        {page.value !== "graph" && <ClusterPanel />}
+      </main>
       <Complaint />
     </>
   );

@@ -2,14 +2,14 @@
 
 import { KotobaError, Unauthorized } from "kotoba-client";
 import { render } from "preact";
+import { watchChanges } from "./activity/changes.js";
+import { watchLatency } from "./activity/latency.js";
 import { App } from "./app.js";
 import { findRole, watchCluster } from "./cluster/live.js";
 import { countAll } from "./graph/contents.js";
 import { watchSelection } from "./graph/details.js";
-import { beginByItself } from "./graph/questions.js";
 import { findSample } from "./graph/sample.js";
-import { watchChanges } from "./now/changes.js";
-import { watchLatency } from "./now/latency.js";
+import { keepOpeningView } from "./query/opening.js";
 import "uplot/dist/uPlot.min.css";
 import "./style.css";
 
@@ -22,15 +22,15 @@ watchSelection();
 watchLatency();
 void watchChanges();
 void findRole();
-void lookInside();
+void loadContents();
 
-async function lookInside(): Promise<void> {
+async function loadContents(): Promise<void> {
   try {
     await countAll();
     void findSample();
-    await beginByItself();
+    await keepOpeningView();
   } catch (error) {
     if (!(error instanceof KotobaError)) throw error;
-    if (!(error instanceof Unauthorized)) setTimeout(() => void lookInside(), AGAIN_MS);
+    if (!(error instanceof Unauthorized)) setTimeout(() => void loadContents(), AGAIN_MS);
   }
 }

@@ -7,6 +7,15 @@ import { CloseIcon, CopyIcon, DownIcon, UpIcon } from "./icons.js";
 
 export const number = (value: number | undefined): string => value?.toLocaleString("en") ?? "…";
 
+export function count(amount: number, thing: string): string {
+  return `${number(amount)} ${thing}${amount === 1 ? "" : "s"}`;
+}
+
+/** True if the key went to a text field or the editor, so that it is not a shortcut. */
+export function isTyping({ target }: KeyboardEvent): boolean {
+  return target instanceof Element && target.matches("input, textarea, select, .editor");
+}
+
 /** A command with a copy button. */
 export function Command({ children }: { children: string }) {
   return (
@@ -46,10 +55,12 @@ async function writeClipboard(text: string): Promise<void> {
 export function Menu({
   title,
   label,
+  isNarrow = false,
   children,
 }: {
   title: ComponentChildren;
   label?: string;
+  isNarrow?: boolean;
   children: ComponentChildren;
 }) {
   const place = useRef<HTMLDetailsElement>(null);
@@ -75,7 +86,7 @@ export function Menu({
         {title}
         {label === undefined && <DownIcon />}
       </summary>
-      <div class="choices">{children}</div>
+      <div class={`choices ${isNarrow ? "narrow" : ""}`}>{children}</div>
     </details>
   );
 }

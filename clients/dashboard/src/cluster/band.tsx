@@ -14,10 +14,10 @@ export function Band({ children }: { children?: ComponentChildren }) {
   const known = cluster.value;
   if (known === undefined) {
     return (
-      <section class="band" aria-busy="true">
+      <section class="band well" aria-busy="true">
         <Sentence
           icon={<LostIcon />}
-          title={isLost.value ? "No node answers" : "Looking…"}
+          title={isLost.value ? "No server responds" : "Connecting…"}
           text=""
         />
       </section>

@@ -2,10 +2,10 @@
 
 import type { Issue } from "kotoba-client";
 import { WarningIcon } from "../icons.js";
-import { Command, Panel } from "../parts.js";
+import { Command, Panel, count } from "../parts.js";
 import { issues } from "./live.js";
 import { shown } from "./shown.js";
-import { count, sentence } from "./verdict.js";
+import { sentence } from "./verdict.js";
 
 export function IssuesPanel() {
   const found = issues.value;

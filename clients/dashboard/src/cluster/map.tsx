@@ -1,17 +1,17 @@
 /** Replica placement map: servers by zone, and the partitions on each. */
 
 import type { ListedMember, Partition } from "kotoba-client";
-import { number } from "../parts.js";
+import { count, number } from "../parts.js";
 import type { Cluster } from "./live.js";
 import { stateOf } from "./member.js";
 import { shown } from "./shown.js";
-import { count, isSilent } from "./verdict.js";
+import { isSilent } from "./verdict.js";
 
-type Cell = "leads" | "copy" | "arriving" | "leaving" | "none";
+type Cell = "leads" | "follower" | "arriving" | "leaving" | "none";
 
 const CELLS: readonly (readonly [Cell, string])[] = [
   ["leads", "leads"],
-  ["copy", "copy"],
+  ["follower", "follower"],
   ["arriving", "arriving"],
   ["leaving", "leaving"],
 ];
@@ -39,19 +39,19 @@ export function MemberMap({
       class="map"
       tabIndex={0}
       role="region"
-      aria-label="Members and their partitions. Left and right choose a partition."
+      aria-label="Servers and their partitions. Left and right choose a partition."
       onKeyDown={press}
     >
       <table class={hasZones ? "" : "zoneless"}>
         <thead>
           <tr>
             {hasZones && <th scope="col">Zone</th>}
-            <th scope="col">Member</th>
+            <th scope="col">Server</th>
             <th scope="col" class="cells">
               <Ruler partitions={partitions} chosen={chosen} />
             </th>
             <th scope="col">Leads</th>
-            <th scope="col">Copies</th>
+            <th scope="col">Replicas</th>
             <th scope="col">Lag</th>
           </tr>
         </thead>
@@ -90,8 +90,8 @@ export function MemberMap({
           </span>
         ))}
         <span class="sum">
-          {count(partitions.length, "partition")}, {status.partitions.replication_factor} copies
-          each
+          {count(partitions.length, "partition")},{" "}
+          {count(status.partitions.replication_factor, "replica")} each
           {hasZones && ", in as many zones as there are"}
         </span>
       </p>
@@ -163,7 +163,11 @@ export function cellOf(
   const replica = replicas.find((one) => one.node_id === node_id);
   if (replica === undefined) return "none";
   if (leader === node_id) return "leads";
-  return replica.role === "learner" ? "arriving" : replica.role === "leaving" ? "leaving" : "copy";
+  return replica.role === "learner"
+    ? "arriving"
+    : replica.role === "leaving"
+      ? "leaving"
+      : "follower";
 }
 
 function lagOf({ node_id }: ListedMember, { status }: Cluster): string {

@@ -4,12 +4,12 @@ import { useSignal } from "@preact/signals";
 import type { ListedMember } from "kotoba-client";
 import { client } from "../client.js";
 import { WarningIcon } from "../icons.js";
-import { Command, Confirm, Panel, Time } from "../parts.js";
+import { Command, Confirm, Panel, Time, count } from "../parts.js";
 import { Issues } from "./issues.js";
 import { cluster, happened, isAdmin, issues, refresh } from "./live.js";
 import { shown } from "./shown.js";
 import { sayEvents } from "./story.js";
-import { count, isSilent } from "./verdict.js";
+import { isSilent } from "./verdict.js";
 
 export function MemberPanel({ member }: { member: ListedMember }) {
   const isGone = isSilent(member);

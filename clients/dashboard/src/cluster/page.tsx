@@ -2,9 +2,9 @@
 
 import { signal, useSignal } from "@preact/signals";
 import type { ListedMember, Partition } from "kotoba-client";
+import { beat, rateNow, rateOf } from "../activity/changes.js";
+import { Sparkline } from "../activity/chart.js";
 import { client } from "../client.js";
-import { beat, rateNow, rateOf } from "../now/changes.js";
-import { Chart } from "../now/chart.js";
 import { Command, number, Time } from "../parts.js";
 import { Backups } from "./backups.js";
 import { Keys } from "./keys.js";
@@ -20,9 +20,9 @@ import {
 } from "./live.js";
 import { startCommand } from "./member.js";
 import { cellOf, MemberMap } from "./map.js";
-import { ClusterPanel, isPanelOpen } from "./panel.js";
+import { isPanelOpen } from "./panel.js";
 import { sayEvents } from "./story.js";
-import { sentence } from "./verdict.js";
+import { isSilent, sentence } from "./verdict.js";
 
 export function ClusterPage() {
   const known = cluster.value;
@@ -37,7 +37,7 @@ export function ClusterPage() {
         onChoose={(partition) => (chosen.value = partition)}
       />
       <div class="thirds">
-        <PartitionCard partition={known.partitions[chosen.value]} />
+        <PartitionCard partition={known.partitions[chosen.value]} members={known.members} />
         <RatesCard members={known.members} />
         <StoryCard />
       </div>
@@ -47,7 +47,6 @@ export function ClusterPage() {
           <Keys />
         </div>
       )}
-      <ClusterPanel />
     </div>
   );
 }
@@ -72,7 +71,7 @@ export function ClusterActions() {
         aria-expanded={isAdding.value}
         onClick={() => (isAdding.value = !isAdding.value)}
       >
-        Add a member…
+        Add a server…
       </button>
     </div>
   );
@@ -90,8 +89,8 @@ function Notes({ known: { members } }: { known: Cluster }) {
       {isAdding.value && (
         <div class="adding">
           <p>
-            Start it with an empty folder, an address where the others reach it, and that of any
-            member. It joins by itself, and takes its share.
+            Start it with an empty data folder, its own address and that of any member. It joins the
+            cluster and receives its share of the partitions.
           </p>
           <Command>{startCommand(`node${members.length + 1}`, "10.0.0.9:8080", members)}</Command>
         </div>
@@ -100,14 +99,21 @@ function Notes({ known: { members } }: { known: Cluster }) {
   );
 }
 
-function PartitionCard({ partition }: { partition: Partition | undefined }) {
+function PartitionCard({
+  partition,
+  members,
+}: {
+  partition: Partition | undefined;
+  members: readonly ListedMember[];
+}) {
   const why = useSignal("");
   if (partition === undefined) return null;
-  const lead = async (node: string): Promise<void> => {
+  const down = new Set(members.filter(isSilent).map(({ node_id }) => node_id));
+  const lead = async (server: string): Promise<void> => {
     why.value = "";
     try {
       await client.request("POST", `/v1/partitions/${partition.partition}/leader`, {
-        body: { node_id: node },
+        body: { node_id: server },
       });
       await refresh();
     } catch (error) {
@@ -123,12 +129,19 @@ function PartitionCard({ partition }: { partition: Partition | undefined }) {
         {partition.replicas.map(({ node_id, role, match_index }) => (
           <li key={node_id}>
             <b>{node_id}</b>
-            <span>{cellOf({ node_id }, partition)}</span>
-            {isAdmin.value && role === "voter" && node_id !== partition.leader && (
-              <button type="button" class="link" onClick={() => void lead(node_id)}>
-                let it lead
-              </button>
+            {down.has(node_id) ? (
+              <span class="wrong">down</span>
+            ) : (
+              <span>{cellOf({ node_id }, partition)}</span>
             )}
+            {isAdmin.value &&
+              role === "voter" &&
+              node_id !== partition.leader &&
+              !down.has(node_id) && (
+                <button type="button" class="link" onClick={() => void lead(node_id)}>
+                  Make leader
+                </button>
+              )}
             <span class="number">
               {entriesText(node_id === partition.leader ? partition.commit_index : match_index)}
             </span>
@@ -151,16 +164,17 @@ function entriesText(entries: number | null): string {
 
 function RatesCard({ members }: { members: readonly ListedMember[] }) {
   beat.value;
+  const most = Math.max(1, ...members.flatMap(({ node_id }) => rateOf(node_id)));
   return (
     <section>
       <h2>
-        Changes led, per second <span>5 min</span>
+        Changes per second <span>5 min, scale 0 to {number(most)}</span>
       </h2>
       <ul class="rows">
         {members.map(({ member_id, node_id }) => (
           <li key={member_id}>
             <b>{node_id}</b>
-            <Chart values={rateOf(node_id)} label={`Changes led by ${node_id}`} />
+            <Sparkline most={most} values={rateOf(node_id)} label={`Changes led by ${node_id}`} />
             <span class="number">{number(Math.round(rateNow(node_id)))}</span>
           </li>
         ))}
@@ -177,7 +191,7 @@ function StoryCard() {
   const said = sayEvents(happened.value);
   return (
     <section>
-      <h2>What happened</h2>
+      <h2>Events</h2>
       {said.length === 0 && <p class="quiet">No events since this page was opened.</p>}
       <ol class="story">
         {said.slice(0, 12).map(({ id, at, text, isTrouble }) => (

@@ -1,6 +1,7 @@
 /** Health summary: reduces the cluster state to a headline and an explanation. */
 
 import type { Issue, IssueCode, ListedMember, Partition } from "kotoba-client";
+import { count } from "../parts.js";
 import type { Cluster } from "./live.js";
 
 export interface Verdict {
@@ -62,10 +63,6 @@ export function homeOf({ preferred, leader }: Partition): string | null {
   return preferred[0] ?? leader;
 }
 
-export function count(number: number, thing: string): string {
-  return `${number.toLocaleString("en")} ${thing}${number === 1 ? "" : "s"}`;
-}
-
 function stopped({ members }: Cluster, silent: readonly ListedMember[]): Verdict {
   const answering = members.filter((one) => !isSilent(one));
   const needed = Math.floor(members.length / 2) + 1;
@@ -125,14 +122,14 @@ function spareOf({ replicas }: Partition, gone: ReadonlySet<string>): number {
 
 function calm({ members, partitions, status }: Cluster): string {
   const all =
-    members.length === 1 ? "Its one member answers." : `All ${members.length} members answer.`;
+    members.length === 1 ? "The only server is up." : `All ${members.length} servers are up.`;
   const joining = members.find(({ state }) => state === "joining");
   const moving = status.partitions.moving;
   if (joining !== undefined) return `${all} ${joining.node_id} is joining.`;
   if (moving)
     return `${all} ${count(moving, "partition")} ${moving === 1 ? "is" : "are"} on the way.`;
   const copies = Math.min(status.partitions.replication_factor, members.length);
-  return `${all} All ${partitions.length} partitions have a leader and ${count(copies, "copy").replace("copys", "copies")}.`;
+  return `${all} All ${partitions.length} partitions have a leader and ${count(copies, "replica")}.`;
 }
 
 function namesOf(members: readonly ListedMember[]): string[] {

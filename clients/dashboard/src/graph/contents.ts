@@ -4,7 +4,7 @@ import { batch, computed, signal } from "@preact/signals";
 import type { Change, Index } from "kotoba-client";
 import { client } from "../client.js";
 import { introduce } from "./looks.js";
-import { learnNaming } from "./names.js";
+import { inferCaption } from "./names.js";
 
 /** How many labels, and nodes per label, are sampled to find the display name property. */
 const SAMPLED_LABELS_MAX = 12;
@@ -40,10 +40,9 @@ export async function countAll(): Promise<void> {
       then.query({ kind: "count", of: "edges", group_by: "@label" }),
       then.query({ kind: "count", of: "nodes" }),
       client.indexes(),
-      ...[...countsOf(nodes).keys()].slice(0, SAMPLED_LABELS_MAX).map(findNaming),
+      ...[...countsOf(nodes).keys()].slice(0, SAMPLED_LABELS_MAX).map(sampleLabel),
     ]);
-    // The rarest labels tend to be hubs, so they get the first colours.
-    introduce([...countsOf(nodes).keys()].reverse());
+    introduce([...countsOf(nodes).keys()], [...countsOf(edges).keys()]);
     batch(() => {
       nodeCounts.value = countsOf(nodes);
       edgeCounts.value = countsOf(edges);
@@ -59,8 +58,8 @@ export async function countAll(): Promise<void> {
   }
 }
 
-async function findNaming(label: string): Promise<void> {
-  learnNaming(label, await client.findNodes([label]).page({ limit: SAMPLED_NODES }));
+async function sampleLabel(label: string): Promise<void> {
+  inferCaption(label, await client.findNodes([label]).page({ limit: SAMPLED_NODES }));
 }
 
 /** Applies creations and deletions. Update events lack the previous labels and are ignored. */

@@ -4,7 +4,7 @@ import { effect, signal } from "@preact/signals";
 import { type Edge, KotobaError, type Node, type PartitionOfKey } from "kotoba-client";
 import { client } from "../client.js";
 import { selectedEntity } from "./drawing.js";
-import { isEdge } from "./names.js";
+import { isEdge, isVirtual } from "./names.js";
 
 /** Larger counts are shown as "1,000+". */
 const EDGES_MAX = 1_000;
@@ -22,7 +22,7 @@ export function watchSelection(): void {
   let last: Node | undefined;
   effect(() => {
     const entity = selectedEntity.value;
-    const node = entity === undefined || isEdge(entity) ? undefined : entity;
+    const node = entity === undefined || isEdge(entity) || isVirtual(entity) ? undefined : entity;
     if (node === last) return;
     last = node;
     if (node !== undefined) void load(node.cid);

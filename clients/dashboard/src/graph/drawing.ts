@@ -24,11 +24,14 @@ export const selectedEntity = computed<Entity | undefined>(() => {
   return nodes.get(cid) ?? edges.get(cid);
 });
 
+export function drawingOf(graph: Graph, edition: number): Drawing {
+  const nodes = byCid(graph.nodes.slice(0, DRAWN_MAX));
+  return { nodes, edges: within(nodes, graph.edges), edition };
+}
+
 /** Replaces the displayed graph. The selection is kept if it is still present. */
 export function draw(graph: Graph): void {
-  const nodes = byCid(graph.nodes.slice(0, DRAWN_MAX));
-  const { edition } = drawing.peek();
-  drawing.value = { nodes, edges: within(nodes, graph.edges), edition: edition + 1 };
+  drawing.value = drawingOf(graph, drawing.peek().edition + 1);
   if (selectedEntity.peek() === undefined) selected.value = undefined;
 }
 

@@ -2,32 +2,34 @@
 
 import { useSignal } from "@preact/signals";
 import { Command } from "../parts.js";
+import { CREATE_EXAMPLE } from "../query/examples.js";
+import { openingStatement } from "../query/opening.js";
+import { ask } from "../query/run.js";
 import { lookAt } from "./looks.js";
-import { begin } from "./questions.js";
 import { KNOWS, loadSample, PEOPLE, PROJECTS, WORKS_ON } from "./sample.js";
 
 const IMPORT = "kotoba import --nodes Person=people.csv \\\n  --edges KNOWS=knows.csv";
-const CREATE = 'POST /v1/operations\n{"op": "create_node", "labels": ["Person"]}';
 
 export function Empty() {
   const why = useSignal("");
   const load = async (): Promise<void> => {
     try {
       await loadSample();
-      await begin();
+      await ask(await openingStatement());
     } catch (error) {
       why.value = error instanceof Error ? error.message : String(error);
     }
   };
   return (
     <div class="empty">
-      <h1>Put something in</h1>
+      <h1>The graph is empty</h1>
       <p>The cluster is ready. Three ways to begin:</p>
       <section class="see">
         <div>
-          <h2>See it work</h2>
+          <h2>Try a sample</h2>
           <p>
-            People, projects, and who works on what: 8 nodes, 10 edges. One click removes it again.
+            People, projects, and who works on what: 8 nodes, 10 relationships. One click removes it
+            again.
           </p>
           <button type="button" class="main" onClick={() => void load()}>
             Load the sample
@@ -41,14 +43,14 @@ export function Empty() {
         <Drawing />
       </section>
       <section>
-        <h2>Bring a file</h2>
-        <p>CSV or NDJSON. The columns become properties.</p>
+        <h2>Import files</h2>
+        <p>Rows become nodes or relationships, and columns become properties.</p>
         <Command>{IMPORT}</Command>
       </section>
       <section>
-        <h2>Write it</h2>
-        <p>Run the line above, or send it from your program.</p>
-        <Command>{CREATE}</Command>
+        <h2>Write Cypher</h2>
+        <p>Run a statement in the editor above, or from your program.</p>
+        <Command>{CREATE_EXAMPLE.statement}</Command>
       </section>
     </div>
   );

@@ -1,4 +1,4 @@
-/** JSON pretty-printing and highlighting. Preserves values that `JSON` would corrupt. */
+/** JSON pretty-printing. Preserves values that `JSON` would corrupt. */
 
 import { toJson } from "kotoba-client/json";
 
@@ -27,6 +27,12 @@ export function lineOf(value: unknown): string {
     .join(", ")}}`;
 }
 
+/** Formats a value for display. Strings are not quoted. */
+export function valueText(value: unknown): string {
+  if (value === undefined) return "";
+  return typeof value === "string" ? value : (typedText(value) ?? lineOf(value));
+}
+
 const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
 
 /** Formats a temporal value, a point, or a list of them. Returns undefined for other values. */
@@ -50,19 +56,4 @@ function isOpen(value: unknown): value is object {
 
 function fieldsOf(value: object): [string, unknown][] {
   return Object.entries(value).filter(([, one]) => one !== undefined);
-}
-
-export interface Token {
-  readonly kind: "name" | "text" | "keyword" | "label" | "other";
-  readonly text: string;
-}
-
-const TOKEN = /"(?:[^"\\]|\\.)*"?(\s*:)?|[^"]+/g;
-
-/** Tokenizes JSON for syntax highlighting. */
-export function tokensOf(json: string): Token[] {
-  return [...json.matchAll(TOKEN)].map(([text, colon]) => ({
-    kind: text.startsWith('"') ? (colon ? "name" : "text") : "other",
-    text,
-  }));
 }

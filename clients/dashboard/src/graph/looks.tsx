@@ -1,6 +1,5 @@
 /** Label styles: a colour and shape for each node label, a dash pattern for each edge label. */
 
-import { signal } from "@preact/signals";
 import { colours } from "../theme.js";
 
 /** Cytoscape shape names, each with an equivalent SVG path in a 12 by 12 box. */
@@ -34,32 +33,21 @@ export interface Look {
 
 /** Labels are assigned styles in order of first appearance, and keep them. */
 const nodeLabels: string[] = [];
-const edgeLabels = signal<readonly string[]>([]);
+const edgeLabels: string[] = [];
 
-function placeOfNode(label: string): number {
-  const place = nodeLabels.indexOf(label);
-  return place < 0 ? nodeLabels.push(label) - 1 : place;
+function placeIn(known: string[], label: string): number {
+  const place = known.indexOf(label);
+  return place < 0 ? known.push(label) - 1 : place;
 }
 
-function placeOfEdge(label: string): number {
-  const place = edgeLabels.value.indexOf(label);
-  if (place >= 0) return place;
-  edgeLabels.value = [...edgeLabels.value, label];
-  return edgeLabels.value.length - 1;
-}
-
-/** Assigns the solid line to this label, which dominates the initial graph. */
-export function drawPlainly(label: string): void {
-  edgeLabels.value = [label, ...edgeLabels.value.filter((one) => one !== label)];
-}
-
-/** Assigns styles to these labels before anything is drawn. */
-export function introduce(labels: readonly string[]): void {
-  labels.forEach(placeOfNode);
+/** Assigns styles before anything is drawn. The first names get the circle and the solid line. */
+export function introduce(labels: readonly string[], types: readonly string[]): void {
+  for (const label of labels) placeIn(nodeLabels, label);
+  for (const type of types) placeIn(edgeLabels, type);
 }
 
 export function lookOf(label: string | undefined): Look {
-  if (label !== undefined) return lookAt(placeOfNode(label));
+  if (label !== undefined) return lookAt(placeIn(nodeLabels, label));
   return { ...lookAt(0), colour: colours().quietText };
 }
 
@@ -72,7 +60,7 @@ export function lookAt(place: number): Look {
 }
 
 export function dashesOf(label: string): readonly number[] {
-  return DASHES[placeOfEdge(label) % DASHES.length] ?? [];
+  return DASHES[placeIn(edgeLabels, label) % DASHES.length] ?? [];
 }
 
 export function NodeSymbol({ label, size = 12 }: { label: string | undefined; size?: number }) {

@@ -3,20 +3,21 @@
 import { useSignal } from "@preact/signals";
 import type { Edge, Entity } from "kotoba-client";
 import { client } from "../client.js";
-import { Confirm, CopyButton, Panel } from "../parts.js";
-import { expand } from "./asking.js";
+import { Confirm, CopyButton, count, number, Panel } from "../parts.js";
 import { type Details, details } from "./details.js";
 import { drawing, remove, selected } from "./drawing.js";
-import { Editor } from "./editor.js";
+import { EntityForm } from "./entity-form.js";
+import { expand } from "./explore.js";
+import { valueText } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
-import { isEdge, nameOf, shortCid } from "./names.js";
-import { valueText } from "./table.js";
+import { inReadingOrder, isEdge, isVirtual, nameOf, shortCid } from "./names.js";
 import { Versions } from "./versions.js";
 
-type Mode = "look" | "edit" | "delete" | "history";
+/** A virtual entity is not stored, so it only shows its properties. */
+type Mode = "virtual" | "look" | "edit" | "delete" | "history";
 
 export function Selection({ entity }: { entity: Entity }) {
-  const mode = useSignal<Mode>("look");
+  const mode = useSignal<Mode>(isVirtual(entity) ? "virtual" : "look");
   const look = (): void => {
     mode.value = "look";
   };
@@ -36,7 +37,7 @@ export function Selection({ entity }: { entity: Entity }) {
       onClose={() => (selected.value = undefined)}
     >
       {mode.value === "edit" ? (
-        <Editor entity={entity} onDone={look} />
+        <EntityForm entity={entity} onDone={look} />
       ) : (
         <Properties properties={entity.properties} />
       )}
@@ -85,14 +86,14 @@ function Named({ cid }: { cid: string }) {
 }
 
 function Properties({ properties }: { properties: Entity["properties"] }) {
-  const all = Object.entries(properties);
-  if (!all.length) return <p class="quiet">It has no properties.</p>;
+  const all = inReadingOrder(Object.keys(properties));
+  if (!all.length) return <p class="quiet">No properties.</p>;
   return (
     <dl class="properties">
-      {all.map(([name, value]) => (
+      {all.map((name) => (
         <div key={name}>
           <dt title={name}>{name}</dt>
-          <dd>{valueText(value)}</dd>
+          <dd>{valueText(properties[name])}</dd>
         </div>
       ))}
     </dl>
@@ -106,11 +107,11 @@ interface Group {
 }
 
 function Neighbours({ details: { cid, edges, hasMore } }: { details: Details }) {
-  if (!edges.length) return <p class="quiet">No edges begin or end here.</p>;
+  if (!edges.length) return <p class="quiet">No relationships.</p>;
   return (
     <>
       <h3>
-        Neighbours <span>in the picture</span>
+        Relationships <span>drawn</span>
       </h3>
       <ul class="neighbours">
         {groupsOf(cid, edges).map((group) => (
@@ -157,7 +158,7 @@ function GroupRow({
           {label} <span>{isIn ? "in" : "out"}</span>
         </span>
         <span>
-          {shown.length} of {edges.length}
+          {shown.length} of {number(edges.length)}
           {hasMore && "+"}
         </span>
       </button>
@@ -176,14 +177,14 @@ function GroupRow({
 }
 
 function Place({ cid, details: known }: { cid: string; details: Details | undefined }) {
-  const others = known?.place.nodes.filter((node) => node !== known.place.leader) ?? [];
+  const others = known?.place.nodes.filter((server) => server !== known.place.leader) ?? [];
   return (
     <>
-      <h3>Where it lives</h3>
+      <h3>Storage</h3>
       {known && (
         <p>
-          Partition {known.place.partition} on <b>{known.place.leader ?? "nobody yet"}</b>
-          {others.map((node) => `, ${node}`)}
+          Partition {known.place.partition} on <b>{known.place.leader ?? "no leader"}</b>
+          {others.map((server) => `, ${server}`)}
         </p>
       )}
       <p class="cid">
@@ -207,8 +208,8 @@ function Deletion({
   const name = isEdge(entity) ? `this ${entity.label}` : nameOf(entity);
   return (
     <Confirm
-      title={`Delete ${name}${isAlone ? "" : ` and its ${edges}${known?.hasMore ? "+" : ""} edge${edges === 1 ? "" : "s"}`}?`}
-      text="Its history is kept for a day, unless the cluster says otherwise."
+      title={`Delete ${name}${isAlone ? "" : ` and its ${known?.hasMore ? "more than " : ""}${count(edges, "relationship")}`}?`}
+      text="Its earlier versions stay readable for the retention period, one day by default."
       action="Delete"
       onConfirm={async () => {
         await (isEdge(entity)
@@ -218,25 +219,5 @@ function Deletion({
       }}
       onCancel={onDone}
     />
-  );
-}
-
-export function Hints() {
-  return (
-    <aside class="panel hints">
-      <h2>Nothing is selected</h2>
-      <dl>
-        <dt>Click</dt>
-        <dd>shows the properties and the partition of a node or an edge</dd>
-        <dt>Double-click</dt>
-        <dd>adds the neighbours</dd>
-        <dt>
-          <kbd>/</kbd>
-        </dt>
-        <dd>searches names and text</dd>
-        <dt>Arrows</dt>
-        <dd>walk from node to node</dd>
-      </dl>
-    </aside>
   );
 }

@@ -1,4 +1,4 @@
-/** Caption placement: beside each node, without overlaps, crossing as few edges as possible. */
+/** Caption placement: beside nodes and along edges, without overlaps. */
 
 /** A node to caption. All values are in screen pixels. */
 export interface Captioned {
@@ -49,42 +49,52 @@ const SIDES: readonly (Side & { readonly cost: number })[] = [
   { x: 1, y: -1, cost: 0.9 },
   { x: -1, y: -1, cost: 0.9 },
 ];
-const OVERLAP = 100;
 const CELL = 80;
+/** Half the height of an edge's caption. */
+const EDGE_REACH = 5;
 
-/**
- * Returns the caption side for each of the first `most` nodes, or undefined if there is no room.
- * `nodes` must be sorted by importance.
- */
-export function placeCaptions(
-  nodes: readonly Captioned[],
-  lines: readonly Line[],
-  room: Room,
-  most: number,
-): (Side | undefined)[] {
-  const taken = new Grid();
-  for (const { x, y, radius } of nodes) {
-    taken.add({ left: x - radius, right: x + radius, top: y - radius, bottom: y + radius });
+/** Hands out the free space of the canvas. Captions must be placed in order of importance. */
+export class CaptionSpace {
+  readonly #taken = new Grid();
+  readonly #room: Room;
+
+  constructor(nodes: readonly Captioned[], room: Room) {
+    this.#room = room;
+    for (const node of nodes) this.#taken.add(squareAt(node, node.radius));
   }
-  const isFree = (box: Box): boolean =>
-    box.left >= 0 &&
-    box.right <= room.width &&
-    box.top >= 0 &&
-    box.bottom <= room.height &&
-    !taken.overlaps(box);
-  return nodes.slice(0, most).map((node) => {
-    const [best] = SIDES.map((side) => {
-      const box = boxOf(node, side);
-      return {
-        side,
-        box,
-        cost: side.cost + costOf(box, lines) + (isFree(box) ? 0 : OVERLAP),
-      };
-    }).sort((a, b) => a.cost - b.cost);
-    if (best === undefined || best.cost >= OVERLAP) return undefined;
-    taken.add(best.box);
-    return best.side;
-  });
+
+  /** Returns the free side of a node that the fewest `lines` cross, or undefined if none is free. */
+  beside(node: Captioned, lines: readonly Line[]): Side | undefined {
+    const [best] = SIDES.map((side) => ({ side, box: boxOf(node, side) }))
+      .filter(({ box }) => this.#isFree(box))
+      .map(({ side, box }) => ({ side, box, cost: side.cost + costOf(box, lines) }))
+      .sort((a, b) => a.cost - b.cost);
+    if (best) this.#taken.add(best.box);
+    return best?.side;
+  }
+
+  /** Takes the space for a caption that is centred at `middle` and parallel to an edge, if free. */
+  along([from, to]: Line, middle: Point, width: number): boolean {
+    const angle = Math.atan2(to.y - from.y, to.x - from.x);
+    const boxes: Box[] = [];
+    for (let at = -width / 2; at < width / 2 + EDGE_REACH; at += 2 * EDGE_REACH) {
+      const centre = { x: middle.x + at * Math.cos(angle), y: middle.y + at * Math.sin(angle) };
+      boxes.push(squareAt(centre, EDGE_REACH));
+    }
+    if (!boxes.every((box) => this.#isFree(box))) return false;
+    for (const box of boxes) this.#taken.add(box);
+    return true;
+  }
+
+  #isFree(box: Box): boolean {
+    const { width, height } = this.#room;
+    const isInside = box.left >= 0 && box.right <= width && box.top >= 0 && box.bottom <= height;
+    return isInside && !this.#taken.overlaps(box);
+  }
+}
+
+function squareAt({ x, y }: Point, reach: number): Box {
+  return { left: x - reach, right: x + reach, top: y - reach, bottom: y + reach };
 }
 
 function boxOf({ x, y, radius, width }: Captioned, side: Side): Box {

@@ -5,6 +5,8 @@
  * Gradient Descent", 2018. The layout is deterministic.
  */
 
+import { spread } from "./spread.js";
+
 export interface Task {
   /** The number of nodes. */
   readonly count: number;
@@ -24,7 +26,12 @@ const PAIRS_MAX = 150_000;
 const EDGE_PX = 105;
 /** The minimum space per node in a large graph. */
 const ROOM_PX = 26;
-const EDGE_PX_MAX = 170;
+const EDGE_PX_MAX = 420;
+/** The distance between nodes, as a share of what an even grid would give, and its limit. */
+const GAP_SHARE = 0.72;
+const GAP_PX_MAX = 130;
+/** The distance between nodes that are added to an existing layout. */
+const ADDED_GAP_PX = 56;
 const EPSILON = 0.1;
 
 /** Returns the x and y of each node, centred on the origin. */
@@ -43,7 +50,17 @@ export function layOut(task: Task): Float64Array {
   }
   const distances = distancesOf(count, ends);
   descend(found, distances, isFixed, random);
-  return isNew ? fit(found, task) : found.map((one) => one * EDGE_PX);
+  if (!isNew)
+    return spread(
+      found.map((one) => one * EDGE_PX),
+      isFixed,
+      ADDED_GAP_PX,
+    );
+  // Hop counts put the hubs of a dense graph on top of each other, so they are pushed apart.
+  const grown = Math.max(1, Math.sqrt((count * ROOM_PX ** 2) / (task.width * task.height)));
+  const [width, height] = [task.width * grown, task.height * grown];
+  const gap = Math.min(GAP_SHARE * Math.sqrt((width * height) / count), GAP_PX_MAX);
+  return spread(fit(found, width, height), isFixed, gap, [width, height]);
 }
 
 /** Returns a pseudorandom generator with a fixed seed (mulberry32). */
@@ -79,7 +96,7 @@ function distancesOf(count: number, ends: Uint32Array): Uint16Array {
       }
     }
   }
-  const apart = Math.min(farthest + 1, 2 + Math.ceil(Math.sqrt(count) / 2));
+  const apart = Math.min(Math.max(farthest, 2), 2 + Math.ceil(Math.sqrt(count) / 2));
   return distances.map((one, i) => one || (i % (count + 1) ? apart : 0));
 }
 
@@ -145,15 +162,14 @@ function move(places: Float64Array, node: number, x: number, y: number): void {
 }
 
 /** Rotates the layout to match the orientation of the area, and scales it to fill the area. */
-function fit(places: Float64Array, { count, width, height }: Task): Float64Array {
+function fit(places: Float64Array, width: number, height: number): Float64Array {
   const turned = turn(places, width >= height);
   const [x, y] = [0, 1].map((axis) => rangeOf(turned, axis)) as [Range, Range];
-  const grown = Math.max(1, Math.sqrt((count * ROOM_PX ** 2) / (width * height)));
   const scaleOf = ({ size }: Range, room: number): number =>
-    size < 1e-3 ? EDGE_PX : Math.min((room * grown) / size, EDGE_PX_MAX * grown);
+    size < 1e-3 ? EDGE_PX : Math.min(room / size, EDGE_PX_MAX);
   const scales = [scaleOf(x, width), scaleOf(y, height)] as const;
   // Limit uneven scaling, which would distort the layout.
-  const most = 1.9 * Math.min(...scales);
+  const most = 2.5 * Math.min(...scales);
   return turned.map((one, i) => {
     const range = i % 2 ? y : x;
     return (one - range.middle) * Math.min(scales[i % 2] ?? 1, most);

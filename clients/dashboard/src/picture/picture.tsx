@@ -1,11 +1,12 @@
 /** Graph view component, with zoom buttons and keyboard navigation. */
 
-import { effect } from "@preact/signals";
+import { effect, type ReadonlySignal, type Signal, signal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
-import { expand } from "../graph/asking.js";
-import { drawing, selected, selectedEntity } from "../graph/drawing.js";
-import { isEdge, nameOf } from "../graph/names.js";
+import { download } from "../download.js";
+import type { Drawing } from "../graph/drawing.js";
+import { chosenCaptions, nameOf } from "../graph/names.js";
 import { FitIcon, MinusIcon, PlusIcon } from "../icons.js";
+import { count } from "../parts.js";
 import { isDark } from "../theme.js";
 import { View } from "./view.js";
 
@@ -16,22 +17,44 @@ const STEPS: Readonly<Record<string, readonly [number, number]>> = {
   ArrowDown: [0, 1],
 };
 
-export function Picture() {
+/** Whether edges are captioned with their type. */
+export const showsTypes = signal(true);
+
+/** The view of the picture on the current page. */
+let current: View | undefined;
+
+export function downloadPicture(): void {
+  if (current) download("graph.png", current.png());
+}
+
+export function Picture({
+  drawing,
+  selected,
+  onExpand,
+  isHidden = false,
+}: {
+  drawing: ReadonlySignal<Drawing>;
+  selected: Signal<string | undefined>;
+  onExpand: (cid: string) => void;
+  /** A hidden picture keeps its size, so that it is laid out for the space it will have. */
+  isHidden?: boolean;
+}) {
   const place = useRef<HTMLDivElement>(null);
   const view = useRef<View>(undefined);
   useEffect(() => {
     if (place.current === null) return undefined;
     const made = new View(place.current, {
       select: (cid) => (selected.value = cid),
-      expand: (cid) => void expand(cid),
+      expand: onExpand,
     });
-    view.current = made;
+    view.current = current = made;
     const ends = [
       effect(() => void made.show(drawing.value)),
       effect(() => made.focus(selected.value)),
       effect(() => {
         isDark.value;
-        made.repaint();
+        chosenCaptions.value;
+        made.repaint(showsTypes.value);
       }),
     ];
     return () => {
@@ -43,7 +66,7 @@ export function Picture() {
   const press = (event: KeyboardEvent): void => {
     const step = STEPS[event.key];
     if (step) selected.value = view.current?.step(...step) ?? selected.value;
-    else if (event.key === "Enter" && selected.value) void expand(selected.value);
+    else if (event.key === "Enter" && selected.value) onExpand(selected.value);
     else if (event.key === "+") view.current?.zoom(true);
     else if (event.key === "-") view.current?.zoom(false);
     else if (event.key === "0") view.current?.fit();
@@ -51,25 +74,25 @@ export function Picture() {
     event.preventDefault();
   };
   const { nodes, edges } = drawing.value;
-  const entity = selectedEntity.value;
+  const node = nodes.get(selected.value ?? "");
   return (
-    <div class="picture">
+    <div class={`picture ${isHidden ? "behind" : ""}`}>
       <div
         ref={place}
         class="canvas"
         tabIndex={0}
         role="application"
-        aria-label={`Picture of ${nodes.size} nodes and ${edges.size} edges. Arrows walk from node to node, Enter adds neighbours. The table has the same.`}
+        aria-label={`Graph of ${count(nodes.size, "node")} and ${count(edges.size, "relationship")}. Arrow keys move between nodes, and Enter expands one.`}
         onKeyDown={press}
       />
       <p class="unseen" aria-live="polite">
-        {entity && !isEdge(entity) ? `${nameOf(entity)}, ${entity.labels.join(", ")}` : ""}
+        {node && `${nameOf(node)}, ${node.labels.join(", ")}`}
       </p>
       <div class="zoom" role="group" aria-label="Zoom">
-        <button type="button" aria-label="Smaller" onClick={() => view.current?.zoom(false)}>
+        <button type="button" aria-label="Zoom out" onClick={() => view.current?.zoom(false)}>
           <MinusIcon />
         </button>
-        <button type="button" aria-label="Larger" onClick={() => view.current?.zoom(true)}>
+        <button type="button" aria-label="Zoom in" onClick={() => view.current?.zoom(true)}>
           <PlusIcon />
         </button>
         <button type="button" aria-label="Show all" onClick={() => view.current?.fit()}>

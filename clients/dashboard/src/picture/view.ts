@@ -1,25 +1,20 @@
 /** Graph rendering and interaction with Cytoscape. */
 
 import cytoscape, { type Core, type ElementDefinition, type NodeSingular } from "cytoscape";
-import type { Edge, Node } from "kotoba-client";
 import type { Drawing } from "../graph/drawing.js";
-import { dashesOf, lookOf } from "../graph/looks.jsx";
-import { nameOf } from "../graph/names.js";
-import { faint } from "../theme.js";
-import { type Captioned, GAP, type Line, placeCaptions, type Side } from "./captions.js";
+import { colours } from "../theme.js";
+import { degreesOf, edgeData, nodeData } from "./elements.js";
+import { NARROW_PX, placeCaptions } from "./labelling.js";
 import type { Task } from "./layout.js";
-import { FONT, styleOf } from "./style.js";
+import { styleOf } from "./style.js";
 
-const FONT_PX = 12;
-/** The maximum number of visible nodes that are considered for a caption. */
-const CAPTIONS_MAX = 400;
-const CAPTION_CHARACTERS_MAX = 34;
 const MARGIN_PX = 36;
 /** Works around Cytoscape missing clicks exactly on the centre line of a diamond. */
 const OFF_GRID_PX = 0.3;
 /** Space for the buttons below the graph. */
 const BUTTONS_PX = 16;
-const NARROW_PX = 480;
+/** A layout is enlarged by at most this factor when the canvas grows. */
+const FITTED_ZOOM_MAX = 1.3;
 const DETAILED_MAX = 400;
 const ZOOM_STEP = 1.4;
 const SETTLED_MS = 90;
@@ -33,9 +28,10 @@ export interface Handlers {
 export class View {
   readonly #core: Core;
   readonly #worker = new Worker(new URL("./layout.js", import.meta.url), { type: "module" });
-  readonly #pen = document.createElement("canvas").getContext("2d");
+  /** What is on the canvas. */
   #drawing: Drawing = { nodes: new Map(), edges: new Map(), edition: -1 };
   #task = 0;
+  #showsTypes = true;
   #selected: string | undefined;
   #hovered: string | undefined;
   #settling = 0;
@@ -64,7 +60,6 @@ export class View {
   /** Renders the drawing. Existing nodes keep their positions unless the edition has changed. */
   async show(drawing: Drawing): Promise<void> {
     const isOther = drawing.edition !== this.#drawing.edition;
-    this.#drawing = drawing;
     this.#task += 1;
     const task = this.#task;
     const isMissing = [...drawing.nodes.keys()].some((cid) =>
@@ -72,6 +67,7 @@ export class View {
     );
     const places = isOther || isMissing ? await this.#find(drawing, task, isOther) : undefined;
     if (task !== this.#task) return; // superseded by a newer drawing
+    this.#drawing = drawing;
     this.#core.batch(() => this.#update(drawing, places));
     if (places !== undefined) this.fit(!isOther);
     this.focus(this.#selected);
@@ -93,7 +89,7 @@ export class View {
     const zoom = Math.min(
       (view.width() - 2 * margin) / box.w,
       (view.height() - 2 * MARGIN_PX - BUTTONS_PX) / box.h,
-      1,
+      FITTED_ZOOM_MAX,
     );
     const pan = {
       x: view.width() / 2 - (zoom * (box.x1 + box.x2)) / 2 + OFF_GRID_PX,
@@ -136,8 +132,14 @@ export class View {
     return best?.cid;
   }
 
-  /** Redraws after a theme change. */
-  repaint(): void {
+  /** Returns the visible part as a PNG image, at twice the size. */
+  png(): Blob {
+    return this.#core.png({ output: "blob", bg: colours().ground, scale: 2 });
+  }
+
+  /** Redraws after a change of the theme or the captions. */
+  repaint(showsTypes: boolean): void {
+    this.#showsTypes = showsTypes;
     this.#core.style(styleOf());
     this.#core.batch(() => this.#update(this.#drawing));
     this.focus(this.#selected);
@@ -145,8 +147,12 @@ export class View {
 
   #listen({ select, expand }: Handlers): void {
     const view = this.#core;
-    view.on("tap", (event) => select(event.target === view ? undefined : event.target.id()));
-    view.on("dbltap", "node", (event) => expand(event.target.id()));
+    // A selection resizes the canvas, so it waits until the click is known to be a single one.
+    view.on("onetap", (event) => select(event.target === view ? undefined : event.target.id()));
+    view.on("dbltap", "node", (event) => {
+      select(event.target.id());
+      expand(event.target.id());
+    });
     view.on("mouseover", "node", (event) => this.#hover(event.target.id()));
     view.on("mouseout", "node", () => this.#hover(undefined));
     view.on("viewport dragfree", () => this.#settle());
@@ -211,7 +217,7 @@ export class View {
     const degrees = degreesOf(edges);
     const added: ElementDefinition[] = [];
     [...nodes.values()].forEach((node, i) => {
-      const data = nodeData(node, degrees.get(node.cid) ?? 0);
+      const data = nodeData(node, degrees.get(node.cid) ?? 0, nodes.size);
       const drawn = view.getElementById(node.cid);
       const position = { x: places?.[2 * i] ?? 0, y: places?.[2 * i + 1] ?? 0 };
       if (drawn.empty()) added.push({ group: "nodes", data, position });
@@ -248,112 +254,6 @@ export class View {
   }
 
   #caption(): void {
-    const view = this.#core;
-    if (view.destroyed()) return;
-    const zoom = view.zoom();
-    const { x1, x2, y1, y2 } = view.extent();
-    // On a phone, only highlighted nodes have room for captions.
-    const isNarrow = view.width() < NARROW_PX && view.nodes(".near").nonempty();
-    const inSight = view.nodes().filter((node) => {
-      const { x, y } = node.position();
-      return x1 < x && x < x2 && y1 < y && y < y2 && !(isNarrow && node.hasClass("far"));
-    });
-    view
-      .nodes(".far")
-      .filter(() => isNarrow)
-      .data("caption", "");
-    const nodes = (inSight.toArray() as NodeSingular[])
-      .map((node) => ({ node, weight: weightOf(node) }))
-      .sort((a, b) => b.weight - a.weight)
-      .map(({ node }) => node);
-    const captioned = nodes.map((node, i) => this.#captioned(node, i < CAPTIONS_MAX));
-    const room = { width: view.width(), height: view.height() };
-    const sides = placeCaptions(captioned, this.#lines(), room, CAPTIONS_MAX);
-    view.batch(() => {
-      nodes.forEach((node, i) => {
-        if (sides[i] !== undefined || node.data("caption"))
-          node.data(captionData(sides[i], node.data("size") as number, zoom));
-      });
-    });
+    if (!this.#core.destroyed()) placeCaptions(this.#core, this.#showsTypes);
   }
-
-  /** Returns the edges that captions should avoid, or none if there are too many. */
-  #lines(): Line[] {
-    const edges = this.#core.edges();
-    if (edges.length > DETAILED_MAX) return [];
-    return edges.map((edge) => [
-      edge.source().renderedPosition(),
-      edge.target().renderedPosition(),
-    ]);
-  }
-
-  /** Measures the name only if `isNamed`, because measuring text is the dominant cost. */
-  #captioned(node: NodeSingular, isNamed: boolean): Captioned {
-    const { x, y } = node.renderedPosition();
-    const weight = node.hasClass("chosen") ? 600 : 400;
-    if (this.#pen) this.#pen.font = `${weight} ${FONT_PX}px ${FONT}`;
-    return {
-      x,
-      y,
-      radius: node.renderedWidth() / 2,
-      width: (isNamed && this.#pen?.measureText(node.data("name") as string).width) || 0,
-    };
-  }
-}
-
-/** Returns the caption priority of a node. */
-function weightOf(node: NodeSingular): number {
-  return (
-    node.degree(false) +
-    (node.hasClass("near") ? 1_000 : 0) +
-    (node.hasClass("chosen") ? 10_000 : 0)
-  );
-}
-
-function degreesOf(edges: ReadonlyMap<string, Edge>): Map<string, number> {
-  const degrees = new Map<string, number>();
-  for (const { source_cid, target_cid } of edges.values()) {
-    for (const cid of [source_cid, target_cid]) degrees.set(cid, (degrees.get(cid) ?? 0) + 1);
-  }
-  return degrees;
-}
-
-function nodeData(node: Node, degree: number) {
-  const { colour, shape } = lookOf(node.labels[0]);
-  const name = nameOf(node);
-  return {
-    id: node.cid,
-    name:
-      name.length > CAPTION_CHARACTERS_MAX ? `${name.slice(0, CAPTION_CHARACTERS_MAX - 1)}…` : name,
-    colour,
-    faint: faint(colour),
-    shape,
-    size: 8 + 2.9 * Math.sqrt(Math.min(degree, 18)),
-  };
-}
-
-function edgeData({ cid, label, source_cid, target_cid }: Edge) {
-  const dashes = dashesOf(label);
-  return {
-    id: cid,
-    source: source_cid,
-    target: target_cid,
-    line: dashes.length ? "dashed" : "solid",
-    dashes: dashes.length ? [...dashes] : [1, 0],
-  };
-}
-
-/** Returns caption style data, scaled to the same screen size at every zoom level. */
-function captionData(side: Side | undefined, size: number, zoom: number) {
-  if (side === undefined) return { caption: "" };
-  const isDiagonal = side.x !== 0 && side.y !== 0;
-  return {
-    caption: "shown",
-    font: FONT_PX / zoom,
-    halo: 2.5 / zoom,
-    across: side.x < 0 ? "left" : side.x > 0 ? "right" : "center",
-    down: side.y < 0 ? "top" : side.y > 0 ? "bottom" : "center",
-    shiftX: side.x * (isDiagonal ? -size / 4 : GAP / zoom),
-    shiftY: side.y * ((isDiagonal ? 2 : GAP) / zoom),
-  };
 }

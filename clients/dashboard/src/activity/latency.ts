@@ -5,10 +5,10 @@ import { KotobaError } from "kotoba-client";
 import { client } from "../client.js";
 import { cluster } from "../cluster/live.js";
 
-const EVERY_S = 5;
+export const EVERY_S = 5;
 const SHOWN = 60;
 const QUANTILE = 0.99;
-const GRAPH = /^\/v1\/(operations|transactions|query|nodes|edges)/;
+const GRAPH = /^\/v1\/(operations|transactions|query|nodes|edges|cypher$)/;
 const BUCKET =
   /^kotoba_http_request_duration_seconds_bucket\{le="([^"]+)",route="([^"]+)"\} (\S+)$/gm;
 
@@ -17,12 +17,12 @@ export const latencies = signal<readonly (number | null)[]>(Array(SHOWN).fill(nu
 export const latency = signal<number | null>(null);
 
 export function watchLatency(): void {
-  let last: { node: string; counts: ReadonlyMap<number, number> } | undefined;
+  let last: { server: string; counts: ReadonlyMap<number, number> } | undefined;
   const look = async (): Promise<void> => {
-    const node = cluster.peek()?.status.node_id ?? "";
+    const server = cluster.peek()?.status.node_id ?? "";
     const counts = countsIn((await client.request("GET", "/metrics")) as string);
-    const found = last?.node === node ? quantileOf(last.counts, counts) : null;
-    last = { node, counts };
+    const found = last?.server === server ? quantileOf(last.counts, counts) : null;
+    last = { server, counts };
     latencies.value = [...latencies.value.slice(1), found];
     latency.value = found ?? latency.value;
   };

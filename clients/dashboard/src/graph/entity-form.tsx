@@ -1,4 +1,4 @@
-/** Editor for a node's labels and properties, or an edge's properties. */
+/** Form that edits a node's labels and properties, or an edge's properties. */
 
 import { useSignal } from "@preact/signals";
 import { type Entity, KotobaError, PreconditionFailed, type Value } from "kotoba-client";
@@ -8,7 +8,7 @@ import { CloseIcon } from "../icons.js";
 import { countAll } from "./contents.js";
 import { renew } from "./drawing.js";
 import { lineOf } from "./json.js";
-import { isEdge } from "./names.js";
+import { inReadingOrder, isEdge } from "./names.js";
 
 interface Field {
   readonly id: number;
@@ -16,7 +16,7 @@ interface Field {
   value: string;
 }
 
-export function Editor({ entity: newest, onDone }: { entity: Entity; onDone: () => void }) {
+export function EntityForm({ entity: newest, onDone }: { entity: Entity; onDone: () => void }) {
   // Keep the version that filled the form. Saving against a later one would undo its changes.
   const entity = useSignal(newest).value;
   const fields = useSignal<readonly Field[]>(fieldsOf(entity));
@@ -33,7 +33,7 @@ export function Editor({ entity: newest, onDone }: { entity: Entity; onDone: () 
       if (!(error instanceof KotobaError || error instanceof RangeError)) throw error;
       why.value =
         error instanceof PreconditionFailed
-          ? "Somebody else has changed it meanwhile. Close this dialog, review it, and edit it again."
+          ? "It was changed concurrently. Cancel, review the new values, and edit it again."
           : error.message;
     }
   };
@@ -87,7 +87,7 @@ export function Editor({ entity: newest, onDone }: { entity: Entity; onDone: () 
         Add a property
       </button>
       <p class="quiet">
-        Numbers, true, false and [lists] are taken as such. Quotes make a text of them.
+        Values are JSON, or else strings. Put a number in double quotes to keep it a string.
       </p>
       {why.value && (
         <p class="wrong" role="alert">
@@ -107,10 +107,10 @@ export function Editor({ entity: newest, onDone }: { entity: Entity; onDone: () 
 }
 
 function fieldsOf({ properties }: Entity): Field[] {
-  return Object.entries(properties).map(([name, value], id) => ({
+  return inReadingOrder(Object.keys(properties)).map((name, id) => ({
     id,
     name,
-    value: fieldText(value),
+    value: fieldText(properties[name]),
   }));
 }
 

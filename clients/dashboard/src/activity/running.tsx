@@ -1,0 +1,113 @@
+/** The statements that are running on any server, each with a button that terminates it. */
+
+import { useSignal } from "@preact/signals";
+import {
+  KotobaError,
+  NotFound,
+  type RunningTransaction,
+  type RunningTransactions,
+} from "kotoba-client";
+import { useEffect } from "preact/hooks";
+import { client } from "../client.js";
+import { number } from "../parts.js";
+
+const EVERY_MS = 1_000;
+const COLUMNS = ["Statement", "Server", "Client", "State"];
+const MEASURES = ["Time", "Read", "Changes"];
+
+export function Running() {
+  const listed = useSignal<RunningTransactions | undefined>(undefined);
+  const error = useSignal("");
+  const outcome = useSignal("");
+  useEffect(
+    () =>
+      poll(async () => {
+        try {
+          listed.value = await client.runningTransactions();
+          error.value = "";
+        } catch (cause) {
+          if (!(cause instanceof KotobaError)) throw cause;
+          error.value = cause.message;
+        }
+      }),
+    [],
+  );
+  const stop = async (id: string): Promise<void> => {
+    try {
+      outcome.value = (await client.terminateTransaction(id)).message;
+    } catch (cause) {
+      if (!(cause instanceof NotFound)) throw cause;
+      outcome.value = "The transaction has already ended.";
+    }
+  };
+  const { transactions = [], unreachable = [] } = listed.value ?? {};
+  return (
+    <section class="running" aria-label="Running statements">
+      <h2>
+        Running statements <span role="status">{outcome.value}</span>
+      </h2>
+      {error.value && <p class="wrong">{error.value}</p>}
+      {unreachable.length > 0 && (
+        <p class="wrong">No response from {unreachable.join(", ")}. The list may be incomplete.</p>
+      )}
+      {listed.value && !transactions.length && <p class="quiet">No statement is running.</p>}
+      {transactions.length > 0 && (
+        <div class="table">
+          <table>
+            <thead>
+              <tr>
+                {[...COLUMNS, ...MEASURES].map((title) => (
+                  <th key={title} scope="col" class={MEASURES.includes(title) ? "number" : ""}>
+                    {title}
+                  </th>
+                ))}
+                <td />
+              </tr>
+            </thead>
+            <tbody>
+              {transactions.map((one) => (
+                <Row key={one.id} transaction={one} onStop={() => void stop(one.id)} />
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+    </section>
+  );
+}
+
+function Row({ transaction, onStop }: { transaction: RunningTransaction; onStop: () => void }) {
+  const { id, statement, server, username, protocol, client_address, state } = transaction;
+  return (
+    <tr>
+      <th scope="row" title={id}>
+        <code>{statement ?? "(between statements)"}</code>
+      </th>
+      <td>{server}</td>
+      <td>{[username, protocol, client_address].filter(Boolean).join(" · ")}</td>
+      <td>{state}</td>
+      <td class="number">{(transaction.elapsed_ms / 1_000).toFixed(1)} s</td>
+      <td class="number">{number(transaction.scanned)}</td>
+      <td class="number">{number(transaction.changes)}</td>
+      <td>
+        <div class="buttons">
+          <button type="button" disabled={state === "terminated"} onClick={onStop}>
+            Stop
+          </button>
+        </div>
+      </td>
+    </tr>
+  );
+}
+
+/** Calls `refresh` repeatedly while the tab is visible. Returns a function that ends this. */
+function poll(refresh: () => Promise<void>): () => void {
+  let isActive = true;
+  const next = async (): Promise<void> => {
+    if (!isActive) return;
+    if (!document.hidden) await refresh();
+    setTimeout(() => void next(), EVERY_MS);
+  };
+  void next();
+  return () => (isActive = false);
+}

@@ -1,0 +1,109 @@
+/**
+ * Lenient Cypher lexer for highlighting, completion and statement splitting.
+ *
+ * It accepts any text, since the editor mostly holds unfinished statements. Names are classified by
+ * the tokens and the open brackets before them.
+ */
+
+export type Kind =
+  | "comment"
+  | "string"
+  | "number"
+  | "parameter"
+  | "symbol"
+  | "command"
+  | "keyword"
+  | "function"
+  | "variable"
+  | "label"
+  | "type"
+  | "property";
+
+export interface Token {
+  kind: Kind;
+  readonly text: string;
+  readonly from: number;
+  readonly to: number;
+  /** For a property: the label or relationship type of its element, if the statement names it. */
+  owner?: Token | undefined;
+}
+
+export const KEYWORDS: readonly string[] = `ALL AND AS ASC BY CALL CASE CONSTRAINT CONSTRAINTS
+  CONTAINS CREATE CSV DELETE DESC DETACH DISTINCT DROP EACH ELSE END ENDS EXISTS EXPLAIN FALSE FOR
+  FOREACH FROM FULLTEXT FUNCTIONS HEADERS IF IN INDEX INDEXES IS LIMIT LOAD MATCH MERGE NOT NULL ON
+  OPTIONAL OR ORDER PROCEDURES PROFILE REMOVE REQUIRE RETURN SET SHOW SKIP STARTS TERMINATE THEN
+  TRANSACTIONS TRUE UNION UNIQUE UNWIND VECTOR WHEN WHERE WITH XOR YIELD`.split(/\s+/);
+
+const TOKEN = new RegExp(
+  [
+    /(?<comment>\/\/.*|\/\*[^]*?(?:\*\/|$))/u,
+    /(?<string>'[^'\\]*(?:\\[^][^'\\]*)*'?|"[^"\\]*(?:\\[^][^"\\]*)*"?)/u,
+    /(?<parameter>\$(?:(?:`[^`]*`?)+|[\p{L}\p{N}_]+))/u,
+    /(?<number>\d\w*(?:\.\d\w*)?)/u,
+    /(?<variable>(?:`[^`]*`?)+|[\p{L}_][\p{L}\p{N}_]*)/u,
+    /(?<symbol>\.\.|\S)/u,
+  ]
+    .map(({ source }) => source)
+    .join("|"),
+  "gu",
+);
+const KINDS = ["comment", "string", "parameter", "number", "variable"] as const;
+
+export function tokensOf(text: string): Token[] {
+  const tokens = Array.from(text.matchAll(TOKEN), (found): Token => {
+    const kind = KINDS.find((one) => found.groups?.[one] !== undefined) ?? "symbol";
+    return { kind, text: found[0], from: found.index, to: found.index + found[0].length };
+  });
+  classifyNames(tokens.filter(({ kind }) => kind !== "comment"));
+  return tokens;
+}
+
+/** Returns the change in bracket depth at this token. */
+export function depthChange({ kind, text }: Token): number {
+  if (kind !== "symbol") return 0;
+  return "([{".includes(text) ? 1 : ")]}".includes(text) ? -1 : 0;
+}
+
+function classifyNames(tokens: readonly Token[]): void {
+  /** The indexes of the open brackets. */
+  const open: number[] = [];
+  const labelOfVariable = new Map<string, Token>();
+  tokens.forEach((token, i) => {
+    if (depthChange(token) > 0) open.push(i);
+    else if (depthChange(token) < 0) open.pop();
+    else if (token.text === ";") open.length = 0;
+    if (token.kind !== "variable") return;
+    const bracket = open.at(-1) ?? -1;
+    token.kind = kindOfName(tokens, i, bracket);
+    const subject = tokens[i - 2];
+    if (isLabel(token) && subject) {
+      if (subject.kind === "keyword" && depthChange(tokens[i - 3] ?? subject) > 0)
+        subject.kind = "variable"; // as in `(order:Order)`
+      if (subject.kind === "variable") labelOfVariable.set(subject.text, token);
+    } else if (token.kind === "property") {
+      const owner =
+        tokens[i - 1]?.text === "."
+          ? labelOfVariable.get(subject?.text ?? "")
+          : tokens[bracket - 1];
+      token.owner = isLabel(owner) ? owner : undefined;
+    }
+  });
+}
+
+function kindOfName(tokens: readonly Token[], i: number, bracket: number): Kind {
+  const textAt = (place: number): string => tokens[place]?.text ?? "";
+  const [before, after, subject] = [textAt(i - 1), textAt(i + 1), tokens[i - 2]];
+  const isInBraces = textAt(bracket) === "{";
+  const startsEntry = (place: number): boolean => isInBraces && /^[{,]$/.test(textAt(place - 1));
+  if (before === ":" && (!subject || subject.text === ";")) return "command";
+  if ((before === ":" && !startsEntry(i - 2)) || (/^[|&]$/.test(before) && isLabel(subject)))
+    return textAt(bracket) === "[" && textAt(bracket - 1) === "-" ? "type" : "label";
+  if (startsEntry(i) && (after === ":" || isLabel(tokens[bracket - 1]))) return "property";
+  if (before === ".") return after === "(" ? "function" : "property";
+  if (after !== "." && KEYWORDS.includes(textAt(i).toUpperCase())) return "keyword";
+  return after === "(" ? "function" : "variable";
+}
+
+function isLabel(token: Token | undefined): boolean {
+  return token?.kind === "label" || token?.kind === "type";
+}

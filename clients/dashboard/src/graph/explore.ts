@@ -1,0 +1,44 @@
+/** Adds nodes to the graph view without a statement: neighbours and search hits. */
+
+import { batch } from "@preact/signals";
+import type { Direction, Entity, Graph, Node } from "kotoba-client";
+import { client } from "../client.js";
+import { view } from "../query/state.js";
+import { goTo } from "../route.js";
+import { drawing, extend, selected } from "./drawing.js";
+import { edgesBetween, graphOf } from "./graphs.js";
+import { isEdge, isVirtual } from "./names.js";
+
+/** The maximum number of neighbours that a double click adds. */
+const NEIGHBOURS_MAX = 60;
+
+/** Adds a node's neighbours, optionally only those of one relationship type and direction. */
+export async function expand(
+  cid: string,
+  { label, direction = "both" }: { readonly label?: string; readonly direction?: Direction } = {},
+): Promise<void> {
+  const node = drawing.peek().nodes.get(cid);
+  if (node === undefined || isVirtual(node)) return;
+  const around = client.traverse(cid, { direction, edgeLabels: label, limit: NEIGHBOURS_MAX });
+  const { nodes, edges } = await around.graph();
+  await add(nodes, edges);
+}
+
+/** Adds a node or an edge, and selects it. */
+export async function reveal(entity: Entity): Promise<void> {
+  if (isEdge(entity)) extend(await graphOf([entity]));
+  else await add([entity], []);
+  batch(() => {
+    goTo("graph");
+    view.value = "graph";
+    selected.value = entity.cid;
+  });
+}
+
+/** Also adds the edges that join the new nodes with the drawn ones. */
+async function add(nodes: Node[], edges: Graph["edges"]): Promise<void> {
+  const drawn = drawing.peek().nodes;
+  const added = nodes.filter(({ cid }) => !drawn.has(cid));
+  const joining = await edgesBetween(added, [...drawn.values(), ...added]);
+  extend({ nodes, edges: [...edges, ...joining.edges] });
+}

@@ -1,0 +1,32 @@
+/** Query history of this browser, newest first. */
+
+import { signal } from "@preact/signals";
+import { readList, writeList } from "../storage.js";
+
+const HISTORY_MAX = 30;
+
+export const history = signal<readonly string[]>(readList("history"));
+
+/** The text that the editor held before the user stepped into the history. */
+let draft = "";
+
+export function remember(query: string): void {
+  draft = "";
+  keep([query, ...history.value.filter((one) => one !== query)].slice(0, HISTORY_MAX));
+}
+
+/** Returns the entry that is `by` steps older than `current`. After the newest comes the draft. */
+export function recall(current: string, by: number): string {
+  const place = history.value.indexOf(current);
+  if (place < 0) draft = current;
+  return place + by < 0 ? draft : (history.value[place + by] ?? current);
+}
+
+export function forgetHistory(): void {
+  keep([]);
+}
+
+function keep(queries: readonly string[]): void {
+  history.value = queries;
+  writeList("history", queries);
+}

@@ -1,0 +1,68 @@
+/** The result of one statement, command or JSON query, as a table. */
+
+import {
+  type CypherNotification,
+  type Entity,
+  isEdge,
+  isNode,
+  isPath,
+  type PlanStep,
+  type Table,
+} from "kotoba-client";
+import { number } from "../parts.js";
+
+export interface Result {
+  readonly statement: string;
+  readonly columns: readonly string[];
+  readonly rows: readonly Readonly<Record<string, unknown>>[];
+  /** A summary such as `2 nodes created, 1 property set`. Empty if nothing changed. */
+  readonly changes: string;
+  readonly truncated?: boolean;
+  readonly statistics?: { readonly elapsed_ms: number; readonly scanned: number };
+  readonly plan?: PlanStep | undefined;
+  readonly notifications?: readonly CypherNotification[] | undefined;
+}
+
+export function resultOf(statement: string, table: Table): Result {
+  const { columns, truncated, statistics, plan, notifications } = table;
+  const changes = changesOf(table);
+  return { statement, columns, rows: table, changes, truncated, statistics, plan, notifications };
+}
+
+function changesOf({ statistics }: Table): string {
+  const { scanned, elapsed_ms, consistency, ...changes } = statistics;
+  return Object.entries(changes)
+    .filter(([, count]) => count > 0)
+    .map(([name, count]) => {
+      const words = count === 1 ? name.replace("ies_", "y_").replace(/(?:(?<=x)e)?s_/, "_") : name;
+      return `${number(count)} ${words.replace("_", " ")}`;
+    })
+    .join(", ");
+}
+
+/** Returns the distinct nodes and edges in these values, at any depth of lists and maps. */
+export function entitiesIn(values: readonly unknown[]): Entity[] {
+  const found = new Map<string, Entity>();
+  const look = (value: unknown): void => {
+    if (isNode(value) || isEdge(value)) found.set(value.cid, value);
+    else if (isPath(value)) [...value.nodes, ...value.edges].forEach(look);
+    else if (typeof value === "object" && value && !(value instanceof Uint8Array))
+      Object.values(value).forEach(look);
+  };
+  values.forEach(look);
+  return [...found.values()];
+}
+
+/** True if a picture can show all of the result: no column holds other values than entities. */
+export function isGraph({ columns, rows }: Result): boolean {
+  const hasEntities = (value: unknown): boolean => entitiesIn([value]).length > 0;
+  const isEmpty = (value: unknown): boolean =>
+    value === null || (Array.isArray(value) && !value.length);
+  return (
+    rows.some(hasEntities) &&
+    columns.every(
+      (column) =>
+        rows.some((row) => hasEntities(row[column])) || rows.every((row) => isEmpty(row[column])),
+    )
+  );
+}

@@ -1,0 +1,25 @@
+/** State of the query page: the editor's text, and the results and messages of the last run. */
+
+import { signal } from "@preact/signals";
+import type { Result } from "./result.js";
+
+export type View = "graph" | "table" | "plan" | "json";
+
+export interface Message {
+  readonly severity: "error" | "warning" | "info";
+  readonly text: string;
+  /** The script that was run, and the position in it. */
+  readonly at?: { readonly script: string; readonly offset: number } | undefined;
+}
+
+export const text = signal("");
+/** One result for each statement that succeeded. */
+export const results = signal<readonly Result[]>([]);
+/** The displayed one of {@link results}. */
+export const result = signal<Result>();
+export const messages = signal<readonly Message[]>([]);
+export const view = signal<View>("graph");
+/** The run in progress. */
+export const running = signal<AbortController>();
+/** The position of the running statement in a script of several, as in `2 of 5`. */
+export const progress = signal("");

@@ -1,0 +1,23 @@
+/** Browser storage for the history and settings. */
+
+import { apiKey } from "./client.js";
+
+/** What is stored under an API key is private to it, so it is cleared along with the key. */
+const storage = apiKey === undefined ? localStorage : sessionStorage;
+
+export function readList<Item>(name: string): Item[] {
+  try {
+    const list: unknown = JSON.parse(storage.getItem(`kotoba.${name}`) ?? "[]");
+    return Array.isArray(list) ? list : [];
+  } catch {
+    return [];
+  }
+}
+
+export function writeList(name: string, list: readonly unknown[]): void {
+  try {
+    storage.setItem(`kotoba.${name}`, JSON.stringify(list));
+  } catch {
+    // The storage is full. The list lasts until the page is closed.
+  }
+}
