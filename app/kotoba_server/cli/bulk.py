@@ -64,8 +64,31 @@ def import_(
         ),
     ] = None,
     again: Annotated[
-        bool, typer.Option("--again", help="Forget the state: import everything once more.")
+        bool, typer.Option("--again", help="Forget the state, and import a second copy.")
     ] = False,
+    allow_duplicates: Annotated[
+        bool,
+        typer.Option("--allow-duplicates", help="Add rows even if the graph seems to have them."),
+    ] = False,
+    create_missing_nodes: Annotated[
+        bool,
+        typer.Option(
+            "--create-missing-nodes",
+            help="Create a node, with the property id, for each edge end that no file defines.",
+        ),
+    ] = False,
+    missing_label: Annotated[
+        list[str] | None,
+        typer.Option(help="A label for those nodes. Default: their ID space.", metavar="LABEL"),
+    ] = None,
+    foreign_key: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="Make edges from a column of a node file: 'Order.customer-[PLACED_BY]->Customer', "
+            "or with <-[TYPE]-.",
+            metavar="PATTERN",
+        ),
+    ] = None,
     initial: Annotated[
         bool,
         typer.Option("--bulk", help="Bulk load into an empty cluster; see above."),
@@ -169,6 +192,10 @@ def import_(
         list_delimiter=list_delimiter,
         state=state,
         again=again,
+        allow_duplicates=allow_duplicates,
+        create_missing_nodes=create_missing_nodes,
+        missing_labels=missing_label or [],
+        foreign_keys=foreign_key or [],
         initial=initial,
         update=update,
         node_keys=node_key or [],

@@ -117,7 +117,9 @@ class FakeNode:
                     json.dumps({"rows": [{"group": None, "count": self.count}]}).encode(),
                     {},
                 )
-            document = self.answers.pop(0) if self.answers else {"timestamp": _time(self.clock)}
+            document = (
+                self.answers.pop(0) if self.answers else self._page(self.queries[-1]["query"])
+            )
             return 200, json.dumps(document).encode(), {}
         if path == "/v1/indexes":
             if body:
@@ -128,6 +130,16 @@ class FakeNode:
             return 200, json.dumps(self.steps.pop(0)).encode(), {}
         assert path == "/v1/blocks"
         return self._archive(json.loads(body)["cids"])
+
+    def _page(self, query: dict[str, Any]) -> dict[str, Any]:
+        """Answer ``get`` by CID, and ``find_nodes`` or ``find_edges`` without a condition."""
+        if query["kind"] == "get":
+            known = {*self.entities, *(one.versions[0] for one in self.merged.values())}
+            rows = [{"cid": cid} for cid in query["cids"] if isinstance(cid, str) and cid in known]
+        else:
+            wanted = {"find_nodes": "create_node", "find_edges": "create_edge"}.get(query["kind"])
+            rows = [one for one in self.entities.values() if one["op"] == wanted]
+        return {"rows": rows, "timestamp": _time(self.clock)}
 
     def _archive(self, cids: list[str]) -> Reply:
         found = [(parse_cid(cid), self.blocks[cid]) for cid in cids if cid in self.blocks]

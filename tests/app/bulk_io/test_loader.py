@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from kotoba_server.cli.bulk_io import loader as loader_module
+from kotoba_server.cli.bulk_io.derived import identify
 from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
 from kotoba_server.cli.bulk_io.loader import FileReport, Loader
 from kotoba_server.cli.bulk_io.progress import Meter
@@ -55,6 +56,10 @@ def source(tmp_path: Path, name: str, text: str, kind: str = "nodes") -> Source:
     return Source(path=path, kind=kind, format="csv", labels=labels)  # type: ignore[arg-type]
 
 
+async def identified(*sources):
+    return await identify(sources, lambda size: None)
+
+
 async def load(
     node: FakeNode,
     ledger: Ledger,
@@ -66,7 +71,7 @@ async def load(
         loader = Loader(
             api, ledger, Meter(None), connections=2, chunk_rows=3, errors_max=errors_max
         )
-        return await loader.load(sources)
+        return await loader.load(await identified(*sources))
 
 
 def names_of(node: FakeNode) -> Counter[str]:
@@ -213,7 +218,7 @@ async def test_ctrl_c_is_handled_while_completed_chunks_are_skipped(
 
     async with Api(node.url, patience_s=5.0) as api:
         loader = Loader(api, ledger, Interrupting(None), connections=1, chunk_rows=3)
-        loading = asyncio.create_task(loader.load([people]))
+        loading = asyncio.create_task(loader.load(await identified(people)))
         with pytest.raises(asyncio.CancelledError):
             await loading
     assert passed == 1
@@ -308,7 +313,7 @@ async def test_failed_nodes_are_not_retried_before_an_unfinished_file(
     assert [report.written for report in reports] == [0, 1, 3], "as in the first attempt"
     assert len(node.entities) == 4
     reports = await load(node, ledger, nodes, names, edges)
-    assert [report.written for report in reports] == [1, 1, 3]
+    assert [report.written for report in reports] == [1, 1, 4], "the edge of p1 is retried"
 
 
 @pytest.mark.slow
@@ -342,7 +347,7 @@ async def test_the_same_command_resumes_after_too_many_bad_rows(
     node: FakeNode, ledger: Ledger, tmp_path: Path
 ) -> None:
     nodes = source(tmp_path, "a.csv", "name,a:int\n" + "bad,x\n" * 6 + "good,1\n" * 6)
-    with pytest.raises(CommandFailed, match="the same command goes on from here"):
+    with pytest.raises(CommandFailed, match="run the same command to resume"):
         await load(node, ledger, nodes, errors_max=5)
     assert ledger.error_count() == 6, "two chunks"
     (report,) = await load(node, ledger, nodes, errors_max=5)
@@ -467,7 +472,7 @@ async def test_a_new_file_cannot_precede_an_unfinished_one(
         await load(node, ledger, people, knows)
     node.trouble = []
     more = source(tmp_path, "more.csv", ":ID\np99\n")
-    with pytest.raises(LedgerFailed, match=r"knows.csv was begun and is not finished"):
+    with pytest.raises(LedgerFailed, match=r"knows.csv is unfinished"):
         await load(node, ledger, people, more, knows)
     await load(node, ledger, people, knows)
     await load(node, ledger, people, more, knows)
@@ -513,7 +518,7 @@ async def test_chunks_of_edges_fit_the_limits_at_the_first_attempt(
     async def load_edges(limits):
         node.limits = limits
         async with Api(node.url, patience_s=5.0) as api:
-            await Loader(api, ledger, Meter(None), connections=1).load([knows])
+            await Loader(api, ledger, Meter(None), connections=1).load(await identified(knows))
 
     monkeypatch.setattr(loader_module, "CHUNK_ROWS", 4)
     monkeypatch.setattr(loader_module, "NEW_EDGES_CHUNK_ROWS", 5)

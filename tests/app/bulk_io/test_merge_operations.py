@@ -96,23 +96,23 @@ def test_a_duplicate_key_error_names_both_lines(merges: Merges) -> None:
 def test_a_duplicate_import_id_error_names_both_lines(merges: Merges) -> None:
     merges.operation(1, node(2, ANN, name="p1"))
     made = merges.operation(1, node(3, {"email": "bob@example.org"}, name="p1"))
-    assert failure(made) == (3, "repeated_key", "line 2 is called 'p1' too")
+    assert failure(made) == (3, "repeated_key", "line 2 already has the ID 'p1'")
 
 
 @pytest.mark.parametrize(
     ("row", "code", "said"),
     [
-        (node(2, {"name": "Ann"}), "missing_key", "has no email"),
-        (node(2, {"email": None}), "missing_key", "has no email"),
-        (node(2, {"email": ["a", None]}), "missing_key", "has a list with null"),
-        (node(2, {"country": "DE"}, "Plate"), "missing_key", "has no number"),
+        (node(2, {"name": "Ann"}), "missing_key", "the key email is empty"),
+        (node(2, {"email": None}), "missing_key", "the key email is empty"),
+        (node(2, {"email": ["a", None]}), "missing_key", "a list that contains null"),
+        (node(2, {"country": "DE"}, "Plate"), "missing_key", "the key number is empty"),
         (node(2, {"email": {"a": 1}}), "unreadable", "email"),
         (node(2, ANN, "Cat", "Dog"), "missing_key", r"\(labels: Cat, Dog\)"),
         (BadRow(2, "no CSV"), "unreadable", "no CSV"),
-        (edge(2, space=""), "unknown_key", "no node is called 'a@x'"),
-        (edge(2, space="Plate"), "unknown_key", "no node is called 'a@x' in Plate"),
+        (edge(2, space=""), "unknown_key", "no node has the ID 'a@x'"),
+        (edge(2, space="Plate"), "unknown_key", "no node has the ID 'a@x' in the ID space Plate"),
         (edge(2, space="User"), "unreadable", "'a@x' is not a 64-bit integer"),
-        (edge(2, "WROTE"), "missing_key", "has no role"),
+        (edge(2, "WROTE"), "missing_key", "the key role is empty"),
     ],
 )
 def test_rows_that_cannot_be_merged_are_rejected(
@@ -148,7 +148,7 @@ def test_edge_endpoints_are_referenced_by_import_id(merges: Merges, ledger: Ledg
 
 def test_merging_does_not_duplicate_an_edge(merges: Merges) -> None:
     assert isinstance(merges.operation(1, edge(2, since=1)), dict)
-    told = "line 2 is a KNOWS between the same two; see --edge-key"
+    told = "line 2 has a KNOWS edge with the same ends; --edge-key distinguishes parallel edges"
     assert failure(merges.operation(1, edge(3, since=2))) == (3, "repeated_key", told)
     assert isinstance(merges.operation(1, edge(4, ends=("b@x", "a@x"))), dict)
 
@@ -158,6 +158,6 @@ def test_keyed_edges_are_merged_once_per_key_value(merges: Merges) -> None:
     assert isinstance(made, dict)
     assert (made["key"], made["properties"]) == ({"role": "author"}, {"year": 1974})
     assert isinstance(merges.operation(1, edge(3, "WROTE", role="editor")), dict)
-    told = "line 2 is a WROTE between the same two, with the same role 'author'"
+    told = "line 2 has a WROTE edge with the same ends and role 'author'"
     again = merges.operation(1, edge(4, "WROTE", role="author"))
     assert failure(again) == (4, "repeated_key", told)

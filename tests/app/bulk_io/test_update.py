@@ -112,7 +112,7 @@ def test_the_same_command_resumes_after_an_interruption_and_restarts_after_the_e
     node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.failing = lambda one: "internal" if one["key"]["id"] == "p7" else None
-    with pytest.raises(CommandFailed, match="the same command goes on from here"):
+    with pytest.raises(CommandFailed, match="run the same command to resume"):
         update(node, folder, errors_max=0)
     assert len(node.merged) == 8
     asked: list[str] = []
@@ -169,7 +169,7 @@ def test_a_missing_unique_index_is_reported_with_the_command_to_create_it(
     node: FakeNode, folder: Folder
 ) -> None:
     node.indexes = []
-    with pytest.raises(CommandFailed, match=r"if id does, add --node-key Person=id, which"):
+    with pytest.raises(CommandFailed, match=r"if that is id, add --node-key Person=id"):
         update(node, folder)
     assert update(node, folder, node_keys=["Person=id"]) == 0
     assert [index["properties"] for index in node.indexes] == [["id"]]
@@ -208,17 +208,13 @@ def test_an_invalid_key_is_refused(node: FakeNode, folder: Folder, key: str) -> 
         update(node, folder, node_keys=[key])
 
 
-def test_a_changed_file_without_update_suggests_the_command(
-    node: FakeNode, folder: Folder, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_changed_file_without_update_suggests_the_command(node: FakeNode, folder: Folder) -> None:
     options = ImportOptions(nodes=[f"Person={folder / 'people.csv'}"], edges=[])
     assert import_files(node.url, options) == 0
     write_people(folder, p3=99)
-    capsys.readouterr()
-    assert import_files(node.url, options) == 3
-    assert "type the same command with --update" in " ".join(capsys.readouterr().out.split())
-    errors = (folder / "people.csv.kotoba-state.errors.ndjson").read_text()
-    assert "was imported before; the same command with --update changes it" in errors
+    with pytest.raises(CommandFailed, match=r"changed since its import.* Add --update"):
+        import_files(node.url, options)
+    assert len(node.entities) == ROWS
 
 
 def test_the_states_of_imports_and_updates_are_not_mixed_up(node: FakeNode, folder: Folder) -> None:

@@ -50,7 +50,7 @@ def test_bad_rows_are_listed_and_reflected_in_the_exit_code(
             "file": str(knows),
             "line": 3,
             "code": "unknown_key",
-            "detail": "no node is called 'p2'",
+            "detail": "the row of the node with the ID 'p2' failed",
         },
     ]
     said = capsys.readouterr().out
@@ -188,7 +188,7 @@ def test_a_full_state_disk_is_a_one_line_error_and_the_import_resumes(
     with monkeypatch.context() as broken:
         broken.setattr(Ledger, "finish_chunk", full)
         assert kotoba(node, "import", f"--nodes={people}") == 1
-    assert "disk is full; the same command goes on from here" in capsys.readouterr().err
+    assert "disk is full; run the same command to resume" in capsys.readouterr().err
     assert kotoba(node, "import", f"--nodes={people}") == 0
     assert len(node.entities) == 3
 
@@ -213,7 +213,7 @@ def test_the_same_command_resumes_after_a_full_disk(
     node.failing = lambda operation: "storage_full"
     assert kotoba(node, "import", f"--nodes={people}", "--patience-s=0.2") == 1
     said = capsys.readouterr().err
-    assert "storage_full: it is storage_full; the same command goes on from here" in said
+    assert "storage_full: it is storage_full; run the same command to resume" in said
     assert not people.with_name("people.csv.kotoba-state.errors.ndjson").exists()
     node.failing = lambda operation: None
     assert kotoba(node, "import", f"--nodes={people}") == 0

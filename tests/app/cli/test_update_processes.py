@@ -91,7 +91,7 @@ def test_a_reimport_with_a_tenth_of_changed_rows_changes_just_those(
     assert kotoba(cluster, tmp_path, *files).returncode == 0
     refused = kotoba(cluster, tmp_path, "--update", *files)
     assert refused.returncode == 2
-    assert "add --node-key Person=id, which declares it" in " ".join(refused.stderr.split())
+    assert "add --node-key Person=id" in " ".join(refused.stderr.split())
 
     with Client(cluster.urls[0]) as db:
         before = now(db)

@@ -41,6 +41,7 @@ from cluster_core.graph.values import (
 from cluster_core.jobs.archive import rows as archived
 from cluster_core.jobs.archive.segments import PAGE_ROWS_MAX, pages_of_firsts
 from kotoba_server.cli.bulk_io.create_operations import Creations, unknown
+from kotoba_server.cli.bulk_io.derived import Identified
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
 from kotoba_server.cli.bulk_io.loader import Arrived, FileReport, Loader
 from kotoba_server.cli.bulk_io.progress import Meter
@@ -55,7 +56,6 @@ from kotoba_server.cli.bulk_io.rows import (
     Row,
     Rows,
 )
-from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed
 
@@ -140,17 +140,17 @@ class BulkLoad:
         indexes = (await self._api.request("GET", "/v1/indexes")).json()["indexes"]
         self._unique = _unique_among(indexes)
 
-    async def load(self, loader: Loader, sources: Sequence[Source]) -> list[FileReport]:
+    async def load(self, loader: Loader, inputs: Sequence[Identified]) -> list[FileReport]:
         """Load the files, and return when the cluster has verified them and is open.
 
         ``loader`` must have been created with :meth:`carry`.
         """
         try:
-            reports = await loader.load(sources)
+            reports = await loader.load(inputs)
         except GaveUp:
             raise
         except CommandFailed as error:
-            raise CommandFailed(
+            raise type(error)(
                 f"{error}. Until this load ends the cluster stays closed; --again restarts it, "
                 "also with corrected files",
                 exit_code=error.exit_code,
@@ -188,7 +188,9 @@ class BulkLoad:
                 made.add(self._by_columns(file, few, stem) or self._row_by_row(file, few, stem))
         pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
         total = archived.sum_of_digests(made.digests)
-        return pages, Arrived(made.nodes, made.errors, created=len(made.blocks), total=total)
+        return pages, Arrived(
+            made.nodes, made.errors, created=len(made.blocks), total=total, entities=made.digests
+        )
 
     # Columnar path, five times as fast, for batches in which no row can fail
 
@@ -286,7 +288,7 @@ class BulkLoad:
         self, row: EdgeRow, source: bytes | None, target: bytes | None, nonce: bytes
     ) -> bytes | RowError:
         if source is None or target is None:
-            return unknown(row.line, row.source if source is None else row.target)
+            return unknown(self._ledger, row.line, row.source if source is None else row.target)
         label, properties = row.label, row.properties
         if type(label) is not str:
             return RowError(row.line, "invalid_request", "label: must be a string")

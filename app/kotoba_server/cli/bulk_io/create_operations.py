@@ -9,7 +9,7 @@ from cluster_core.graph.cid import cid_text, parse_cid
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
 from kotoba_server.cli.bulk_io.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row
 
-__all__ = ["Creations", "cid_called", "repeated", "unknown"]
+__all__ = ["Creations", "cid_of_end", "is_cid", "repeated", "same_id", "unknown"]
 
 
 class Creations:
@@ -50,18 +50,18 @@ class Creations:
         return None
 
     def _edge(self, row: EdgeRow) -> dict[str, Any] | RowError:
-        source, target = cid_called(self._ledger, row.source), cid_called(self._ledger, row.target)
+        source, target = cid_of_end(self._ledger, row.source), cid_of_end(self._ledger, row.target)
         if source is None or target is None:
-            return unknown(row.line, row.source if source is None else row.target)
+            return unknown(self._ledger, row.line, row.source if source is None else row.target)
         return _create_edge(row.label, source, target, row.properties)
 
     def _repeated(self, file: int, line: int, key: Key) -> RowError:
         first = self._ledger.holder(key)
         if first.file == file:
-            return repeated(file, line, first, f"is {_called(key)} too")
+            return same_id(file, line, first, key)
         self.known_before += 1
-        why = f"the node {_called(key)} was imported before"
-        return RowError(line, "repeated_key", f"{why}; the same command with --update changes it")
+        why = f"{_id_text(key)} was imported before, from {first.seen_from(file)}"
+        return RowError(line, "repeated_key", why)
 
 
 def _create_edge(
@@ -76,7 +76,7 @@ def _create_edge(
     }
 
 
-def cid_called(ledger: Ledger, key: Key) -> str | None:
+def cid_of_end(ledger: Ledger, key: Key) -> str | None:
     """Return the CID of the node named ``key``. An unclaimed name may itself be a CID.
 
     The name of a failed row resolves to nothing: when an export is imported into its own cluster,
@@ -85,13 +85,17 @@ def cid_called(ledger: Ledger, key: Key) -> str | None:
     digest = ledger.digest(key)
     if digest is not None:
         return cid_text(digest)
-    if ledger.is_claimed(key):
-        return None
+    return key[1] if is_cid(key[1]) and not ledger.is_claimed(key) else None
+
+
+def is_cid(text: str) -> bool:
+    if not text.startswith("baf"):
+        return False
     try:
-        parse_cid(key[1])
+        parse_cid(text)
     except InvalidRequest:
-        return None
-    return key[1]
+        return False
+    return True
 
 
 def repeated(file: int, line: int, first: Place, why: str) -> RowError:
@@ -99,10 +103,17 @@ def repeated(file: int, line: int, first: Place, why: str) -> RowError:
     return RowError(line, "repeated_key", f"{first.seen_from(file)} {why}")
 
 
-def unknown(line: int, key: Key) -> RowError:
-    return RowError(line, "unknown_key", f"no node is {_called(key)}")
+def same_id(file: int, line: int, first: Place, key: Key) -> RowError:
+    return repeated(file, line, first, f"already has {_id_text(key)}")
 
 
-def _called(key: Key) -> str:
+def unknown(ledger: Ledger, line: int, key: Key) -> RowError:
+    """Return the error for an edge whose end ``key`` is not a node."""
+    if ledger.is_claimed(key):
+        return RowError(line, "unknown_key", f"the row of the node with {_id_text(key)} failed")
+    return RowError(line, "unknown_key", f"no node has {_id_text(key)}")
+
+
+def _id_text(key: Key) -> str:
     space, name = key
-    return f"called {name[:80]!r}" + (f" in {space}" if space else "")
+    return f"the ID {name[:80]!r}" + (f" in the ID space {space}" if space else "")

@@ -6,22 +6,28 @@ after the cluster has acknowledged it. An interruption loses at most the record 
 flight. They are sent again with the same Idempotency-Key and nonces, and so create no duplicates.
 
 A bulk load may record its nodes earlier, because it cannot finish without them.
+
+A finished file is *reopened* for another pass if rows were appended to it, or if its edges lacked
+nodes that may exist now. Tables are only ever added, so older state files open as they are.
 """
 
 from __future__ import annotations
 
+import math
 import secrets
 import sqlite3
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
 from hashlib import sha256
 from itertools import repeat
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from cluster_core.graph.cid import parse_cid
 from kotoba_server.cli.bulk_io.rows import Key, Names
 
-__all__ = ["Counts", "FileProgress", "Ledger", "LedgerFailed", "Place", "RowError"]
+__all__ = ["Counts", "FileProgress", "FileRecord", "Ledger", "LedgerFailed", "Place", "RowError"]
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
@@ -43,8 +49,27 @@ CREATE TABLE IF NOT EXISTS merged_rows (
     identity BLOB PRIMARY KEY, file INTEGER NOT NULL, line INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS sums (
     file INTEGER, chunk INTEGER, total TEXT NOT NULL, PRIMARY KEY (file, chunk)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS witnesses (
+    file INTEGER, digest BLOB, PRIMARY KEY (file, digest)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS passes (
+    file INTEGER PRIMARY KEY, pass INTEGER NOT NULL DEFAULT 0, size INTEGER, last_line INTEGER,
+    node_passes INTEGER NOT NULL DEFAULT 0, appended INTEGER NOT NULL DEFAULT 0);
+CREATE TABLE IF NOT EXISTS retries (
+    file INTEGER, line INTEGER, PRIMARY KEY (file, line)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS admitted (identity BLOB PRIMARY KEY) WITHOUT ROWID;
 """
-_TABLES: Final = ("facts", "files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums")
+_FILE_TABLES: Final = (
+    *("files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums"),
+    *("witnesses", "passes", "retries"),
+)
+_TABLES: Final = ("facts", "admitted", *_FILE_TABLES)
+_EARLIER_PASSES: Final = -1
+"""The number of a chunk that holds the counts of a reopened file's earlier passes."""
+_ALL_LINES: Final = 1 << 62
+"""The last line of a file that was finished before last lines were recorded."""
+_WITNESSES_MAX: Final = 1_000
+"""Entities of a file that are looked up to notice deletions. The first chunk keeps this many."""
+_WITNESSES_PER_CHUNK: Final = 50
 _FORMAT: Final = "2"
 """Must also increase if a chunk that is sent again would get different CIDs than before."""
 _VARIABLES_MAX: Final = 999
@@ -98,6 +123,22 @@ class FileProgress(NamedTuple):
     file: int
     chunk_rows: int
     done: bool
+    pass_: int = 0
+    after_line: int = 0
+    """This pass takes the rows after this line, and the retries."""
+    earlier: int = 0
+    """Rows that earlier passes wrote."""
+
+
+class FileRecord(NamedTuple):
+    """A file that was begun. ``size`` and ``last_line`` are those of its last finished pass."""
+
+    file: int
+    identity: bytes
+    name: str
+    done: bool
+    size: int | None
+    last_line: int
 
 
 class Ledger:
@@ -147,17 +188,53 @@ class Ledger:
         self._db.rollback()
         self._db.close()
 
-    def bind(self, cluster_id: str) -> None:
-        """Bind the ledger to a cluster. Raises LedgerFailed if it belongs to another."""
-        if self._fact("update") is not None:
+    @property
+    def cluster_id(self) -> str | None:
+        return self._fact("cluster")
+
+    @property
+    def is_update(self) -> bool:
+        return self._fact("update") is not None
+
+    def require_no_update(self) -> None:
+        if self.is_update:
             raise LedgerFailed(
                 f"{self.path} belongs to an import with --update; use another --state"
             )
-        known = self._fact("cluster")
+
+    def copy_for_cluster(self) -> Path:
+        """Copy the state to a file that is named after its cluster, and return that path."""
+        path = self.path.with_name(f"{self.path.name}.{(self.cluster_id or '')[:12]}")
+        self._db.execute("COMMIT")
+        try:
+            with closing(sqlite3.connect(path)) as copy:
+                self._db.backup(copy)
+        finally:
+            self._db.execute("BEGIN IMMEDIATE")
+        return path
+
+    def begin_again(self, identities: Sequence[bytes]) -> None:
+        """Reset the ledger for ``--again``, and remember the files until :meth:`finish_again`."""
+        self._empty()
+        self._set("again", _digest_of(identities))
+        self._commit()
+
+    def is_resuming_again(self, cluster_id: str, identities: Sequence[bytes]) -> bool:
+        """Return whether the same command with ``--again`` was interrupted."""
+        return (self.cluster_id, self._fact("again")) == (cluster_id, _digest_of(identities))
+
+    def finish_again(self) -> None:
+        self._db.execute("DELETE FROM facts WHERE name = 'again'")
+        self._commit()
+
+    def bind(self, cluster_id: str) -> None:
+        """Bind the ledger to a cluster. Raises LedgerFailed if it belongs to another."""
+        self.require_no_update()
+        known = self.cluster_id
         if known is not None and known != cluster_id:
             raise LedgerFailed(
                 f"{self.path} belongs to an import into another cluster ({known[:12]}). To import "
-                "into this one from the start, add --again"
+                "into this one from the start, add --again; to merge into it, add --update"
             )
         self._set("cluster", cluster_id)
 
@@ -184,7 +261,9 @@ class Ledger:
         """Raise LedgerFailed if an import without --bulk has used this ledger."""
         has_files = self._db.execute("SELECT 1 FROM files").fetchone() is not None
         if has_files and self._fact("initial") is None:
-            raise LedgerFailed(f"{self.path} belongs to an import without --bulk, which goes on")
+            raise LedgerFailed(
+                f"{self.path} belongs to an import without --bulk, and --bulk needs a new cluster"
+            )
 
     @property
     def next_import_id(self) -> str:
@@ -211,6 +290,10 @@ class Ledger:
     def _is_bulk_load(self) -> bool:
         """True while a bulk load is unfinished."""
         return self._fact("initial") == "begun"
+
+    @property
+    def is_finished_bulk_load(self) -> bool:
+        return self._fact("initial") == "done"
 
     def require_no_bulk_load(self) -> None:
         """Raise LedgerFailed during an unfinished bulk load, whose rows may yet be discarded."""
@@ -256,15 +339,121 @@ class Ledger:
         lacked, such as the end nodes of edges, may exist now.
         """
         self._forget_failed(identity)
+        self._reopen(identity)
         self._db.execute(
             "INSERT OR IGNORE INTO files (identity, name, chunk_rows) VALUES (?, ?, ?)",
             (identity, name, chunk_rows),
         )
-        row = self._db.execute(
-            "SELECT file, chunk_rows, done FROM files WHERE identity = ?", (identity,)
+        file, chunk_rows, done, *progress = self._db.execute(
+            "SELECT file, chunk_rows, done, coalesce(pass, 0), coalesce(last_line, 0), "
+            "coalesce((SELECT written FROM chunks WHERE file = files.file AND chunk = ?), 0) "
+            "FROM files LEFT JOIN passes USING (file) WHERE identity = ?",
+            (_EARLIER_PASSES, identity),
         ).fetchone()
         self._commit()
-        return FileProgress(row[0], row[1], bool(row[2]))
+        return FileProgress(file, chunk_rows, bool(done), *progress)
+
+    def _reopen(self, identity: bytes) -> None:
+        """Begin another pass over a finished file, if it has new rows or edges to retry."""
+        found = self._db.execute(
+            "SELECT file FROM files LEFT JOIN passes USING (file) WHERE identity = ? "
+            "AND (appended OR coalesce(node_passes, 0) < ? AND EXISTS "
+            "(SELECT 1 FROM errors WHERE file = files.file AND code = 'unknown_key'))",
+            (identity, self._node_passes),
+        ).fetchone()
+        if found is None or self._is_bulk_load or self.has_unfinished_file():
+            return
+        (file,) = found
+        counts, unknown = self.counts(file), "FROM errors WHERE file = ? AND code = 'unknown_key'"
+        for table in ("chunks", "merges", "retries"):
+            self._db.execute(f"DELETE FROM {table} WHERE file = ?", found)
+        self._db.execute(f"INSERT INTO retries SELECT file, line {unknown}", found)
+        retries = self._db.execute(f"DELETE {unknown}", found).rowcount
+        self._db.execute(
+            "INSERT INTO chunks VALUES (?, ?, ?, ?)",
+            (file, _EARLIER_PASSES, counts.rows - retries, counts.written),
+        )
+        self._db.execute(
+            "INSERT INTO passes (file, pass, last_line) VALUES (?, 1, ?) "
+            "ON CONFLICT (file) DO UPDATE SET pass = pass + 1, appended = 0",
+            (file, _ALL_LINES),
+        )
+        self._db.execute("UPDATE files SET done = 0 WHERE file = ?", found)
+
+    @property
+    def _node_passes(self) -> int:
+        """The number of finished passes that wrote nodes."""
+        return int(self._fact("node_passes") or 0)
+
+    def retries(self, file: int, first: int, last: int) -> set[int]:
+        """Return the lines of this range that the current pass sends again."""
+        return self._lines("retries", file, first, last)
+
+    def failed_lines(self, file: int, first: int, last: int) -> set[int]:
+        return self._lines("errors", file, first, last)
+
+    def _lines(self, table: str, *file_and_range: int) -> set[int]:
+        found = self._db.execute(
+            f"SELECT line FROM {table} WHERE file = ? AND line BETWEEN ? AND ?", file_and_range
+        )
+        return {line for (line,) in found}
+
+    def files(self) -> list[FileRecord]:
+        found = self._db.execute(
+            "SELECT file, identity, name, done, size, coalesce(last_line, 0) "
+            "FROM files LEFT JOIN passes USING (file) ORDER BY file"
+        )
+        return list(map(FileRecord._make, found))
+
+    def files_with_ids(self) -> set[int]:
+        return {file for (file,) in self._db.execute("SELECT DISTINCT file FROM nodes")}
+
+    def has_unfinished_file(self) -> bool:
+        return self._db.execute("SELECT 1 FROM files WHERE done = 0").fetchone() is not None
+
+    def mark_appended(self, file: int, identity: bytes) -> None:
+        """Record that a finished file has grown, and now has ``identity``."""
+        self._db.execute("UPDATE files SET identity = ? WHERE file = ?", (identity, file))
+        self._db.execute("UPDATE passes SET appended = 1 WHERE file = ?", (file,))
+
+    def admit(self, identities: Iterable[bytes]) -> None:
+        """Record that these files passed the duplicate check. A resumed import must not repeat
+        it, because it would find the import's own rows.
+        """
+        self._db.execute("DELETE FROM admitted")
+        self._db.executemany("INSERT OR IGNORE INTO admitted VALUES (?)", zip(identities))
+        self._commit()
+
+    def is_admitted(self, identity: bytes) -> bool:
+        found = self._db.execute(
+            "SELECT 1 FROM admitted WHERE identity = ?1 "
+            "UNION SELECT 1 FROM files WHERE identity = ?1",
+            (identity,),
+        )
+        return found.fetchone() is not None
+
+    def witnesses(self, file: int) -> list[bytes]:
+        """Return a sample of the entities that the file wrote. State files of earlier releases
+        know only the nodes with an ID.
+        """
+        for table in ("witnesses", "nodes"):
+            found = self._db.execute(
+                f"SELECT digest FROM {table} WHERE file = ? AND digest IS NOT NULL LIMIT ?",
+                (file, _WITNESSES_MAX),
+            )
+            if digests := [digest for (digest,) in found]:
+                return digests
+        return []
+
+    def forget_file(self, file: int) -> None:
+        """Forget a file, and release the IDs of its nodes."""
+        self._recent.clear()
+        self._db.execute(
+            "DELETE FROM admitted WHERE identity = (SELECT identity FROM files WHERE file = ?)",
+            (file,),
+        )
+        for table in _FILE_TABLES:
+            self._db.execute(f"DELETE FROM {table} WHERE file = ?", (file,))
 
     def _forget_failed(self, identity: bytes) -> None:
         """Forget the file if all its rows failed.
@@ -281,8 +470,7 @@ class Ledger:
             return
         counts = self.counts(found[0])
         if counts.rows and not counts.written:
-            for table in ("files", "chunks", "errors", "merges", "merged_rows"):
-                self._db.execute(f"DELETE FROM {table} WHERE file = ?", found)
+            self.forget_file(found[0])
 
     def check_order(self, identities: Sequence[bytes]) -> None:
         """Raise LedgerFailed if a new file would be imported before an unfinished one resumes.
@@ -296,17 +484,31 @@ class Ledger:
         for identity in identities:
             if identity == unfinished:
                 return
-            known = self._db.execute("SELECT 1 FROM files WHERE identity = ?", (identity,))
+            known = self._db.execute(
+                "SELECT 1 FROM files LEFT JOIN passes USING (file) "
+                "WHERE identity = ? AND NOT coalesce(appended, 0)",
+                (identity,),
+            )
             if known.fetchone() is None:
                 break
-        instead = "restart with --again" if self._is_bulk_load else "use another --state"
+        instead = "restart with --again"
+        if not self._is_bulk_load:
+            instead = "add --update to merge the files into the graph, or --again for a second copy"
         raise LedgerFailed(
-            f"{self.path}: {name} was begun and is not finished; go on with the same files and "
-            f"options as before, or {instead}"
+            f"{self.path}: the import of {name} is unfinished; resume it with the same files and "
+            f"options, or {instead}"
         )
 
-    def finish_file(self, file: int) -> None:
+    def finish_file(self, file: int, size: int, last_line: int, *, wrote_nodes: bool) -> None:
+        if wrote_nodes:
+            self._set("node_passes", str(self._node_passes + 1))
         self._db.execute("UPDATE files SET done = 1 WHERE file = ?", (file,))
+        self._db.execute("INSERT OR IGNORE INTO passes (file) VALUES (?)", (file,))
+        self._db.execute(
+            "UPDATE passes SET size = ?, last_line = ?, node_passes = ? WHERE file = ?",
+            (size, last_line, self._node_passes, file),
+        )
+        self._db.execute("DELETE FROM admitted WHERE identity IN (SELECT identity FROM files)")
         self._commit()
 
     def finished_chunks(self, file: int) -> set[int]:
@@ -357,6 +559,15 @@ class Ledger:
         )
         self._commit()
 
+    def add_witnesses(self, file: int, chunk: int, entities: Sequence[str | bytes]) -> None:
+        """Keep a sample of the CIDs or digests of a chunk that is about to be finished."""
+        wanted = _WITNESSES_PER_CHUNK if chunk else _WITNESSES_MAX
+        sample = entities[:: max(1, math.ceil(len(entities) / wanted))]
+        kept = (parse_cid(one) if isinstance(one, str) else one for one in sample)
+        self._db.executemany(
+            "INSERT OR IGNORE INTO witnesses VALUES (?, ?)", zip(repeat(file), kept)
+        )
+
     def _remember(self, nodes: Iterable[tuple[Key, bytes]]) -> None:
         if self._has_room():
             for (space, name), digest in nodes:
@@ -386,6 +597,32 @@ class Ledger:
             return True
         found = self._db.execute("SELECT file, line FROM nodes WHERE key = ?", (text,)).fetchone()
         return bool(found == (file, line))
+
+    def claim_new(self, lines: Mapping[Key, int], file: int) -> set[Key]:
+        """Claim the names that no row has claimed, and return those that these lines hold."""
+        texts = {_text(key): key for key in lines}
+        self._db.executemany(
+            "INSERT OR IGNORE INTO nodes (key, file, line) VALUES (?, ?, ?)",
+            zip(texts, repeat(file), lines.values()),
+        )
+        return {
+            texts[text]
+            for text, holder, line in self._select_nodes("key, file, line", list(texts))
+            if (holder, line) == (file, lines[texts[text]])
+        }
+
+    def _select_nodes(self, columns: str, keys: Sequence[str]) -> Iterator[Any]:
+        for at in range(0, len(keys), _VARIABLES_MAX):
+            some = keys[at : at + _VARIABLES_MAX]
+            marks = ",".join("?" * len(some))
+            yield from self._db.execute(f"SELECT {columns} FROM nodes WHERE key IN ({marks})", some)
+
+    def has_space(self, space: str) -> bool:
+        """Return whether any row has claimed a name in this ID space."""
+        found = self._db.execute(
+            "SELECT 1 FROM nodes WHERE key >= ? AND key < ?", (f"{space}\0", f"{space}\1")
+        )
+        return found.fetchone() is not None
 
     def enter_all(
         self, named: Names, file: int, lines: Sequence[int], digests: Sequence[bytes]
@@ -454,15 +691,8 @@ class Ledger:
             return recent
         missing = {name for name, digest in zip(named.names, recent, strict=True) if not digest}
         names = {_text((named.space, name)): name for name in sorted(missing)}
-        wanted = list(names)
-        found: dict[str, bytes | None] = {}
-        for at in range(0, len(wanted), _VARIABLES_MAX):
-            some = wanted[at : at + _VARIABLES_MAX]
-            marks = ",".join("?" * len(some))
-            found.update(
-                self._db.execute(f"SELECT key, digest FROM nodes WHERE key IN ({marks})", some)
-            )
-        known = {names[text]: digest for text, digest in found.items() if digest}
+        found = self._select_nodes("key, digest", list(names))
+        known = {names[text]: digest for text, digest in found if digest}
         if self._has_room():
             self._recent[named.space].update(known)
         return list(map(known.get, named.names, recent))
@@ -471,14 +701,15 @@ class Ledger:
         count: int = self._db.execute("SELECT count(*) FROM errors").fetchone()[0]
         return count
 
-    def errors(self) -> Iterator[tuple[str, RowError]]:
-        """Yield all failed rows with their file names."""
+    def errors(self, only: Container[bytes] | None = None) -> Iterator[tuple[str, RowError]]:
+        """Yield the failed rows with their file names; ``only`` selects files by identity."""
         found = self._db.execute(
-            "SELECT name, line, code, detail FROM errors JOIN files USING (file) "
+            "SELECT identity, name, line, code, detail FROM errors JOIN files USING (file) "
             "ORDER BY file, line"
         )
-        for name, line, code, detail in found:
-            yield name, RowError(line, code, detail)
+        for identity, name, line, code, detail in found:
+            if only is None or identity in only:
+                yield name, RowError(line, code, detail)
 
     def keyed_nodes(self) -> Iterator[tuple[Key, bytes]]:
         """Yield all written nodes that have a name."""
@@ -490,3 +721,7 @@ class Ledger:
 
 def _text(key: Key) -> str:
     return "\0".join(key)
+
+
+def _digest_of(identities: Sequence[bytes]) -> str:
+    return sha256(b"".join(identities)).hexdigest()

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple, Protocol
@@ -25,9 +26,9 @@ import orjson
 
 from cluster_core.graph.cid import parse_cid
 from kotoba_server.cli.bulk_io.create_operations import Creations
-from kotoba_server.cli.bulk_io.ledger import Counts, Ledger, RowError
+from kotoba_server.cli.bulk_io.derived import Identified, Input, chunks_of, file_of
+from kotoba_server.cli.bulk_io.ledger import Counts, FileProgress, Ledger, RowError
 from kotoba_server.cli.bulk_io.rows import ColumnBatch, Key, NodeRow, Row, Rows
-from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.api import TRANSIENT, Api, ApiResponse
 from kotoba_server.command_errors import CommandFailed
 
@@ -38,6 +39,7 @@ __all__ = [
     "Arrived",
     "FileReport",
     "Loader",
+    "TooManyFailures",
     "Update",
     "Watcher",
 ]
@@ -49,8 +51,6 @@ CHUNK_ROWS_MAX: Final = 10_000
 """A server's default limit on the operations in one batch."""
 CONNECTIONS: Final = 4
 """Default number of chunks in flight."""
-_CHUNK_BYTES: Final = 4 << 20
-"""Bytes of input after which a chunk ends."""
 _BATCH_BYTES: Final = 8 << 20
 """Bytes of JSON in one batch: half of a server's default body limit, and more than any operation. A
 row's JSON can be many times as long as the row, because it repeats the column names. The cut
@@ -59,20 +59,16 @@ decides an operation's Idempotency-Key, so it must not depend on the server.
 _TIMEOUT_MS: Final = 30_000
 
 
+class TooManyFailures(CommandFailed):
+    """More rows failed than ``errors_max`` allows."""
+
+
 class Watcher(Protocol):
     """Receives progress reports from the loader."""
 
-    def comparing(self, size: int) -> None:
-        """Hashing begins for files of ``size`` bytes in total, to recognize known ones."""
-        ...
+    def began(self, source: Input, size: int) -> None: ...
 
-    def compared(self, size: int) -> None:
-        """Another ``size`` bytes were hashed."""
-        ...
-
-    def began(self, source: Source, size: int) -> None: ...
-
-    def advanced(self, source: Source, *, position: int, rows: int, skipped: bool) -> None:
+    def advanced(self, source: Input, *, position: int, rows: int, skipped: bool) -> None:
         """The chunk that ends at ``position`` is done; ``skipped``: it was done before."""
         ...
 
@@ -81,10 +77,12 @@ class Watcher(Protocol):
 class FileReport:
     """The outcome for one file, including earlier runs."""
 
-    source: Source
+    source: Input
     counts: Counts
     again: bool
     """True if an earlier run had finished the file."""
+    earlier: int = 0
+    """Rows that were written before the file was reopened."""
 
     @property
     def rows(self) -> int:
@@ -127,6 +125,8 @@ class Arrived(NamedTuple):
     changed: int = 0
     total: int = 0
     """For a bulk load, the checksum of the rows."""
+    entities: Sequence[str] | Sequence[bytes] = ()
+    """The CID or digest of each entity that was written."""
 
 
 Carry = Callable[[int, str | None, list[Rows]], Awaitable[Arrived]]
@@ -206,47 +206,44 @@ class Loader:
         self._chunk_rows = chunk_rows
         self._errors_max = errors_max
         self._errors = 0
+        self._numbers: dict[int, int] = {}
+        """The ledger's number for each input that was opened, by the input's ``id``."""
 
     @property
     def known_before(self) -> int:
         """Number of rows that failed because an earlier import created their nodes."""
         return self._creations.known_before
 
-    async def load(self, sources: Sequence[Source]) -> list[FileReport]:
-        """Load nodes, then edges, in the order of ``sources``."""
+    async def load(self, inputs: Sequence[Identified]) -> list[FileReport]:
+        """Load the inputs in order."""
+        identities = [one.identity for one in inputs]
         if self._update is None:
             self._ledger.bind(self._api.cluster_id)
-        ordered = sorted(sources, key=lambda source: source.kind != "nodes")
-        self._watcher.comparing(sum(source.size for source in ordered))
-        stamps = [source.stamp for source in ordered]
-        identities = [await source.identity(self._watcher.compared) for source in ordered]
-        if self._update is None:
             self._ledger.check_order(identities)
         else:
             facts = [self._api.cluster_id, self._update.told, *(one.hex() for one in identities)]
             self._began = self._ledger.begin_update(" ".join(facts), self._update.now)
-        return [
-            await self._load_file(source, identity, stamp)
-            for source, identity, stamp in zip(ordered, identities, stamps, strict=True)
-        ]
+        return [await self._load_file(one) for one in inputs]
 
-    async def _load_file(
-        self, source: Source, identity: bytes, stamp: tuple[int, int, int]
-    ) -> FileReport:
-        _require_unchanged(source, stamp)
+    async def _load_file(self, one: Identified) -> FileReport:
+        source = one.input
+        _require_unchanged(one)
         chunk_rows = self._chunk_rows or self._default_chunk_rows(source)
-        progress = self._ledger.open_file(identity, str(source.path), chunk_rows)
-        self._watcher.began(source, source.size)
-        if not progress.done:
-            await self._load_chunks(source, identity, progress.file, progress.chunk_rows)
-            _require_unchanged(source, stamp)
-            self._ledger.finish_file(progress.file)
-        counts = self._ledger.counts(progress.file)
+        progress = self._ledger.open_file(one.identity, str(file_of(source).path), chunk_rows)
+        self._numbers[id(source)] = progress.file
+        self._watcher.began(source, one.size)
         if progress.done:
-            self._watcher.advanced(source, position=source.size, rows=counts.rows, skipped=True)
-        return FileReport(source, counts, again=progress.done)
+            counts = self._ledger.counts(progress.file)
+            self._watcher.advanced(source, position=one.size, rows=counts.rows, skipped=True)
+            return FileReport(source, counts, again=True)
+        last_line = await self._load_chunks(source, one.identity, progress)
+        _require_unchanged(one)
+        counts = self._ledger.counts(progress.file)
+        wrote_nodes = source.kind == "nodes" and counts.written > progress.earlier
+        self._ledger.finish_file(progress.file, one.size, last_line, wrote_nodes=wrote_nodes)
+        return FileReport(source, counts, again=False, earlier=progress.earlier)
 
-    def _default_chunk_rows(self, source: Source) -> int:
+    def _default_chunk_rows(self, source: Input) -> int:
         """Choose long chunks only if the server reports limits that admit them. The ledger keeps
         the choice, so a later attempt cuts the same chunks whatever its server reports.
         """
@@ -258,41 +255,64 @@ class Loader:
         creates_edges = source.kind == "edges" and self._update is None
         return NEW_EDGES_CHUNK_ROWS if creates_edges and has_room else CHUNK_ROWS
 
-    async def _load_chunks(
-        self, source: Source, identity: bytes, file: int, chunk_rows: int
-    ) -> None:
+    async def _load_chunks(self, source: Input, identity: bytes, progress: FileProgress) -> int:
+        """Send the unfinished chunks, and return the line of the last row."""
+        file, last_line = progress.file, 0
         finished = self._ledger.finished_chunks(file)
         free = asyncio.Semaphore(self._connections)
         key = None
         if self._update is None:
             key = f"{self._ledger.import_id}:{file}:{identity.hex()[:16]}"
+            key += f".{progress.pass_}" if progress.pass_ else ""
+        chunks = chunks_of(source, progress.chunk_rows, lambda one: self._numbers[id(one)])
         try:
-            async with asyncio.TaskGroup() as sending:
-                for chunk in _chunks(source, chunk_rows):
-                    if chunk.number in finished:
-                        self._report(source, chunk, skipped=True)
-                        await asyncio.sleep(0)  # Keeps Ctrl-C responsive while skipping.
-                        continue
-                    await free.acquire()
-                    sending.create_task(self._send(source, file, chunk, key, free))
-                    await asyncio.sleep(0)  # Start it while its rows are in the CPU cache.
+            with closing(chunks):
+                async with asyncio.TaskGroup() as sending:
+                    for number, (read, position) in enumerate(chunks):
+                        last_line = _line_at(read[-1], -1) if read else last_line
+                        rows = self._of_this_pass(read, progress) if progress.pass_ else read
+                        chunk = _Chunk(number, rows, sum(map(len, rows)), position)
+                        if number in finished or not rows:
+                            self._report(source, chunk, skipped=number in finished)
+                        else:
+                            await free.acquire()
+                            sending.create_task(self._send(source, file, chunk, key, free))
+                        # Starts the chunk while its rows are in the CPU cache; lets Ctrl-C through.
+                        await asyncio.sleep(0)
         except BaseExceptionGroup as group:
             raise group.exceptions[0] from None
+        return last_line
 
-    def _report(self, source: Source, chunk: _Chunk, *, skipped: bool) -> None:
+    def _of_this_pass(self, chunk: list[Rows], progress: FileProgress) -> list[Rows]:
+        """Select the appended rows and the retries of a reopened file."""
+        selected: list[Rows] = []
+        for rows in chunk:
+            first, last = _line_at(rows, 0), _line_at(rows, -1)
+            retries = self._ledger.retries(progress.file, first, last)
+            if first > progress.after_line:
+                selected.append(rows)
+            elif retries or last > progress.after_line:
+                after = progress.after_line
+                selected.append([row for row in rows if row.line > after or row.line in retries])
+        return list(filter(None, selected))
+
+    def _report(self, source: Input, chunk: _Chunk, *, skipped: bool) -> None:
         self._watcher.advanced(source, position=chunk.position, rows=chunk.count, skipped=skipped)
 
     async def _send(
         self,
-        source: Source,
+        source: Input,
         file: int,
         chunk: _Chunk,
         key: str | None,
         free: asyncio.Semaphore,
     ) -> None:
         try:
-            nodes, errors, created, changed, total = await self._carry(file, key, chunk.rows)
+            nodes, errors, created, changed, total, entities = await self._carry(
+                file, key, chunk.rows
+            )
             counts = Counts(chunk.count, chunk.count - len(errors), created, changed)
+            self._ledger.add_witnesses(file, chunk.number, entities)
             self._ledger.finish_chunk(file, chunk.number, counts, nodes, errors, total)
             self._count_errors(errors)
             self._report(source, chunk, skipped=False)
@@ -314,7 +334,8 @@ class Loader:
             if result.timestamp > self._began:
                 is_first = result.version == result.cid
                 created, changed = created + is_first, changed + (not is_first)
-        return Arrived(nodes, work.errors, created, changed)
+        cids = [result.cid for result in results if result.error is None]
+        return Arrived(nodes, work.errors, created, changed, entities=cids)
 
     async def _results(self, work: _Work, key: str | None, first_line: int) -> list[_Result]:
         results: list[_Result] = []
@@ -333,10 +354,9 @@ class Loader:
     def _count_errors(self, errors: Sequence[RowError]) -> None:
         self._errors += len(errors)
         if errors and self._errors_max is not None and self._errors > self._errors_max:
-            last = errors[-1]
-            raise CommandFailed(
-                f"more than {self._errors_max} rows failed (line {last.line}: {last.detail}); the "
-                "same command goes on from here, --errors-max allows more"
+            raise TooManyFailures(
+                f"more than {self._errors_max:,} rows failed; run the same command to resume, with "
+                "a higher --errors-max to allow more"
             )
 
     # Conversion of rows to operations
@@ -370,19 +390,24 @@ class Loader:
         )
 
 
-def _require_unchanged(source: Source, stamp: tuple[int, int, int]) -> None:
+def _require_unchanged(one: Identified) -> None:
     """Fail if the file changed; the ledger would otherwise record rows that were never sent."""
-    if source.stamp != stamp:
-        raise CommandFailed(f"{source.path} was changed while this command worked on its files")
+    file = file_of(one.input)
+    if file.stamp != one.stamp:
+        raise CommandFailed(f"{file.path} was changed while it was being imported")
+
+
+def _line_at(rows: Rows, index: int) -> int:
+    return rows.lines[index] if isinstance(rows, ColumnBatch) else rows[index].line
 
 
 def _json(line: int, operation: dict[str, Any]) -> bytes | RowError:
     try:
         written = orjson.dumps(operation)
     except orjson.JSONEncodeError as error:
-        return RowError(line, "unreadable", f"cannot be sent: {error}")
+        return RowError(line, "unreadable", f"the row cannot be encoded as JSON: {error}")
     if len(written) > _BATCH_BYTES:
-        return RowError(line, "too_large", f"is longer than {_BATCH_BYTES} bytes, as JSON")
+        return RowError(line, "too_large", f"the row is larger than {_BATCH_BYTES:,} bytes as JSON")
     return b"%b" % written  # orjson's result keeps a buffer of several kilobytes
 
 
@@ -408,12 +433,3 @@ def _unsettled(answer: ApiResponse) -> str | None:
         if problem is not None and problem["code"] in TRANSIENT:
             return f"{problem['code']}: {problem['detail']}"
     return None
-
-
-def _chunks(source: Source, chunk_rows: int) -> Iterator[_Chunk]:
-    reading = source.rows()
-    try:
-        for number, rows in enumerate(reading.chunks(chunk_rows, _CHUNK_BYTES)):
-            yield _Chunk(number, rows, sum(map(len, rows)), reading.position)
-    finally:
-        reading.close()

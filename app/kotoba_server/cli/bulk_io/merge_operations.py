@@ -17,7 +17,7 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.graph.unique import unique_key
 from cluster_core.graph.values import value_from_json
 from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
-from kotoba_server.cli.bulk_io.create_operations import cid_called, repeated, unknown
+from kotoba_server.cli.bulk_io.create_operations import cid_of_end, repeated, same_id, unknown
 from kotoba_server.cli.bulk_io.ledger import Ledger, RowError
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row
 
@@ -45,8 +45,7 @@ class Merges:
                 return RowError(line, "unreadable", why)
             case NodeRow():
                 if row.key is not None and not self._ledger.claim(row.key, file, row.line):
-                    first = self._ledger.holder(row.key)
-                    return repeated(file, row.line, first, f"is called {row.key[1][:80]!r} too")
+                    return same_id(file, row.line, self._ledger.holder(row.key), row.key)
                 return self._node(file, row)
             case EdgeRow():
                 return self._edge(file, row)
@@ -67,7 +66,7 @@ class Merges:
             return _missing(row.line, key)
         first = self._ledger.first_of(_identity([label, *key], hashed), file, row.line)
         if first is not None:
-            return repeated(file, row.line, first, f"has the same {_told(key)}")
+            return repeated(file, row.line, first, f"has the same {_key_text(key)}")
         return {
             "op": "merge_node",
             "label": label,
@@ -84,7 +83,7 @@ class Merges:
             except BadValue as error:
                 return RowError(row.line, "unreadable", str(error))
             if end is None:
-                return unknown(row.line, name)
+                return unknown(self._ledger, row.line, name)
             ends.append(end)
         key = _values(self._edge_keys.get(row.label, ()), row.properties)
         if None in key.values():
@@ -99,11 +98,12 @@ class Merges:
         try:
             identity = _identity([row.label, *ends, key])
         except orjson.JSONEncodeError as error:
-            return RowError(row.line, "unreadable", f"cannot be sent: {error}")
+            return RowError(row.line, "unreadable", f"the row cannot be encoded as JSON: {error}")
         first = self._ledger.first_of(identity, file, row.line)
         if first is not None:
-            same = f", with the same {_told(key)}" if key else "; see --edge-key"
-            return repeated(file, row.line, first, f"is a {row.label} between the same two{same}")
+            same = f" and {_key_text(key)}" if key else "; --edge-key distinguishes parallel edges"
+            why = f"has a {row.label} edge with the same ends{same}"
+            return repeated(file, row.line, first, why)
         return {**merge, "key": key} if key else merge
 
     def _end(self, name: Key) -> str | dict[str, Any] | None:
@@ -113,7 +113,7 @@ class Merges:
         space, text = name
         columns = self._node_keys.get(space, ())
         if len(columns) != 1 or self._ledger.is_claimed(name):
-            return cid_called(self._ledger, name)
+            return cid_of_end(self._ledger, name)
         (column,) = columns
         return {"label": space, "key": {column.name: value_of(column, text, "")}}
 
@@ -128,11 +128,11 @@ def _others(properties: Mapping[str, Any], key: Mapping[str, Any]) -> dict[str, 
 
 def _missing(line: int, key: Mapping[str, Any]) -> RowError:
     names = ", ".join(name for name, value in key.items() if value is None)
-    why = f"has no {names}" if names else "has a list with null in it for a key"
+    why = f"the key {names} is empty" if names else "the key is a list that contains null"
     return RowError(line, "missing_key", why)
 
 
-def _told(key: Mapping[str, Any]) -> str:
+def _key_text(key: Mapping[str, Any]) -> str:
     return ", ".join(f"{name} {value!r:.80}" for name, value in key.items())
 
 

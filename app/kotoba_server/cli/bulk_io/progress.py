@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn
 from rich.text import Text
 
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.derived import Input, title_of
 
 __all__ = ["Meter", "duration_text", "metered"]
 
@@ -69,7 +69,10 @@ class Meter:
         if now - self._warned < _LINE_EVERY_S:
             return
         self._warned = now
-        line = f"waiting for the cluster: {why}"
+        self.note(f"waiting for the cluster: {why}")
+
+    def note(self, line: str) -> None:
+        """Print a line above the bar."""
         if self._progress is not None:
             self._progress.console.print(line, markup=False)
         else:
@@ -91,8 +94,6 @@ class Meter:
             parts.append(f"{duration_text((self._size - position) * seconds / done)} left")
         return ", ".join(parts)
 
-    # The loader's Watcher protocol
-
     def comparing(self, size: int) -> None:
         self._compared = 0
         self.begin("comparing", float(size))
@@ -101,10 +102,12 @@ class Meter:
         self._compared += size
         self.advance(float(self._compared), 0)
 
-    def began(self, source: Source, size: int) -> None:
-        self.begin(source.path.name, float(size))
+    # The loader's Watcher protocol
 
-    def advanced(self, source: Source, *, position: int, rows: int, skipped: bool) -> None:
+    def began(self, source: Input, size: int) -> None:
+        self.begin(title_of(source), float(size))
+
+    def advanced(self, source: Input, *, position: int, rows: int, skipped: bool) -> None:
         self.advance(float(position), rows, free=skipped)
 
 
@@ -125,7 +128,7 @@ def metered(*, quiet: bool = False) -> Iterator[Meter]:
     if quiet or not console.is_terminal or console.is_dumb_terminal:
         yield Meter(None)
         return
-    columns = (TextColumn("{task.description}"), BarColumn(), _Counts())
+    columns = (TextColumn("{task.description}", markup=False), BarColumn(), _Counts())
     with Progress(*columns, console=console, transient=True) as progress:
         yield Meter(progress)
 

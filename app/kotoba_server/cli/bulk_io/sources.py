@@ -81,11 +81,12 @@ class Source:
         found = self.path.stat()
         return found.st_ino, found.st_size, found.st_mtime_ns
 
-    async def identity(self, advanced: Callable[[int], None]) -> bytes:
+    async def identity(self, advanced: Callable[[int], None], size: int | None = None) -> bytes:
         """Hash the file and its options, calling ``advanced`` with the size of each piece.
 
         The whole file is read, because an edit may keep its length. Hashing takes a hundredth of
-        the time of parsing (500 MB/s against 3 to 6), so it hardly delays a resumed import.
+        the time of parsing (500 MB/s against 3 to 6), so it hardly delays a resumed import. With
+        ``size``, the result is the identity that the file had when it ended there.
         """
         options = (
             self.kind,
@@ -99,7 +100,8 @@ class Source:
         hashing = sha256(orjson.dumps(options))
         hashing.update(b"" if self.part is None else orjson.dumps(self.part))
         with self.path.open("rb") as stream:
-            while piece := stream.read(_PIECE_BYTES):
+            end = self.size if size is None else size
+            while piece := stream.read(min(_PIECE_BYTES, end - stream.tell())):
                 hashing.update(piece)
                 advanced(len(piece))
                 await asyncio.sleep(0)  # Lets Ctrl-C through between pieces.

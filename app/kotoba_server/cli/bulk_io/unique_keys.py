@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from kotoba_server.cli.bulk_io.columns import Column
+from kotoba_server.cli.bulk_io.derived import Input, file_of, first_rows
+from kotoba_server.cli.bulk_io.graph_checks import other_types
 from kotoba_server.cli.bulk_io.merge_operations import Keys
+from kotoba_server.cli.bulk_io.missing_nodes import MissingNodes
 from kotoba_server.cli.bulk_io.rows import NodeRow
-from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.api import Api
 from kotoba_server.command_errors import CommandFailed
 
@@ -23,7 +25,7 @@ _TOLD_AFTER_S: Final = 5.0
 
 async def find_keys(
     api: Api,
-    sources: Sequence[Source],
+    sources: Sequence[Input],
     chosen: Keys,
     *,
     patience_s: float,
@@ -42,20 +44,50 @@ async def find_keys(
     }
     keys |= chosen
     needed = set(chosen)
-    for source in sources:
-        row = _first_node(source) if source.kind == "nodes" else None
-        if row is not None:
-            label = _label_with_key(source, row, keys, indexes)
-            if source.format == "csv" or not _is_declared(indexes, label, keys[label]):
-                _check_columns(source, row, label, keys[label])
+    samples: list[tuple[Input, str, list[NodeRow]]] = []
+    for source in (source for source in sources if source.kind == "nodes"):
+        if rows := [row for row in first_rows(source) if isinstance(row, NodeRow)]:
+            label = _label_with_key(source, rows[0], keys, indexes)
+            is_uniform = isinstance(source, MissingNodes) or file_of(source).format == "csv"
+            if is_uniform or not _is_declared(indexes, label, keys[label]):
+                _check_columns(source, rows[0], label, keys[label])
             needed.add(label)
+            samples.append((source, label, rows))
     for label in sorted(needed):
         names = _names(keys[label])
         if not _is_declared(indexes, label, keys[label]):
             body = {"label": label, "properties": names, "unique": True}
             await api.request("POST", "/v1/indexes", body=body)
         await _ready(api, label, names, patience_s, waiting)
+    for source, label, rows in samples:
+        if len(keys[label]) == 1:
+            await _check_key_type(api, source, label, str(keys[label][0].name), rows)
     return keys
+
+
+async def _check_key_type(
+    api: Api, source: Input, label: str, name: str, rows: Sequence[NodeRow]
+) -> None:
+    """Refuse keys that the graph has only with another type, since ``7`` does not match ``'7'``
+    and every row would become a second node.
+    """
+
+    async def found(values: Iterable[Any]) -> list[Any]:
+        cids = [{"label": label, "key": {name: value}} for value in values]
+        if not cids:
+            return []
+        body = {"query": {"kind": "get", "cids": cids}}
+        nodes = (await api.request("POST", "/v1/query", body=body)).json()["rows"]
+        return [node["properties"][name] for node in nodes]
+
+    others = await found(one for row in rows for one in other_types(row.properties.get(name)))
+    if others and not await found(one for other in others for one in other_types(other)):
+        kind = "string" if isinstance(others[0], str) else "int"
+        raise _refused(
+            source,
+            f"the graph stores {label}.{name} as {kind}, such as {others[0]!r}, and this file does "
+            f"not, so its rows would become new nodes; import the column as {kind}",
+        )
 
 
 def _names(columns: Sequence[Column]) -> list[str]:
@@ -83,23 +115,19 @@ async def _indexes(api: Api) -> list[dict[str, Any]]:
     return [one for one in indexes if not one.get("for_relationships")]
 
 
-def _first_node(source: Source) -> NodeRow | None:
-    """Return the first node as a sample, to report file-wide problems before any write."""
-    reading = source.rows()
-    try:
-        return next((row for row in reading if isinstance(row, NodeRow)), None)
-    finally:
-        reading.close()
-
-
 def _label_with_key(
-    source: Source, row: NodeRow, keys: Keys, indexes: Mapping[str, list[list[str]]]
+    source: Input, row: NodeRow, keys: Keys, indexes: Mapping[str, list[list[str]]]
 ) -> str:
     for label in row.labels:
         if label in keys:
             return label
     if not row.labels:
-        raise _refused(source, "its nodes have no label; use --nodes LABEL=FILE")
+        option = (
+            "--missing-label LABEL" if isinstance(source, MissingNodes) else "--nodes LABEL=FILE"
+        )
+        raise _refused(
+            source, f"--update matches nodes by label, and these have none; use {option}"
+        )
     for label in row.labels:
         if label in indexes:
             several = " or ".join(
@@ -109,30 +137,30 @@ def _label_with_key(
     label, name = row.labels[0], _likely_key(row)
     raise _refused(
         source,
-        f"no unique index tells one {label} from another; if {name} does, add --node-key "
-        f"{label}={name}, which declares it",
+        f"--update needs a unique key for {label}; if that is {name}, add --node-key "
+        f"{label}={name}",
     )
 
 
-def _check_columns(source: Source, row: NodeRow, label: str, columns: Sequence[Column]) -> None:
+def _check_columns(source: Input, row: NodeRow, label: str, columns: Sequence[Column]) -> None:
     """Check that the row has the key, so that a typo does not declare an index."""
     missing = [str(column.name) for column in columns if column.name not in row.properties]
     if missing:
         raise _refused(
             source,
-            f"line {row.line} has no {', '.join(missing)}, which tells one {label} from another",
+            f"line {row.line} has no {', '.join(missing)}, which is the key of {label}",
         )
 
 
 def _likely_key(row: NodeRow) -> str:
     """Guess the key: the property that equals the node's name, or else the first."""
-    called = None if row.key is None else row.key[1]
-    names = [name for name, value in row.properties.items() if str(value) == called]
+    own_id = None if row.key is None else row.key[1]
+    names = [name for name, value in row.properties.items() if str(value) == own_id]
     return next(iter(names or row.properties), "PROPERTY")
 
 
-def _refused(source: Source, why: str) -> CommandFailed:
-    return CommandFailed(f"{source.path}: {why}", exit_code=2)
+def _refused(source: Input, why: str) -> CommandFailed:
+    return CommandFailed(f"{file_of(source).path}: {why}", exit_code=2)
 
 
 async def _ready(
@@ -145,29 +173,29 @@ async def _ready(
     """Wait until the index is ready, which merges require. Give up after ``patience_s`` without
     progress.
     """
-    told = f"the unique index on {label}.{','.join(names)}"
+    subject = f"the unique index on {label}.{','.join(names)}"
     drop = f"kotoba indexes drop --unique {label} {' '.join(names)}"
     done = 0
     began = moved_at = time.monotonic()
     while True:
         index = await _find(api, label, names)
         if index is None:
-            raise CommandFailed(f"{told} was dropped meanwhile")
+            raise CommandFailed(f"{subject} was dropped during the import")
         if index["state"] == "ready":
             return
         if index["state"] == "conflicted":
             duplicates = "; ".join(" and ".join(pair) for pair in index["twins"])
             raise CommandFailed(
-                f"{told} cannot be built while nodes have the same value ({duplicates}); tell them "
-                f"apart, or take it back: {drop}"
+                f"{subject} cannot be built while nodes have the same value ({duplicates}); "
+                f"correct them, or drop the index: {drop}"
             )
         if index["partitions_done"] > done:
             done, moved_at = index["partitions_done"], time.monotonic()
-        far = f"{told} is {index['state']}, {done} of {index['partition_count']} partitions"
+        state = f"{subject} is {index['state']}, {done} of {index['partition_count']} partitions"
         if time.monotonic() - moved_at > patience_s:
-            raise CommandFailed(f"gave up: {far}; the same command goes on")
+            raise CommandFailed(f"gave up: {state}; run the same command to resume")
         if time.monotonic() - began > _TOLD_AFTER_S:
-            waiting(far)
+            waiting(state)
         await asyncio.sleep(_POLL_S)
 
 

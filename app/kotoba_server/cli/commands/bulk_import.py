@@ -1,4 +1,4 @@
-"""Import command, ``kotoba import``: option checks, wiring and the final summary.
+"""Import command, ``kotoba import``: option checks and wiring.
 
 Exit codes: 0 all rows imported; 1 failed; 2 usage error; 3 finished, but some rows failed; 130
 interrupted. After 1 and 130, the same command resumes.
@@ -11,22 +11,38 @@ import sqlite3
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import orjson
-from rich.console import Console
-from rich.table import Table
 
 from kotoba_server.cli.bulk_io.bulk_load import CHUNK_ROWS as PAGE_ROWS
 from kotoba_server.cli.bulk_io.bulk_load import PAGES_AT_ONCE, BulkLoad
 from kotoba_server.cli.bulk_io.columns import BadColumn, Column, parse_column
+from kotoba_server.cli.bulk_io.derived import Identified, Input, identify
+from kotoba_server.cli.bulk_io.foreign_keys import foreign_keys
 from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
 from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
-from kotoba_server.cli.bulk_io.loader import CONNECTIONS, FileReport, Loader, Update
+from kotoba_server.cli.bulk_io.loader import (
+    CONNECTIONS,
+    FileReport,
+    Loader,
+    TooManyFailures,
+    Update,
+)
 from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges
-from kotoba_server.cli.bulk_io.progress import Meter, duration_text, metered
+from kotoba_server.cli.bulk_io.missing_nodes import missing_nodes, require_ends
+from kotoba_server.cli.bulk_io.progress import Meter, metered
+from kotoba_server.cli.bulk_io.reruns import Reruns
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.summary import (
+    Outcome,
+    causes_of,
+    failure_lines,
+    print_json,
+    print_table,
+)
 from kotoba_server.cli.bulk_io.unique_keys import find_keys
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -36,6 +52,7 @@ __all__ = ["ImportOptions", "import_files"]
 
 _ROWS_FAILED: Final = 3
 _INTERRUPTED: Final = 130
+_RESUME: Final = "run the same command to resume"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +61,10 @@ class ImportOptions(InputOptions):
 
     state: Path | None = None
     again: bool = False
+    allow_duplicates: bool = False
+    create_missing_nodes: bool = False
+    missing_labels: Sequence[str] = ()
+    foreign_keys: Sequence[str] = ()
     initial: bool = False
     node_keys: Sequence[str] = ()
     """Like ``edge_keys``, only with ``update``: ``LABEL=PROPERTY[,PROPERTY]``."""
@@ -54,18 +75,6 @@ class ImportOptions(InputOptions):
     errors_file: Path | None = None
     patience_s: float = 300.0
     as_json: bool = False
-
-
-@dataclass(slots=True)
-class _Outcome:
-    reports: list[FileReport]
-    seconds: float
-    retried: int
-    known_before: int
-
-    @property
-    def failed(self) -> int:
-        return sum(report.failed for report in self.reports)
 
 
 def import_files(url: str, options: ImportOptions) -> int:
@@ -86,10 +95,6 @@ def import_files(url: str, options: ImportOptions) -> int:
             source.check_header()
         ledger = Ledger(state)
         try:
-            if options.again and not options.initial:  # a bulk load asks the cluster first
-                ledger.forget()
-            if not options.initial:
-                ledger.require_no_bulk_load()
             outcome = asyncio.run(_load(url, options, sources, keys, ledger))
         finally:
             _write_errors(ledger, errors_path)
@@ -97,62 +102,122 @@ def import_files(url: str, options: ImportOptions) -> int:
         if options.update:
             state.unlink()  # the next update examines every row again
     except KeyboardInterrupt:
-        raise CommandFailed(
-            "interrupted; the same command goes on from here", exit_code=_INTERRUPTED
-        ) from None
+        raise CommandFailed(f"interrupted; {_RESUME}", exit_code=_INTERRUPTED) from None
     except GaveUp as error:
-        raise CommandFailed(f"{error}; the same command goes on from here") from None
+        raise CommandFailed(f"{error}; {_RESUME}") from None
     except (LedgerFailed, BadSource) as error:
         raise CommandFailed(str(error), exit_code=2) from None
     except sqlite3.OperationalError as error:
-        raise CommandFailed(f"{state}: {error}; the same command goes on from here") from None
-    _tell(outcome, errors_path, options)
+        raise CommandFailed(f"{state}: {error}; {_RESUME}") from None
+    if options.as_json:
+        print_json(outcome, errors_path, update=options.update)
+    else:
+        print_table(outcome, errors_path, update=options.update, bulk=options.initial)
     return _ROWS_FAILED if outcome.failed else 0
 
 
 async def _load(
     url: str, options: ImportOptions, sources: Sequence[Source], keys: _Keys, ledger: Ledger
-) -> _Outcome:
+) -> Outcome:
     began = time.monotonic()
+    inputs: list[Input] = [*sources, *foreign_keys(options.foreign_keys, sources, ledger)]
+    if options.create_missing_nodes:
+        inputs += missing_nodes(inputs, options.missing_labels, ledger)
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
-            update = None
-            if options.update:
-                update = await _update(api, options, sources, keys, ledger, meter)
-            first = BulkLoad(api, ledger, meter) if options.initial else None
-            if first is not None:
-                await first.begin(again=options.again)
-            loader = Loader(
-                api,
-                ledger,
-                meter,
-                connections=options.connections or (PAGES_AT_ONCE if first else CONNECTIONS),
-                chunk_rows=options.chunk_rows or (PAGE_ROWS if first else None),
-                errors_max=options.errors_max,
-                update=update,
-                carry=None if first is None else first.carry,
-            )
-            reports = await (loader.load(sources) if first is None else first.load(loader, sources))
-            seconds = time.monotonic() - began
-            return _Outcome(reports, seconds, api.retried, loader.known_before)
+            meter.comparing(sum(source.size for source in sources))
+            identified = await identify(inputs, meter.compared)
+            run = _Run(api, ledger, meter, options, identified)
+            identities = {one.identity for one in identified}
+            try:
+                reports, known_before = await run.load(keys)
+            except TooManyFailures:
+                for line in failure_lines(causes_of(ledger.errors(identities))):
+                    meter.note(line)
+                raise
+            causes = causes_of(ledger.errors(identities))
+            return Outcome(reports, causes, time.monotonic() - began, api.retried, known_before)
 
 
-async def _update(
-    api: Api,
-    options: ImportOptions,
-    sources: Sequence[Source],
-    keys: _Keys,
-    ledger: Ledger,
-    meter: Meter,
-) -> Update:
-    of_nodes = await find_keys(
-        api, sources, keys.nodes, patience_s=options.patience_s, waiting=meter.waiting
-    )
-    newest = await api.request(
-        "POST", "/v1/query", body={"query": {"kind": "find_nodes", "limit": 1}}
-    )
-    told = repr((sorted(options.node_keys), sorted(options.edge_keys)))
-    return Update(Merges(ledger, of_nodes, keys.edges), told, newest.json()["timestamp"])
+class _Run:
+    """The checks and the load of one command, in one of the three modes."""
+
+    def __init__(
+        self,
+        api: Api,
+        ledger: Ledger,
+        meter: Meter,
+        options: ImportOptions,
+        identified: Sequence[Identified],
+    ) -> None:
+        self._api = api
+        self._ledger = ledger
+        self._meter = meter
+        self._options = options
+        self._identified = identified
+        self._inputs = [one.input for one in identified]
+        self._reruns = Reruns(api, ledger, meter, identified)
+        self._loader = partial(
+            Loader,
+            api,
+            ledger,
+            meter,
+            connections=options.connections or (PAGES_AT_ONCE if options.initial else CONNECTIONS),
+            chunk_rows=options.chunk_rows or (PAGE_ROWS if options.initial else None),
+            errors_max=options.errors_max,
+        )
+
+    async def load(self, keys: _Keys) -> tuple[list[FileReport], int]:
+        """Return the reports, and the number of rows whose ID an earlier file has."""
+        if self._options.update:
+            return await self._update(keys), 0
+        if self._options.initial:
+            return await self._bulk_load(), 0
+        return await self._import()
+
+    async def _import(self) -> tuple[list[FileReport], int]:
+        options, ledger = self._options, self._ledger
+        if options.again:  # Refuse before the state is forgotten.
+            require_ends(self._inputs, lambda _: False)
+        await self._reruns.before_import(
+            again=options.again, allow_duplicates=options.allow_duplicates
+        )
+        require_ends(self._inputs, ledger.has_space)
+        is_resuming = ledger.has_unfinished_file()
+        loader = self._loader()
+        reports = await loader.load(self._identified)
+        ledger.finish_again()
+        if is_resuming:
+            await self._reruns.after_resuming()
+        return reports, loader.known_before
+
+    async def _bulk_load(self) -> list[FileReport]:
+        again = self._options.again or await self._reruns.before_bulk_load()
+        require_ends(self._inputs, lambda space: not again and self._ledger.has_space(space))
+        load = BulkLoad(self._api, self._ledger, self._meter)
+        await load.begin(again=again)
+        return await load.load(self._loader(carry=load.carry), self._identified)
+
+    async def _update(self, keys: _Keys) -> list[FileReport]:
+        api, options, ledger = self._api, self._options, self._ledger
+        if options.again:
+            ledger.forget()
+        ledger.require_no_bulk_load()
+        of_nodes = await find_keys(
+            api,
+            self._inputs,
+            keys.nodes,
+            patience_s=options.patience_s,
+            waiting=self._meter.waiting,
+        )
+        require_ends(self._inputs, of_nodes.__contains__)
+        await self._reruns.before_update()
+        newest = await api.request(
+            "POST", "/v1/query", body={"query": {"kind": "find_nodes", "limit": 1}}
+        )
+        told = repr((sorted(options.node_keys), sorted(options.edge_keys)))
+        update = Update(Merges(ledger, of_nodes, keys.edges), told, newest.json()["timestamp"])
+        return await self._loader(update=update).load(self._identified)
 
 
 def _write_errors(ledger: Ledger, path: Path) -> None:
@@ -196,6 +261,8 @@ def _keys(options: ImportOptions) -> _Keys:
         raise Misused("use --bulk for an empty cluster, or --update for one with data")
     if not options.update and (options.node_keys or options.edge_keys):
         raise Misused("--node-key and --edge-key go with --update")
+    if options.missing_labels and not options.create_missing_nodes:
+        raise Misused("--missing-label goes with --create-missing-nodes")
     return _Keys(
         dict(_key("--node-key", text) for text in options.node_keys),
         dict(_key("--edge-key", text) for text in options.edge_keys),
@@ -216,73 +283,3 @@ def _key(option: str, text: str) -> tuple[str, list[Column]]:
 
 def _beside(path: Path, suffix: str) -> Path:
     return path.with_name(path.name + suffix)
-
-
-# Summary
-
-
-def _tell(outcome: _Outcome, errors_path: Path, options: ImportOptions) -> None:
-    if options.as_json:
-        document = _document(outcome, errors_path, update=options.update)
-        print(orjson.dumps(document, option=orjson.OPT_INDENT_2).decode())
-        return
-    console = Console(highlight=False)
-    table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
-    table.add_column("file")
-    columns = _counts(outcome.reports[0], update=options.update)
-    for name in columns:
-        table.add_column(name, justify="right")
-    table.add_column("")
-    for report in outcome.reports:
-        counts = _counts(report, update=options.update).values()
-        again = "was done before" if report.again else ""
-        table.add_row(report.source.path.name, *(f"{count:,}" for count in counts), again)
-    console.print(table)
-    rows = sum(report.rows for report in outcome.reports if not report.again)
-    if rows:
-        rate = rows / max(outcome.seconds, 1e-3)
-        console.print(f"\n{duration_text(outcome.seconds)}, {rate:,.0f} rows/s")
-    elif options.initial:
-        console.print("\nnothing was left to do for these files, and the cluster is open")
-    else:
-        console.print("\nnothing was left to do; --again imports the files once more")
-    if outcome.failed:
-        rows_failed = f"{outcome.failed:,} row{'s' * (outcome.failed != 1)} failed"
-        console.print(f"{rows_failed}, see {errors_path}", style="yellow")
-    if outcome.known_before:
-        console.print(
-            f"{outcome.known_before:,} of them are nodes that were imported before; to change "
-            "these to what the file says, type the same command with --update",
-            style="yellow",
-        )
-
-
-def _counts(report: FileReport, *, update: bool) -> dict[str, int]:
-    counts = report.counts
-    if not update:
-        return {"rows": counts.rows, "written": counts.written, "failed": report.failed}
-    return {
-        "rows": counts.rows,
-        "created": counts.created,
-        "changed": counts.changed,
-        "unchanged": counts.written - counts.created - counts.changed,
-        "failed": report.failed,
-    }
-
-
-def _document(outcome: _Outcome, errors_path: Path, *, update: bool) -> dict[str, Any]:
-    return {
-        "seconds": round(outcome.seconds, 3),
-        "requests_repeated": outcome.retried,
-        "errors": outcome.failed,
-        "errors_file": str(errors_path) if outcome.failed else None,
-        "files": [
-            {
-                "file": str(report.source.path),
-                "kind": report.source.kind,
-                **_counts(report, update=update),
-                "was_done_before": report.again,
-            }
-            for report in outcome.reports
-        ],
-    }

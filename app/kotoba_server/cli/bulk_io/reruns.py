@@ -1,0 +1,332 @@
+"""Rerun checks: compare the state file and the input files with the graph, before any write.
+
+The state file records what was written, but the graph may have changed since, and the state file
+may be lost. So the graph is asked:
+
+================================  ================================================================
+An imported file's rows are gone  The ledger forgets the file, which is imported again.
+Only some of them are gone        The import stops.
+Rows were appended to a file      Only those are imported.
+A new file has rows of the graph  The import stops. This covers an edited file, other options and
+                                  a lost state file.
+================================  ================================================================
+
+Both checks use samples, which cover small files entirely. Deletions are also found by counting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from kotoba_server.cli.bulk_io.create_operations import cid_of_end
+from kotoba_server.cli.bulk_io.derived import (
+    Identified,
+    chunks_of,
+    file_of,
+    first_rows,
+    identity_of,
+    title_of,
+)
+from kotoba_server.cli.bulk_io.graph_checks import GraphChecks, Match
+from kotoba_server.cli.bulk_io.ledger import FileRecord, Ledger
+from kotoba_server.cli.bulk_io.progress import Meter
+from kotoba_server.cli.bulk_io.rows import ColumnBatch, EdgeRow, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.sources import Kind
+from kotoba_server.cli.connection.api import Api
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["Reruns"]
+
+_SAMPLE_ROWS: Final = 1_000
+_SCAN_ROWS: Final = 5_000
+_LABELS_MAX: Final = 100
+_UPDATE: Final = "Add --update to merge the files into the graph"
+_AGAIN: Final = "--again to import a second copy of everything"
+
+
+class _Survey(NamedTuple):
+    sample: list[Row]
+    """Evenly spaced rows."""
+    labels: set[str | None]
+    """The first label of each row, until there are more than ``_LABELS_MAX``."""
+
+
+class Reruns:
+    """The checks for one command. What they decide is printed through ``meter``."""
+
+    def __init__(
+        self,
+        api: Api,
+        ledger: Ledger,
+        meter: Meter,
+        inputs: Sequence[Identified],
+    ) -> None:
+        self._cluster_id = api.cluster_id
+        self._graph = GraphChecks(api)
+        self._ledger = ledger
+        self._meter = meter
+        self._inputs = inputs
+        self._note = meter.note
+        self._identities = [one.identity for one in inputs]
+
+    async def before_import(self, *, again: bool, allow_duplicates: bool) -> None:
+        """Prepare the ledger for a transactional import. Raises CommandFailed or LedgerFailed."""
+        ledger = self._ledger
+        if again and not ledger.is_resuming_again(self._cluster_id, self._identities):
+            ledger.begin_again(self._identities)
+        ledger.require_no_bulk_load()
+        ledger.require_no_update()
+        is_empty = not await self._graph.has_any("nodes")
+        if is_empty:
+            self._forget_emptied()
+        ledger.bind(self._cluster_id)
+        records = [await self._record_of(one) for one in self._inputs]
+        if not is_empty and not ledger.has_unfinished_file():
+            records = await self._without_deleted(records)
+        ledger.check_order(self._identities)
+        if not (is_empty or again or allow_duplicates):
+            for one, record in zip(self._inputs, records, strict=True):
+                if not ledger.is_admitted(one.identity):
+                    await self._require_new_rows(one, record)
+        for one, record in zip(self._inputs, records, strict=True):
+            if record is not None and record.identity != one.identity:
+                ledger.mark_appended(record.file, one.identity)
+        ledger.admit(self._identities)
+
+    async def before_update(self) -> None:
+        """Restart an interrupted update if some of what it wrote was deleted."""
+        ledger = self._ledger
+        for record in ledger.files() if ledger.is_update else ():
+            witnesses = ledger.witnesses(record.file)
+            if await self._graph.count_existing(witnesses) < len(witnesses):
+                ledger.forget()
+                return
+
+    async def before_bulk_load(self) -> bool:
+        """Return True if the load must start over. Raises CommandFailed if it cannot go on."""
+        ledger = self._ledger
+        records = ledger.files()
+        if records and ledger.cluster_id not in (None, self._cluster_id):
+            self._keep_copy()
+            return True
+        known = {record.identity for record in records}
+        new = [one for one in self._inputs if one.identity not in known]
+        if ledger.is_finished_bulk_load:
+            if new:
+                raise _refused(
+                    f"{title_of(new[0].input)} was not part of the finished bulk load in this "
+                    "form, and --bulk needs a new cluster. Run the command without --bulk"
+                )
+            if deleted := await self._deleted_since():
+                raise _refused(
+                    f"{deleted}, and --bulk needs a new cluster. Run the command without --bulk"
+                )
+        elif changed := next(filter(self._has_known_name, new), None):
+            raise _refused(
+                f"{title_of(changed.input)} or its options changed during an unfinished import; "
+                "restore them, or restart with --again"
+            )
+        return False
+
+    async def after_resuming(self) -> None:
+        """Raise CommandFailed if rows of earlier runs were deleted before this one."""
+        if deleted := await self._deleted_since():
+            raise CommandFailed(f"the import is complete, but {deleted}. {_UPDATE}")
+
+    # What the ledger knows
+
+    def _forget_emptied(self) -> None:
+        """Start over in an empty graph, unless the first chunks may still be on their way."""
+        ledger = self._ledger
+        records = ledger.files()
+        if ledger.cluster_id not in (None, self._cluster_id):
+            self._keep_copy()
+        elif any(ledger.counts(record.file).written for record in records):
+            self._note("the graph was emptied since the last import; importing from the start")
+        elif all(record.done or record.identity in self._identities for record in records):
+            return
+        ledger.forget()
+
+    def _keep_copy(self) -> None:
+        copy = self._ledger.copy_for_cluster()
+        self._note(f"the last import was into another cluster; its state is kept in {copy}")
+
+    async def _record_of(self, one: Identified) -> FileRecord | None:
+        """Return the record of this input, or of the input as it was before rows were appended."""
+        records = self._ledger.files()
+        if same := next((record for record in records if record.identity == one.identity), None):
+            return same
+        file = file_of(one.input)
+        for record in records:
+            is_shorter = record.size is not None and record.size < one.size
+            if not (record.done and is_shorter and _name_in(record) == file.path.name):
+                continue
+            assert record.size is not None
+            if record.identity not in self._identities and _is_line_end(file.path, record.size):
+                start = await file.identity(lambda _: None, record.size)
+                if identity_of(one.input, start) == record.identity:
+                    return record
+        return None
+
+    def _has_known_name(self, one: Identified) -> bool:
+        """Return whether a file of this name was imported, and is not among the inputs."""
+        return any(
+            _name_in(record) == file_of(one.input).path.name
+            for record in self._ledger.files()
+            if record.identity not in self._identities
+        )
+
+    # Deleted data
+
+    async def _without_deleted(self, records: list[FileRecord | None]) -> list[FileRecord | None]:
+        """Forget the files of which nothing is left. Raises CommandFailed if a part is left."""
+        kept: list[tuple[Identified, FileRecord]] = []
+        gone: dict[int, str] = {}
+        for one, record in zip(self._inputs, records, strict=True):
+            if record is not None and await self._is_gone(one, record):
+                gone[record.file] = title_of(one.input)
+            elif record is not None:
+                kept.append((one, record))
+        if deleted := await self._deleted_among(kept):
+            raise _refused(f"{deleted}. {_UPDATE}, or {_AGAIN}")
+        for file, title in gone.items():
+            self._note(f"the rows of {title} were deleted from the graph; importing them again")
+            self._ledger.forget_file(file)
+        for file in self._ledger.files_with_ids() - {record.file for _, record in kept}:
+            witnesses = self._ledger.witnesses(file)
+            if witnesses and not await self._graph.count_existing(witnesses):
+                self._ledger.forget_file(file)
+        return [None if record is None or record.file in gone else record for record in records]
+
+    async def _is_gone(self, one: Identified, record: FileRecord) -> bool:
+        """Return True only if it is certain that none of the file's rows is left."""
+        written = self._ledger.counts(record.file).written
+        witnesses = self._ledger.witnesses(record.file)
+        if not written or await self._graph.count_existing(witnesses[:1]):
+            return False
+        if await self._graph.count_existing(witnesses):
+            return False
+        if len(witnesses) == written:
+            return True
+        labels = (await self._survey(one)).labels
+        return not await self._has_any(one, labels)
+
+    async def _deleted_since(self) -> str | None:
+        records = {record.identity: record for record in self._ledger.files()}
+        known = [(one, records[one.identity]) for one in self._inputs if one.identity in records]
+        return await self._deleted_among(known)
+
+    async def _deleted_among(self, known: Sequence[tuple[Identified, FileRecord]]) -> str | None:
+        """Describe a deletion of rows that these files wrote, if there was one."""
+        sampled: set[Kind] = set()
+        for one, record in known:
+            witnesses = self._ledger.witnesses(record.file)
+            if await self._graph.count_existing(witnesses) < len(witnesses):
+                return f"{one.input.kind} imported from {title_of(one.input)} have been deleted"
+            if self._ledger.counts(record.file).written > len(witnesses):
+                sampled.add(one.input.kind)
+        for kind in sorted(sampled):
+            files = {record.file for one, record in known if one.input.kind == kind}
+            total = sum(self._ledger.counts(file).written for file in files)
+            left = await self._graph.count(kind)
+            if left is not None and left < total:
+                return f"{total:,} {kind} were imported, and only {left:,} are in the graph"
+        return None
+
+    # Duplicates
+
+    async def _require_new_rows(self, one: Identified, earlier: FileRecord | None) -> None:
+        """Raise CommandFailed if the graph has rows of ``one`` that follow those of ``earlier``."""
+        kind, title = one.input.kind, title_of(one.input)
+        if not await self._has_any(one, set(map(_label_of, first_rows(one.input)))):
+            return
+        sample = (await self._survey(one, 0 if earlier is None else earlier.last_line)).sample
+        is_edited = earlier is None and self._has_known_name(one)
+        matches = await self._matches(one, sample, is_edited=is_edited)
+        if matches is None:
+            self._note(f"could not check whether the graph already has the {kind} of {title}")
+        elif lines := sorted({match.line for match in matches if match.is_equal or is_edited}):
+            cause = "; the file or its options changed since its import" if is_edited else ""
+            if not self._ledger.files():
+                cause = f"; {self._ledger.path} has no record of an earlier import"
+            raise _refused(
+                f"{title}: the graph already has {kind} of this file ({len(lines):,} of "
+                f"{len(sample):,} rows checked, first on line {lines[0]}){cause}. Nothing was "
+                f"written. {_UPDATE}, --allow-duplicates to add these rows anyway, or {_AGAIN}"
+            )
+
+    async def _matches(
+        self, one: Identified, sample: Sequence[Row], *, is_edited: bool
+    ) -> list[Match] | None:
+        ledger = self._ledger
+        if one.input.kind == "edges":
+            edges = [row for row in sample if isinstance(row, EdgeRow)]
+            ends = [(cid_of_end(ledger, e.source), cid_of_end(ledger, e.target)) for e in edges]
+            known = [(edge, a, b) for edge, (a, b) in zip(edges, ends, strict=True) if a and b]
+            return await self._graph.matching_edges(known) if known else []
+        nodes = [row for row in sample if isinstance(row, NodeRow)]
+        taken = {row.line for row in nodes if row.key and ledger.digest(row.key)}
+        if taken and is_edited and one.input is file_of(one.input):
+            return [Match(line, is_equal=True) for line in taken]
+        # A row with a known ID never becomes a second node.
+        return await self._graph.matching_nodes([row for row in nodes if row.line not in taken])
+
+    async def _has_any(self, one: Identified, labels: set[str | None]) -> bool:
+        for label in labels if len(labels) <= _LABELS_MAX else {None}:
+            if await self._graph.has_any(one.input.kind, label):
+                return True
+        return False
+
+    async def _survey(self, one: Identified, after_line: int = 0) -> _Survey:
+        """Read the whole input, and keep every n-th row, doubling n when there are too many."""
+        self._meter.begin(f"checking {title_of(one.input)}", float(one.size))
+        sample: list[Row] = []
+        labels: set[str | None] = set()
+        step, seen = 1, 0
+        for chunk, position in chunks_of(one.input, _SCAN_ROWS):
+            for rows in chunk:
+                if len(labels) <= _LABELS_MAX:
+                    labels |= _labels_in(rows)
+                new = _after(rows, after_line)
+                sample += new[-seen % step :: step]
+                seen += len(new)
+                while len(sample) > _SAMPLE_ROWS:
+                    sample, step = sample[::2], 2 * step
+            self._meter.advance(float(position), sum(map(len, chunk)))
+            await asyncio.sleep(0)  # Keeps Ctrl-C responsive.
+        return _Survey(sample, labels)
+
+
+def _after(rows: Rows, line: int) -> Rows:
+    lines = rows.lines if isinstance(rows, ColumnBatch) else [row.line for row in rows]
+    return rows[bisect_right(lines, line) :]
+
+
+def _labels_in(rows: Rows) -> set[str | None]:
+    if not isinstance(rows, ColumnBatch):
+        return {_label_of(row) for row in rows if isinstance(row, (NodeRow, EdgeRow))}
+    return {one if isinstance(one, str) else next(iter(one), None) for one in set(rows.labels)}
+
+
+def _label_of(row: NodeRow | EdgeRow) -> str | None:
+    label = row.label if isinstance(row, EdgeRow) else next(iter(row.labels), None)
+    return label if isinstance(label, str) else None
+
+
+def _name_in(record: FileRecord) -> str:
+    return Path(record.name).name
+
+
+def _is_line_end(path: Path, offset: int) -> bool:
+    """Return whether a line break lies just before or at ``offset``."""
+    with path.open("rb") as stream:
+        stream.seek(max(offset - 1, 0))
+        return not set(stream.read(2)).isdisjoint(b"\r\n")
+
+
+def _refused(message: str) -> CommandFailed:
+    return CommandFailed(message, exit_code=2)

@@ -1,0 +1,317 @@
+"""Tests of repeated imports, missing nodes and foreign keys against a real server."""
+
+import shlex
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kotoba_client import Client
+from kotoba_server.cli import run
+from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.client import client_app
+from kotoba_server.daemon.dev_cluster import LocalCluster
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+PEOPLE = "id:ID,name\n1,Ada\n2,Ben\n3,Cy\n"
+KNOWS = ":START_ID,:END_ID,since\n1,2,2020\n2,3,2021\n"
+FILES = "--nodes Person=people.csv --edges KNOWS=knows.csv"
+STATE = Path("people.csv.kotoba-state")
+
+
+class Session:
+    def __init__(self, url, db, capsys):
+        self.url, self.db, self.capsys = url, db, capsys
+        self.said = ""
+
+    def load(self, options):
+        code = run(client_app, "kotoba", ["--url", self.url, "import", *shlex.split(options)])
+        self.said = " ".join("".join(self.capsys.readouterr()).split())
+        return code
+
+    def rows(self, statement):
+        return sorted(tuple(row) for row in self.db.cypher(statement).rows)
+
+    def counts(self):
+        return self.db.find_nodes().count(), self.db.find_edges().count()
+
+    def edges(self):
+        return self.rows("MATCH (a)-[e]->(b) RETURN a.id, type(e), b.id")
+
+
+def server(folder):
+    return LocalCluster(1, folder=folder, options={"partition_count": 2})
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory):
+    with server(tmp_path_factory.mktemp("data")) as cluster:
+        cluster.wait_ready(60)
+        yield cluster.urls[0]
+
+
+@pytest.fixture
+def s(url, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    write(people=PEOPLE, knows=KNOWS)
+    with Client(url) as db:
+        db.cypher("MATCH (n) DETACH DELETE n")
+        yield Session(url, db, capsys)
+
+
+@pytest.fixture
+def new(s, tmp_path, capsys):
+    """A session with a cluster that has no history."""
+    with server(tmp_path / "data") as cluster:
+        cluster.wait_ready(60)
+        with Client(cluster.urls[0]) as db:
+            yield Session(cluster.urls[0], db, capsys)
+
+
+def write(**files):
+    for name, text in files.items():
+        Path(f"{name}.csv").write_bytes(text.encode())
+
+
+def interrupted(s, options, monkeypatch, after):
+    """Run until the cluster has acknowledged a chunk that the state file does not record."""
+    finish, left = Ledger.finish_chunk, iter(range(after))
+
+    def failing(*arguments):
+        if next(left, None) is None:
+            raise sqlite3.OperationalError("disk I/O error")
+        finish(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Ledger, "finish_chunk", failing)
+        return s.load(options)
+
+
+def test_only_appended_rows_are_imported(s):
+    assert s.load(FILES) == 0
+    write(people=PEOPLE + "4,Di\n", knows=KNOWS + "1,2,2024\n3,4,2022")
+    assert (s.load(FILES), s.counts()) == (0, (4, 4))
+    assert "knows.csv 4 4 0 2 new" in s.said
+    write(knows=KNOWS + "1,2,2024\n3,4,2022\n4,1,2023\n")
+    assert (s.load(FILES), s.counts()) == (0, (4, 5))
+    assert (s.load(FILES), s.counts()) == (0, (4, 5))
+    assert "nothing was left to do" in s.said
+
+
+@pytest.mark.parametrize(
+    ("files", "options"),
+    [
+        ({"knows": KNOWS.replace("\n", "\r\n")}, FILES),
+        ({"knows": KNOWS.replace("202", "199")}, FILES),
+        ({"knows": KNOWS + "1,2,2020\n"}, FILES),
+        ({"people": PEOPLE.replace("Ada", "Eve")}, FILES),
+        ({"copy": KNOWS + "3,1,2000\n"}, FILES.replace("knows.csv", "copy.csv")),
+        ({}, f"{FILES} --map since=since:int"),
+        ({}, f"{FILES} --state lost"),
+        ({"people": "id:ID,name\n1,X\n2,Y\n3,Z\n"}, f"{FILES} --state lost"),
+        ({"people": ":ID,name,age\n1,Ada,1\n2,Ben,2\n"}, f"{FILES} --state lost"),
+        ({"people": ":ID,id:int\n1,1\n2,2\n"}, f"{FILES} --state lost"),
+    ],
+)
+def test_rows_that_the_graph_has_stop_the_import(s, files, options):
+    assert s.load(FILES) == 0
+    write(**files)
+    for _ in range(2):
+        assert (s.load(options), s.counts()) == (2, (3, 2))
+        assert all(text in s.said for text in ("already has", "--update", "--again"))
+
+
+def test_other_rows_with_the_same_labels_are_added(s):
+    assert s.load(FILES) == 0
+    write(more="id:ID,name\n8,Ada\n", later=":START_ID,:END_ID,since\n1,2,1999\n3,1,2020\n")
+    assert s.load("--nodes Person=more.csv") == 0
+    assert (s.load(f"--edges KNOWS=later.csv --state {STATE}"), s.counts()) == (0, (4, 4))
+    write(later=":START_ID,:END_ID,since\n3,1,2020\n")
+    assert s.load(f"--edges KNOWS=later.csv --state {STATE}") == 2
+    assert s.load(f"--edges KNOWS=later.csv --state {STATE} --allow-duplicates") == 0
+    assert s.counts() == (4, 5)
+
+
+@pytest.mark.parametrize("is_old_state", [False, True])
+@pytest.mark.parametrize(
+    "deletion",
+    ["(n) DETACH DELETE n", "(n:Person) DETACH DELETE n", "()-[e:KNOWS]->() DELETE e"],
+)
+def test_deleted_files_are_imported_again(s, deletion, is_old_state):
+    s.db.cypher("CREATE (:Other)-[:OTHER]->(:Other)")
+    assert s.load(FILES) == 0
+    if is_old_state:
+        with closing(sqlite3.connect(STATE)) as state:
+            for table in ("witnesses", "passes", "retries", "admitted"):
+                state.execute(f"DROP TABLE {table}")
+        assert s.load(FILES) == 0
+        assert "nothing was left to do" in s.said
+    s.db.cypher(f"MATCH {deletion}")
+    assert s.load(FILES) == 0
+    assert s.rows("MATCH (a)-[:KNOWS]->(b) RETURN a.id, b.id") == [("1", "2"), ("2", "3")]
+    assert s.db.find_nodes("Person").count() == 3
+
+
+def test_an_edited_file_is_imported_after_its_nodes_were_deleted(s):
+    s.db.cypher("CREATE (:Other)")
+    assert s.load(FILES) == 0
+    s.db.cypher("MATCH (n:Person) DETACH DELETE n")
+    write(people=PEOPLE.replace("Ada", "Eve"))
+    assert (s.load(FILES), s.counts()) == (0, (4, 2))
+
+
+@pytest.mark.parametrize("witnesses", [1, 1_000])
+def test_a_partial_deletion_stops_the_import(s, monkeypatch, witnesses):
+    monkeypatch.setattr("kotoba_server.cli.bulk_io.ledger._WITNESSES_MAX", witnesses)
+    assert s.load(FILES) == 0
+    s.db.cypher("MATCH ()-[e {since: '2021'}]->() DELETE e")
+    assert (s.load(FILES), s.counts()) == (2, (3, 1))
+    assert "--update" in s.said
+    assert "done before" not in s.said
+
+
+def test_an_interrupted_second_copy_is_resumed(s, monkeypatch):
+    assert s.load(FILES) == 0
+    options = f"{FILES} --again --chunk 1 --connections 1"
+    assert interrupted(s, options, monkeypatch, after=1) == 1
+    assert (s.load(options), s.counts()) == (0, (6, 4))
+
+
+def test_a_deletion_during_an_interruption_is_reported(s, monkeypatch):
+    assert interrupted(s, FILES, monkeypatch, after=0) == 1
+    s.db.cypher("MATCH (n) DETACH DELETE n")
+    assert s.load(FILES) == 1
+    assert "have been deleted" in s.said
+    assert (s.load(FILES), s.counts()) == (0, (3, 2))
+
+
+def test_an_update_restarts_after_a_deletion_and_checks_the_type_of_its_key(s, monkeypatch):
+    options = "--update --node-key User=id --nodes User=people.csv --chunk 1 --connections 1"
+    assert interrupted(s, options, monkeypatch, after=2) == 1
+    s.db.cypher("MATCH (n) DETACH DELETE n")
+    assert (s.load(options), s.counts()) == (0, (3, 0))
+    write(people=PEOPLE.replace("id:ID", "id:int"))
+    assert (s.load(options), s.counts()) == (2, (3, 0))
+    assert "stores User.id as string" in s.said
+
+
+def test_a_bulk_load_into_another_cluster_and_after_changes(s, new):
+    assert s.load(FILES) == 0
+    assert (new.load(f"--bulk {FILES}"), new.counts()) == (0, (3, 2))
+    (kept,) = Path().glob(f"{STATE}.*")
+    assert s.load(f"{FILES} --state {kept}") == 0
+    assert "nothing was left to do" in s.said
+    write(knows=KNOWS + "3,1,2022\n")
+    assert new.load(f"--bulk {FILES}") == 2
+    assert (new.load(FILES), new.counts()) == (0, (3, 3))
+    new.db.cypher("MATCH (n) DETACH DELETE n")
+    assert new.load(f"--bulk {FILES}") == 2
+    assert "have been deleted" in new.said
+    assert (new.load(FILES), new.counts()) == (0, (3, 3))
+
+
+def test_failed_rows_are_grouped_by_cause(s):
+    rows = "".join(f"{n},x{n}\n" for n in range(4, 9))
+    write(people="id:ID,age:int\n1,1\n1,2\n" + rows, knows=":START_ID,:END_ID\n1,4\n1,[b]\n")
+    assert s.load(FILES) == 3
+    assert "people.csv line 3: line 2 already has the ID '1' people.csv line 4: age: 'x4'" in s.said
+    assert "and 2 rows like these in people.csv" in s.said
+    assert "knows.csv line 2: the row of the node with the ID '4' failed" in s.said
+    assert "knows.csv line 3: no node has the ID '[b]'" in s.said
+    assert s.load(f"{FILES} --again --errors-max 1") == 1
+    assert "people.csv line 4: age: 'x4'" in s.said
+
+
+# Missing nodes
+
+LINKS = ":START_ID,:END_ID\na,b\nb,c\na,c\nd,d\nc,a\n"
+EDGES = sorted((a, "L", b) for a, b in (line.split(",") for line in LINKS.split()[1:]))
+
+
+@pytest.mark.parametrize("mode", ["", "--bulk", "--update"])
+def test_a_bare_edge_list_is_refused(s, mode):
+    write(links=LINKS)
+    assert (s.load(f"{mode} --edges L=links.csv"), s.counts()) == (2, (0, 0))
+    assert "--create-missing-nodes" in s.said
+
+
+@pytest.mark.parametrize("mode", ["", "--bulk", "--update --node-key Page=id"])
+def test_missing_nodes_are_created_once_despite_interruptions(new, monkeypatch, mode):
+    write(links=LINKS)
+    options = f"{mode} --edges L=links.csv --create-missing-nodes --missing-label Page --chunk 2"
+    codes = [interrupted(new, f"{options} --connections 1", monkeypatch, 1) for _ in range(4)]
+    assert codes == [1] * 4
+    for _ in range(2):
+        assert (new.load(options), new.edges()) == (0, EDGES)
+        assert new.rows("MATCH (n:Page) RETURN n.id") == [("a",), ("b",), ("c",), ("d",)]
+
+
+def test_failed_edges_are_retried_with_missing_nodes(s):
+    write(knows=KNOWS + "3,9,2022\n")
+    assert (s.load(FILES), s.counts()) == (3, (3, 2))
+    assert (s.load(f"{FILES} --create-missing-nodes"), s.counts()) == (0, (4, 3))
+    assert s.rows("MATCH (n {id: '9'}) RETURN size(labels(n)), size(keys(n))") == [(0, 1)]
+
+
+def test_an_edge_list_grows_and_is_recognized_without_its_state(s):
+    options = "--edges L=links.csv --create-missing-nodes"
+    write(links=LINKS)
+    assert s.load(options) == 0
+    write(links=LINKS + "e,a\nb,f\n")
+    assert (s.load(options), s.counts()) == (0, (6, 7))
+    assert (s.load(f"{options} --state lost"), s.counts()) == (2, (6, 7))
+
+
+# Foreign keys
+
+STAFF = "id:ID(Staff),boss,land\n1,,NA\n2,1.0,DE\n3,NULL,\n4,4,NA\n"
+TABLES = (
+    "--nodes Staff=staff.csv --nodes Land=lands.csv --map boss=:IGNORE "
+    "--foreign-key 'Staff.boss<-[MANAGES]-Staff' --foreign-key 'staff.csv:land-[:IN]->Land'"
+)
+
+
+@pytest.mark.parametrize("mode", ["", "--bulk", "--update --node-key Staff=id --node-key Land=id"])
+def test_foreign_keys_become_edges(new, mode):
+    write(staff=STAFF, lands="id:ID\nNA\nDE\n")
+    for _ in range(2):
+        assert new.load(f"{mode} {TABLES}") == 0
+        assert new.edges() == [
+            ("1", "IN", "NA"),
+            ("1", "MANAGES", "2"),
+            ("2", "IN", "DE"),
+            ("4", "IN", "NA"),
+            ("4", "MANAGES", "4"),
+        ]
+    assert new.rows("MATCH (n:Staff) RETURN count(n.boss), count(n.land)") == [(0, 3)]
+
+
+def test_a_failed_row_gives_its_foreign_key_to_no_other_node(s):
+    write(staff="id:ID(Staff),boss,land\n1,,DE\n1,,NA\n2,7,\n", lands="id:ID\nNA\nDE\n")
+    assert (s.load(TABLES), s.edges()) == (3, [("1", "IN", "DE")])
+    assert "staff.csv line 3: no IN edge, because the row's node failed" in s.said
+    assert "staff.csv line 4: no node has the ID '7' in the ID space Staff" in s.said
+
+
+def test_a_primary_key_may_be_a_foreign_key(s):
+    write(cards="id:ID(Card)\n2\n")
+    options = "--nodes Person=people.csv --nodes Card=cards.csv --foreign-key Card.id-[OF]->Person"
+    assert s.load(options) == 0
+    assert s.rows("MATCH (c:Card)-[:OF]->(p) RETURN c.id, p.name") == [("2", "Ben")]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "said"),
+    [
+        ("Person.name", "expected a pattern"),
+        ("Person.name<-[T]->Person", "expected a pattern"),
+        ("People.name-[T]->Person", "not LABEL.COLUMN or FILE:COLUMN"),
+        ("Person.nmae-[T]->Person", "no column 'nmae'"),
+        ("Person.name-[T]->Persn", "ID space Persn"),
+    ],
+)
+def test_a_wrong_foreign_key_is_refused(s, pattern, said):
+    assert (s.load(f"{FILES} --foreign-key '{pattern}'"), s.counts()) == (2, (0, 0))
+    assert said in s.said
