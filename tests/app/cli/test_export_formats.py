@@ -73,9 +73,11 @@ async def arrow(address, statement):
     return answer.content
 
 
-@pytest.mark.parametrize("suffix", ["csv", "tsv.gz", "parquet", "ndjson.gz"])
+@pytest.mark.parametrize("suffix", ["csv", "tsv.gz", "parquet", "ndjson.gz", "graphml"])
 async def test_export_and_import_round_trip(address, tmp_path, suffix):
     files = [f"--{what}={tmp_path / what}.{suffix}" for what in ("nodes", "edges")]
+    if suffix == "graphml":
+        files = [f"--{what}={tmp_path}/graph.graphml" for what in ("nodes", "edges")]
     assert await kotoba(address, "export", *files) == 0
     async with serving(keys=False) as (_, other):
         assert await kotoba(other, "import", *files) == 0
