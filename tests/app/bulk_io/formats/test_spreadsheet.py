@@ -7,6 +7,7 @@ import zipfile
 import pytest
 
 from kotoba_server.cli.bulk_io.formats import sheet_scan
+from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 DATE, TIME, DURATION = 1, 2, 3
@@ -93,6 +94,20 @@ def test_titles_blanks_and_an_index_are_skipped(xlsx, rows):
         ("2", {"no": 2, "name": "Ben"}),
     ]
     assert found[-1].line == len(rows)
+
+
+def test_a_row_of_group_names_is_not_the_header(xlsx):
+    path = xlsx(A=[["Person", None, "Figures"], ["first", "last", "born"], ["Ada", "L", 1985]])
+    assert properties(path, columns=["#3=born:string"]) == [
+        {"first": "Ada", "last": "L", "born": "1985"}
+    ]
+
+
+def test_rows_of_units_and_totals_are_pointed_out(xlsx):
+    path = xlsx(A=[["item", "mass"], [None, "kg"], ["salt", 2], ["Total", 2]])
+    (source,) = sources_of(InputOptions(nodes=[str(path)], edges=[]))
+    assert "column 'mass' mixes text" in " ".join(source.notes)
+    assert "row 4 looks like totals" in " ".join(source.notes)
 
 
 def test_a_missing_header_must_be_given(xlsx):

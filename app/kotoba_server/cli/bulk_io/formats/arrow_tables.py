@@ -17,7 +17,7 @@ from kotoba_server.cli.bulk_io.columns import BadValue, Column
 from kotoba_server.cli.bulk_io.formats.arrow_values import Converter, converter, expanded_bytes
 from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
-from kotoba_server.cli.bulk_io.headers import column_of
+from kotoba_server.cli.bulk_io.headers import column_of, position_key
 
 if TYPE_CHECKING:
     from kotoba_server.cli.bulk_io.sources import Source
@@ -63,8 +63,8 @@ def table_of(source: Source, schema: Any, batches: Iterator[Any], rows: Callable
     """Build the table for record batches of ``schema``. ``rows`` counts the rows of all batches."""
     notes: list[str] = []
     fields = [
-        _field(source, name, values, pa.field(name, pa.int64()))
-        for name, values in _range_indexes(schema, rows)
+        _field(source, number, name, values, pa.field(name, pa.int64()))
+        for number, (name, values) in enumerate(_range_indexes(schema, rows))
     ]
     for place, stored in enumerate(schema):
         name = stored.name
@@ -75,7 +75,7 @@ def table_of(source: Source, schema: Any, batches: Iterator[Any], rows: Callable
             if level[1] == "0" and "index" not in schema.names:
                 name = "index"
                 notes.append("the unnamed pandas index is the column 'index'")
-        fields.append(_field(source, name, place, stored))
+        fields.append(_field(source, len(fields), name, place, stored))
     if not fields:
         raise Unreadable("it has no columns")
     return Table([field.name for field in fields], _cells(fields, batches), notes=notes)
@@ -101,8 +101,8 @@ def _range_indexes(schema: Any, rows: Callable[[], int]) -> list[tuple[str, rang
     return indexes
 
 
-def _field(source: Source, name: str, place: int | range, stored: Any) -> _Field:
-    column = column_of(source, name)
+def _field(source: Source, number: int, name: str, place: int | range, stored: Any) -> _Field:
+    column = column_of(source, name, position_key(number))
     if column.role == "ignore":
         return _Field(name, column, place, None)
     try:

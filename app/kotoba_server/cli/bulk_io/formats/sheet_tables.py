@@ -6,6 +6,8 @@ The line of a row is its number in the sheet.
 from __future__ import annotations
 
 import csv
+import re
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, time, timedelta
 from itertools import accumulate, islice
@@ -18,7 +20,7 @@ from kotoba_server.cli.bulk_io.columns import BadValue, Column
 from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.sheet_scan import column_letters
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
-from kotoba_server.cli.bulk_io.headers import column_of
+from kotoba_server.cli.bulk_io.headers import column_of, position_key
 
 if TYPE_CHECKING:
     from kotoba_server.cli.bulk_io.sources import Source
@@ -28,6 +30,7 @@ __all__ = ["SheetRow", "table_of"]
 _HEAD_ROWS: Final = 100
 _BATCH_ROWS: Final = 1_000
 _EXACT_MAX: Final = 2**53
+_TOTAL: Final = re.compile(r"(?i)\s*(grand )?(totals?|sum)[\s:]*")
 
 
 class SheetRow(NamedTuple):
@@ -72,9 +75,21 @@ def table_of(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list
             name = f"column{letters}"
             notes.append(f"column {letters} has no header, and is called {name}")
         if name:
-            fields.append(_Field(place, name, column_of(source, name), found))
+            column = column_of(source, name, position_key(len(fields)))
+            fields.append(_Field(place, name, column, found))
+    notes += _warnings(fields, deque(rows(), maxlen=1)[0])
     batches = _batches(fields, islice(rows(), skipped, None))
     return Table([field.name for field in fields], batches, notes=notes)
+
+
+def _warnings(fields: Sequence[_Field], last: SheetRow) -> Iterator[str]:
+    """Point out signs of rows that are not data, such as units and totals."""
+    for _, name, column, types in fields:
+        is_untyped = column.role == "property" and column.kind is None
+        if is_untyped and str in types and types - {str, BadValue}:
+            yield f"column {name!r} mixes text with other values; --map can give it one type"
+    if _TOTAL.fullmatch(str(last.cells[_filled(last)[0]])):
+        yield f"row {last.line} looks like totals, but is imported; delete it if it is not data"
 
 
 def _filled(row: SheetRow) -> list[int]:
@@ -82,15 +97,27 @@ def _filled(row: SheetRow) -> list[int]:
 
 
 def _title_rows(head: Sequence[SheetRow]) -> int:
-    """Count the leading rows that are much narrower than the table, or narrower and set apart."""
+    """Count the leading rows that are much narrower than the table, or narrower than the next
+    row if that is set apart or is a header itself.
+    """
     filled = list(map(_filled, head))
     width = max(map(len, filled))
     for count, (row, own, below) in enumerate(zip(head, filled, filled[1:], strict=False)):
         is_narrow = 2 * len(own) <= width and own != below[1:]  # not the header beside an index
-        is_apart = head[count + 1].line > row.line + 1 and len(own) < len(below)
-        if not (is_narrow or is_apart):
+        is_apart = head[count + 1].line > row.line + 1
+        names_groups = own != below[1:] and _is_above_values(head[count + 1 :])
+        if not (is_narrow or (len(own) < len(below) and (is_apart or names_groups))):
             return count
     return len(head) - 1
+
+
+def _is_above_values(rows: Sequence[SheetRow]) -> bool:
+    """Test whether the first row is all text, above a column that has none."""
+    columns = list(zip(*(row.cells for row in rows), strict=True))
+    return all(type(column[0]) is str for column in columns) and any(
+        name and {type(cell) is str for cell in cells if cell != ""} == {False}
+        for name, *cells in columns
+    )
 
 
 def _names(source: Source, header: SheetRow) -> list[str]:

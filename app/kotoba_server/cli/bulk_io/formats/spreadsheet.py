@@ -41,6 +41,8 @@ class _Sheet(NamedTuple):
 
 def read(source: Source, raw: Stream) -> Table:
     require_no_gzip(raw, "a workbook")
+    if not source.size:
+        raise Unreadable("the file is empty")
     sheet = _load(source.path, source.stamp, source.part)
     return table_of(source, partial(_rows, sheet, raw, source.size), list(sheet.notes))
 
