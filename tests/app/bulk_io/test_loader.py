@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import time
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 
 from kotoba_server.cli.bulk_io import loader as loader_module
@@ -529,3 +531,18 @@ async def test_chunks_of_edges_fit_the_limits_at_the_first_attempt(
         await load_edges(first)
     await load_edges(later)
     assert sorted({int(key.rpartition(":")[2]) for key in node.keys}) == lines
+
+
+async def test_sent_batches_are_freed_without_garbage_collection(node, ledger, people):
+    def batches():
+        requests = (one for one in gc.get_objects() if type(one) is httpx.Request)
+        return [
+            one for one in requests if ledger.import_id in one.headers.get("idempotency-key", "")
+        ]
+
+    gc.disable()
+    try:
+        await load(node, ledger, people)
+        assert batches() == []
+    finally:
+        gc.enable()

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mappin
 from types import TracebackType
 from typing import Any, Final, NamedTuple, TypeVar, cast
 
+import httpx
 import orjson
 
 from kotoba_client import AsyncClient, KotobaError, Request, RetryError, Unreachable
@@ -153,6 +154,9 @@ class Api:
             raise _gave_up(began, failure_line(error)) from None
         except KotobaError as error:
             raise CommandFailed(failure_line(error)) from None
+        # An httpx response and its stream refer to each other. That cycle would keep both bodies in
+        # memory until the next full garbage collection, which is rare.
+        answer.stream = httpx.ByteStream(b"")
         return ApiResponse(answer.status_code, answer.headers, answer.content)
 
     def _repeat(self, why: str) -> None:
