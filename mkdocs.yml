@@ -20,6 +20,7 @@ nav:
       - start/neo4j.md
   - Use:
       - use/import-export.md
+      - use/csv.md
       - use/file-formats.md
       - use/export.md
       - use/cypher.md

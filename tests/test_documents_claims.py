@@ -71,6 +71,7 @@ CLAIMS: Final = (
     Claim("docs/start/quickstart.md", _PIP, under="Run the demo", count=1),
     Claim("docs/start/quickstart.md", _CLUSTER, "Survive a server failure", "console"),
     Claim("docs/start/data-model.md", "test_bulk_document.py", count=1),
+    Claim("docs/use/csv.md", "app/cli/test_import_dry_run.py", count=1),
     Claim("docs/use/import-export.md", "test_bulk_document.py", count=9),
     Claim("docs/use/cypher.md", _USAGE, language="console"),
     Claim("docs/use/export.md", "test_bulk_document.py", count=6),

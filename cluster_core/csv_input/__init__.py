@@ -1,4 +1,4 @@
-"""CSV input: the reader that ``LOAD CSV`` and ``kotoba import`` share, and the server's sources.
+"""CSV input: the reader of ``LOAD CSV``, and the server's sources. ``kotoba import`` shares parts.
 
 The reader is synchronous, and has three layers: ``unpacking``, ``lines`` and ``records``. For
 ``LOAD CSV``, ``locations`` decides what may be read, ``downloads`` fetches a URL, and ``files``

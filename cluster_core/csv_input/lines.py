@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from itertools import accumulate
 from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
@@ -69,20 +68,6 @@ class Lines:
                 break
             line += self._stream.read(ahead.find(b"\r") + 1 or len(ahead))
         return bytes(line)
-
-    def ahead(self, size: int) -> list[bytes]:
-        """Peek at the complete lines in about ``size`` buffered bytes, without their line ends."""
-        try:
-            return [] if self._ends_with_cr else self._stream.peek(size).split(b"\n")[:-1]
-        except READ_ERRORS as error:
-            raise Unreadable(f"cannot read on after line {self.number}: {error}") from None
-
-    def passed(self, lines: list[bytes]) -> list[int]:
-        """Consume lines from :meth:`ahead`, and return the byte offset after each."""
-        ends = list(accumulate([len(line) + 1 for line in lines], initial=self.offset))[1:]
-        self._stream.read(ends[-1] - self.offset)
-        self.number, self.offset = self.number + len(lines), ends[-1]
-        return ends
 
     def had_invalid_utf8(self) -> bool:
         """Return whether a line since the previous call was invalid UTF-8."""

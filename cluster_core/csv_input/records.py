@@ -14,7 +14,7 @@ from typing import Final
 from cluster_core.csv_input.errors import BadRecord
 from cluster_core.csv_input.lines import NO_UTF8, ROW_BYTES_MAX, Lines
 
-__all__ = ["CypherRecords", "Records"]
+__all__ = ["CypherRecords", "Records", "cause_of"]
 
 _CAUSES: Final = {
     "unexpected end of data": "a quote is never closed",
@@ -27,6 +27,10 @@ _QUOTED_EMPTY: Final = "\ud800"
 _IN_QUOTES: Final = re.compile(r'""?')
 _IN_QUOTES_WITH_BACKSLASH: Final = re.compile(r'""?|\\["\\]')
 _UNESCAPED: Final = {'\\"': '""', "\\\\": "\\"}
+
+
+def cause_of(error: csv.Error) -> str:
+    return next((why for text, why in _CAUSES.items() if text in str(error)), str(error))
 
 
 class _RecordLines:
@@ -78,7 +82,7 @@ class _RewrittenLines:
 
 
 class Records:
-    """The records of ``lines``. Between two of them, the caller may consume lines itself."""
+    """The records of ``lines``."""
 
     def __init__(self, lines: Lines, delimiter: str) -> None:
         csv.field_size_limit(ROW_BYTES_MAX)
@@ -97,8 +101,7 @@ class Records:
         try:
             fields = next(self._parser, None)
         except csv.Error as error:
-            cause = next((why for text, why in _CAUSES.items() if text in str(error)), error)
-            raise BadRecord(f"invalid CSV: {cause}") from None
+            raise BadRecord(f"invalid CSV: {cause_of(error)}") from None
         finally:
             is_broken = lines.had_invalid_utf8()
         if is_broken:

@@ -25,8 +25,8 @@ def import_(
         list[str] | None,
         typer.Option(
             "--map",
-            help="Override a column's header: 'Age (years)=age:int', 'no=:ID'.",
-            metavar="COLUMN=NAME:TYPE",
+            help="Override a column's header: 'Age (years)=age:int', 'people.csv:#1=:ID'.",
+            metavar="[FILE:]COLUMN=SPEC",
         ),
     ] = None,
     node_header: Annotated[
@@ -52,11 +52,65 @@ def import_(
     ] = None,
     delimiter: Annotated[
         str | None,
-        typer.Option(help="CSV field separator.  [, or in .tsv: tab]", metavar="CHARACTER"),
+        typer.Option(help="CSV field separator.  [detected]", metavar="CHARACTER"),
     ] = None,
     list_delimiter: Annotated[
         str, typer.Option(help="Separator of list items.", metavar="TEXT")
     ] = ";",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show columns, types and first rows; needs no server.")
+    ] = False,
+    infer_types: Annotated[
+        bool,
+        typer.Option("--infer-types", help="Find numbers, booleans and dates in untyped columns."),
+    ] = False,
+    encoding: Annotated[
+        str | None,
+        typer.Option(help="Of CSV and NDJSON, such as cp1252.  [detected]", metavar="NAME"),
+    ] = None,
+    quote: Annotated[
+        str | None,
+        typer.Option(help="CSV quote character, or none.  [detected]", metavar="CHARACTER"),
+    ] = None,
+    comment: Annotated[
+        str | None,
+        typer.Option(help="Prefix of comment lines, or none.  [detected]", metavar="TEXT"),
+    ] = None,
+    skip_lines: Annotated[
+        int | None, typer.Option(min=0, help="Lines above the CSV header.  [detected]", metavar="N")
+    ] = None,
+    skip_footer: Annotated[
+        int | None,
+        typer.Option(min=0, help="Lines below the last CSV row.  [detected]", metavar="N"),
+    ] = None,
+    null: Annotated[
+        list[str] | None,
+        typer.Option(help="A missing value, even in text; may be repeated.", metavar="TEXT"),
+    ] = None,
+    decimal: Annotated[
+        str | None, typer.Option(help="Decimal separator.  [detected]", metavar="CHARACTER")
+    ] = None,
+    date_format: Annotated[
+        str | None, typer.Option(help="Such as %d/%m/%Y.  [detected]", metavar="FORMAT")
+    ] = None,
+    id_type: Annotated[
+        str | None, typer.Option(help="Type of id properties: string or integer.", metavar="TYPE")
+    ] = None,
+    trim_strings: Annotated[
+        bool | None, typer.Option(help="Remove spaces around values.  [detected]")
+    ] = None,
+    multiline_fields: Annotated[
+        bool | None, typer.Option(help="Allow line breaks in quotes.  [detected]")
+    ] = None,
+    legacy_style_quoting: Annotated[
+        bool | None, typer.Option(help="A backslash escapes a quote.  [detected]")
+    ] = None,
+    ignore_empty_strings: Annotated[
+        bool | None, typer.Option(help="A quoted empty field is missing.  [detected]")
+    ] = None,
+    ignore_extra_columns: Annotated[
+        bool, typer.Option("--ignore-extra-columns", help="Drop fields beyond the header.")
+    ] = False,
     state: Annotated[
         Path | None,
         typer.Option(
@@ -178,6 +232,7 @@ def import_(
     Exit code 3: done, but some rows failed; they are listed in the errors file.
     See docs/use/import-export.md.
     """
+    from kotoba_server.cli.bulk_io.read_options import ReadOptions
     from kotoba_server.cli.commands.bulk_import import ImportOptions, import_files
 
     options = ImportOptions(
@@ -190,6 +245,24 @@ def import_(
         sheet=sheet,
         delimiter=delimiter,
         list_delimiter=list_delimiter,
+        reading=ReadOptions(
+            encoding=encoding,
+            quote=quote,
+            comment=comment,
+            skip_lines=skip_lines,
+            skip_footer=skip_footer,
+            trim=trim_strings,
+            multiline=multiline_fields,
+            backslash_escapes=legacy_style_quoting,
+            ignore_empty_strings=ignore_empty_strings,
+            ignore_extra_columns=ignore_extra_columns,
+            nulls=tuple(null or ()),
+            decimal=decimal,
+            date_format=date_format,
+            infer_types=infer_types,
+            id_type=id_type,
+        ),
+        dry_run=dry_run,
         state=state,
         again=again,
         allow_duplicates=allow_duplicates,

@@ -18,6 +18,7 @@ from kotoba_server.cli.export import export
 from kotoba_server.cli.indexes import indexes_app
 from kotoba_server.cli.keys import keys_app
 from kotoba_server.cli.members import members_app, partitions_app
+from kotoba_server.cli.neo4j_admin import ImportCommand
 from kotoba_server.cli.options import AS_JSON, WATCH, Version, new_app
 from kotoba_server.cli.restore import restore
 from kotoba_server.cli.standby import standby
@@ -290,7 +291,7 @@ def _distribution(
 
 client_app.command("cypher")(cypher)
 client_app.command("delete")(delete)
-client_app.command("import")(import_)
+client_app.command("import", cls=ImportCommand)(import_)
 client_app.command("export")(export)
 client_app.command("restore")(restore)
 client_app.command("standby")(standby)

@@ -11,9 +11,9 @@ from unittest.mock import patch
 
 import pytest
 
-from cluster_core.csv_input.lines import ROW_BYTES_MAX, Lines
-from kotoba_server.cli.bulk_io import sources
-from kotoba_server.cli.bulk_io.formats import delimited, guess_format
+from cluster_core.csv_input.lines import ROW_BYTES_MAX
+from kotoba_server.cli.bulk_io.formats import delimited, guess_format, text_files
+from kotoba_server.cli.bulk_io.read_options import ReadOptions
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
@@ -73,12 +73,13 @@ def test_the_row_fast_path_matches_field_by_field_parsing(
     lines = [header, *map(",".join, product(fields, repeat=4)), "", "1,1,1,1\r", '"1', "1,1,1,1"]
     text = "\n".join(lines).encode().replace(b"1;0,1;0,1;0", b"1,\xff,1")
     how: dict[str, Any] = {"kind": kind, "labels": ("L",), "empty_is_null": empty_is_null}
-    monkeypatch.setattr(sources, "_BUFFER_BYTES", 32)
-    passed = Lines.passed
-    with patch.object(Lines, "passed", autospec=True, side_effect=passed) as spy:
+    how["options"] = ReadOptions(encoding="utf-8", multiline=True)
+    monkeypatch.setattr(text_files, "_BLOCK_CHARACTERS", 24)
+    take = text_files.TextLines.take_ahead
+    with patch.object(text_files.TextLines, "take_ahead", autospec=True, side_effect=take) as spy:
         quickly = rows(tmp_path, text, **how)
     assert spy.call_count > 50
-    monkeypatch.setattr(delimited, "_by_columns", lambda *_: None)
+    monkeypatch.setattr(delimited._Body, "_by_columns", lambda *_: None)
     assert rows(tmp_path, text, **how) == quickly
 
 
@@ -114,7 +115,7 @@ def test_a_multi_line_row_is_reported_by_its_first_line(tmp_path: Path) -> None:
 
 def test_a_bad_row_does_not_affect_later_rows(tmp_path: Path) -> None:
     content = b'name,age:int\nonly\n\xff\xfe,1\n"a"b,2\ngood,3\n'
-    found = rows(tmp_path, content)
+    found = rows(tmp_path, content, options=ReadOptions(encoding="utf-8"))
     assert [type(row) for row in found] == [BadRow, BadRow, BadRow, NodeRow]
     whys = [row.why for row in found if isinstance(row, BadRow)]
     assert whys[0] == "has 1 fields, the header has 2"
@@ -136,7 +137,7 @@ def test_an_unterminated_quote_is_one_bad_row(tmp_path: Path) -> None:
     assert found[0] == NodeRow(2, None, [], {"name": "ok"})
     assert isinstance(found[1], BadRow)
     assert found[1].line == 3
-    assert len(found) == 2
+    assert found[2:] == [NodeRow(4, None, [], {"name": "ends"})]
 
 
 def test_byte_order_marks_compression_and_tabs_are_supported(tmp_path: Path) -> None:

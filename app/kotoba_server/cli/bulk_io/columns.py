@@ -1,28 +1,12 @@
-"""The language of headers: what a column of a file means, and of which type its values are.
+"""Header fields: the role of a column, and the type of its values.
 
-A header names each column ``name:type``, as users of graph databases know it::
+A field is ``name:type``, as in ``neo4j-admin import``; docs/use/csv.md lists the forms::
 
     personId:ID(person)  name  age:int  tags:string[]  :LABEL
     :START_ID(person)  :END_ID(person)  since:int  :TYPE
 
-====================  ==========================================================================
-``name``              a property, a string (in NDJSON: of the type that the JSON has)
-``name:int``          also ``float bool string bytes link``; ``bytes`` are base64, a ``link`` is a
-                      CID. ``long integer short byte``, ``double`` and ``boolean`` are known too
-``name:date``         also ``time localtime datetime localdatetime duration``, as in ISO 8601
-``name:point``        like ``{latitude: 52.5, longitude: 13.4}``. ``name:point{crs:WGS-84}`` sets
-                      the system of values that state none
-``name:escaped``      a string, without its leading apostrophe, which protects it in spreadsheets
-``name:json``         any value, as in the HTTP API. The name too may be a JSON string
-``name:int[]``        a list
-``:ID``               what edges call this node; ``name:ID`` is a property as well
-``:LABEL``            labels, several of them separated as lists are
-``:START_ID :END_ID`` what the nodes at the ends of an edge are called
-``:TYPE``             the label of an edge
-``x:IGNORE``          nothing
-====================  ==========================================================================
-
-``:ID(space)`` keeps the names of different kinds of nodes apart. An empty field is no property.
+``name:escaped`` is a string without its leading apostrophe, which protects it in spreadsheets.
+``name:json`` is any value, as in the HTTP API; its name too may be a JSON string.
 """
 
 from __future__ import annotations
@@ -32,7 +16,9 @@ import re
 from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from functools import partial
 from typing import Any, Final, Literal
 
@@ -41,9 +27,19 @@ from cluster_core.graph.cid import parse_any_cid
 from cluster_core.graph.spatial import Point, system_named
 from cluster_core.graph.temporal import TEMPORAL_TYPES, from_text
 from cluster_core.graph.values import INT_MAX, INT_MIN, value_to_json
+from kotoba_server.cli.bulk_io.notations import (
+    BOOLEANS,
+    NULL_MARKERS,
+    Notation,
+    date_readings,
+    formatted_date,
+    iso_time,
+    number_readings,
+)
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 
 __all__ = [
+    "EMPTY_STRING",
     "BadColumn",
     "BadValue",
     "Column",
@@ -54,7 +50,8 @@ __all__ = [
     "values_of",
 ]
 
-Role = Literal["property", "id", "label", "start", "end", "type", "ignore"]
+Role = Literal["property", "id", "label", "start", "end", "type", "ignore", "blank"]
+"""A blank column has no name, and must have no values."""
 
 _ROLES: Final[dict[str, Role]] = {
     "ID": "id",
@@ -74,7 +71,9 @@ _ALIASES: Final = {
     "boolean": "bool",
     "char": "string",
 }
-_INT: Final = re.compile(r"[+-]?[0-9]{1,19}")
+_UNKNOWN_NOTATION: Final = Notation()
+_ROUNDED_FROM: Final = 10**11
+_MIDNIGHT: Final = re.compile(r"T00:00(:00([.,]0+)?)?$")
 _SAFE_DIGITS: Final = 18
 """Any number with this many digits fits in 64 bits."""
 _FIELD: Final = re.compile(r"(?P<kind>[A-Za-z_]+)(?:\((?P<space>[^()]*)\))?(?P<list>\[\])?")
@@ -87,6 +86,14 @@ _CARDINALITIES: Final = (None, "single", "set")
 _HAS_ZONE: Final = re.compile(r"(?:Z|\]|:\d\d(?:[.,]\d+)?[+-][\d:]+)$")
 _POINT_TEXT: Final = re.compile(r"(?i)\{([^{}]*)\}|point\(\s*\{([^{}]*)\}\s*\)")
 _POINT_KEYS: Final = frozenset({"x", "y", "z", "longitude", "latitude", "height", "crs", "srid"})
+
+
+class _EmptyString(str):
+    __slots__ = ()
+
+
+EMPTY_STRING: Final[str] = _EmptyString()
+"""A field that is the empty string, not a missing value."""
 
 
 class BadColumn(Exception):
@@ -113,6 +120,7 @@ class Column:
     """The time zone of times that state none."""
     label: str = ""
     """A label that an id column gives to every node."""
+    notation: Notation = _UNKNOWN_NOTATION
 
 
 def name_in(text: str) -> str:
@@ -192,26 +200,40 @@ def _unknown(text: str, rest: str) -> BadColumn:
 # Values
 
 
-def _int(text: str) -> int:
+def _int(text: str, decimal: str | None = None) -> int:
     if len(text) <= _SAFE_DIGITS and text.isdecimal() and text.isascii():
         return int(text)
-    if _INT.fullmatch(text) and INT_MIN <= (number := int(text)) <= INT_MAX:
-        return number
+    standard = _standard_number(text, decimal)
+    number = Decimal(standard or "NaN")
+    # A spreadsheet shortens a long number to the likes of 1.23457E+17.
+    is_rounded = "e" in standard.lower() and abs(number) >= _ROUNDED_FROM
+    if standard and not is_rounded and INT_MIN <= number <= INT_MAX and number == int(number):
+        return int(number)
     raise BadValue(f"{text[:80]!r} is not a 64-bit integer")
 
 
-def _float(text: str) -> float:
+def _float(text: str, decimal: str | None = None) -> float:
     try:
-        number = float(text)
+        number = float(_standard_number(text, decimal) if decimal == "," else text)
     except ValueError:
-        number = math.nan
+        number = float(_standard_number(text, decimal) or "nan")
     if not math.isfinite(number) or "_" in text:
         raise BadValue(f"{text[:80]!r} is not a finite number")
     return number
 
 
+def _standard_number(text: str, decimal: str | None) -> str:
+    """Return a number in standard notation, or "" if the text is none."""
+    readings = number_readings(text)
+    if decimal is not None:
+        return readings.get(decimal, "")
+    if len(set(readings.values())) > 1:
+        raise BadValue(f"{text!r} may have a decimal or a thousands separator; give --decimal")
+    return next(iter(readings.values()), "")
+
+
 def _bool(text: str) -> bool:
-    known = {"true": True, "1": True, "false": False, "0": False}.get(text.lower())
+    known = BOOLEANS.get(text.lower())
     if known is None:
         raise BadValue(f"{text[:80]!r} is neither true nor false")
     return known
@@ -251,6 +273,37 @@ def _temporal(kind: str, text: str) -> dict[str, Any]:
         raise BadValue(str(error)) from None
 
 
+def _temporal_in(column: Column, kind: str, text: str) -> dict[str, Any]:
+    """Convert a temporal value in ISO 8601, or in another notation."""
+    if column.notation.date_format is None and not column.zone:
+        with suppress(BadValue):
+            return _temporal(kind, text)
+    iso = text if kind == "duration" else _iso_text(column.notation, kind, text)
+    if kind == "date":
+        iso = _MIDNIGHT.sub("", iso)
+    if column.zone and not _HAS_ZONE.search(iso):
+        iso += "T00:00" if kind == "datetime" and "T" not in iso else ""
+        iso += column.zone if column.zone[0] in "+-" else f"[{column.zone}]"
+    try:
+        return _temporal(kind, iso)
+    except BadValue as error:
+        advice = "; see --date-format" if "date" in kind and iso == text else ""
+        raise BadValue(f"{error}{advice}") from None
+
+
+def _iso_text(notation: Notation, kind: str, text: str) -> str:
+    if "date" not in kind:
+        return iso_time(text) or text
+    if notation.date_format and (iso := formatted_date(text, notation.date_format)):
+        return iso
+    readings = date_readings(text)
+    if notation.date_order is not None:
+        return readings.get(notation.date_order, text)
+    if len(set(readings.values())) > 1:
+        raise BadValue(f"{text!r} may have the day or the month first; give --date-format")
+    return next(iter(readings.values()), text)
+
+
 def _point(text: str, crs: str = "") -> Any:
     entries = _point_entries(text)
     if crs and "srid" not in entries:
@@ -288,6 +341,8 @@ _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "json": _json,
 }
 _TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", "point", *TEMPORAL_TYPES})
+_NULLABLE: Final = _TRIMMED - {"bytes"}
+"""The types that no null marker is a value of."""
 
 
 def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
@@ -295,8 +350,12 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
 
     Text is converted to the column's type; other JSON values stay as they are.
     """
+    if field is EMPTY_STRING and column.kind == "string" and not column.is_list:
+        return ""
     if field is None or (isinstance(field, str) and not field):
         return None if column.kind is not None or field is None else field
+    if isinstance(field, str) and _is_null(column, field):
+        return None
     if not column.is_list:
         return _scalar(column, field)
     items: Sequence[Any] = field.split(list_delimiter) if isinstance(field, str) else field
@@ -306,21 +365,37 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
 
 
 def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequence[Any]:
-    """Apply :func:`value_of` to a column; ten times as fast for strings and unsigned integers."""
-    if not column.is_list and all(texts):
+    """Apply :func:`value_of` to a column; ten times as fast for strings and plain numbers."""
+    notation = column.notation
+    if not column.is_list and not (notation.nulls and notation.nulls.intersection(texts)):
         if column.kind == "string":
-            return texts
+            return (
+                texts if all(texts) else [t or ("" if t is EMPTY_STRING else None) for t in texts]
+            )
+        if column.kind == "float" and notation.decimal != "," and "_" not in "".join(texts):
+            with suppress(ValueError):
+                if math.isfinite(sum(numbers := [float(text) for text in texts if text])):
+                    return numbers if all(texts) else [float(t) if t else None for t in texts]
         digits = "".join(texts) if column.kind == "int" else ""
         if digits.isdecimal() and digits.isascii() and max(map(len, texts)) <= _SAFE_DIGITS:
-            return list(map(int, texts))
+            return list(map(int, texts)) if all(texts) else [int(t) if t else None for t in texts]
     return [value_of(column, text, list_delimiter) for text in texts]
 
 
 def _scalar(column: Column, field: Any) -> Any:
     if (kind := column.kind) is None or not isinstance(field, str):
         return field
-    if column.zone and not _HAS_ZONE.search(field := field.strip()):
-        field += column.zone if column.zone[0] in "+-" else f"[{column.zone}]"
-    if column.crs:
-        return _point(field.strip(), column.crs)
-    return _CONVERSIONS[kind](field.strip() if kind in _TRIMMED else field)
+    if kind not in _TRIMMED:
+        return _CONVERSIONS[kind](field)
+    text = field.strip()
+    if kind in ("int", "float"):
+        return (_int if kind == "int" else _float)(text, column.notation.decimal)
+    if kind in TEMPORAL_TYPES:
+        return _temporal_in(column, kind, text)
+    return _point(text, column.crs) if kind == "point" else _CONVERSIONS[kind](text)
+
+
+def _is_null(column: Column, text: str) -> bool:
+    if text in column.notation.nulls:
+        return True
+    return column.kind in _NULLABLE and text.strip() in NULL_MARKERS

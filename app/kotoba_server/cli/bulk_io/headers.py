@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from kotoba_server.cli.bulk_io.columns import BadColumn, Column, Role, name_in, parse_column
 from kotoba_server.cli.bulk_io.formats.content import BadSource, Table
+from kotoba_server.cli.bulk_io.notations import Notation
+from kotoba_server.cli.bulk_io.read_options import ReadOptions
 
 if TYPE_CHECKING:
     from kotoba_server.cli.bulk_io.sources import Kind, Source
 
 __all__ = ["HEADER_OF", "column_of", "columns_of", "position_key"]
+
+_UNNAMED: Final = re.compile(r"|Unnamed: \d+(\.\d+)?")
+"""pandas gives such a name to a column that had none."""
 
 
 def position_key(place: int) -> str:
@@ -48,6 +54,8 @@ def column_of(source: Source, text: str, key: str | None = None) -> Column:
 def _declared(source: Source, text: str, key: str) -> Column:
     names = (key, text.strip(), name_in(text) or key)
     mapped = next((source.columns[name] for name in names if name in source.columns), None)
+    if mapped is None and key != text and _UNNAMED.fullmatch(text.strip()):
+        return Column("blank")
     try:
         column = parse_column(text if mapped is None else mapped)
     except BadColumn as error:
@@ -55,7 +63,16 @@ def _declared(source: Source, text: str, key: str) -> Column:
         raise BadSource(f"{source.path}: {error}; {advice}") from None
     if mapped is None and text.strip() == "~label" and source.kind == "edges":
         return Column("type")
-    return column
+    if column.role == "id" and column.kind is None:
+        column = replace(column, kind=source.options.id_type)
+    return replace(column, notation=_notation(source.options))
+
+
+def _notation(options: ReadOptions) -> Notation:
+    pattern, order = options.date_format, None
+    if pattern is not None and "%d" in pattern and "%m" in pattern:
+        order = "dmy" if pattern.index("%d") < pattern.index("%m") else "mdy"
+    return Notation(options.decimal, order, pattern, frozenset(options.nulls))
 
 
 _BELONGS: Final[dict[Kind, frozenset[Role]]] = {

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import codecs
+import csv
+import io
+import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
+from kotoba_server.cli.bulk_io.formats.content import Cells, Table
+from kotoba_server.cli.bulk_io.inference import with_types
 from kotoba_server.cli.bulk_io.mappings import with_mappings
 from kotoba_server.cli.bulk_io.plain_headers import with_roles
+from kotoba_server.cli.bulk_io.read_options import ReadOptions
 from kotoba_server.cli.bulk_io.samples import sample_of
 from kotoba_server.cli.bulk_io.sources import BadSource, Kind, Source
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -30,23 +39,25 @@ class InputOptions:
     delimiter: str | None = None
     list_delimiter: str = ";"
     update: bool = False
+    reading: ReadOptions = field(default_factory=ReadOptions)
 
 
 def sources_of(options: InputOptions) -> list[Source]:
-    sources = [_source("nodes", text, options) for text in options.nodes]
-    sources += [_source("edges", text, options) for text in options.edges]
+    named: dict[Kind, Sequence[str]] = {"nodes": options.nodes, "edges": options.edges}
+    groups = [_group(kind, text, options) for kind, texts in named.items() for text in texts]
     if not options.list_delimiter:
         raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
-    if not sources:
+    if not groups:
         raise Misused("nothing to import: give --nodes FILE or --edges FILE")
     try:
+        sources = [source for group in groups for source in _with_shared_header(group)]
         sources = with_mappings(sources + _other_kinds(sources), options.columns)
         samples = list(map(sample_of, sources))
         sources = [
             replace(source, notes=tuple(sample.notes))
             for source, sample in zip(sources, samples, strict=True)
         ]
-        return with_roles(sources, samples)
+        return list(map(with_types, with_roles(sources, samples), samples))
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 
@@ -61,8 +72,44 @@ def _other_kinds(sources: Sequence[Source]) -> list[Source]:
     return [one for one in others if (one.path, one.kind) not in named and one.holds_both()]
 
 
-def _source(kind: Kind, text: str, options: InputOptions) -> Source:
+def _group(kind: Kind, text: str, options: InputOptions) -> list[Source]:
+    """Return the sources of one option: a file, or several as in ``header.csv,part.*\\.csv``."""
     labels, path = _labels_and_path(kind, text)
+    is_one = _path_and_part(path)[0].exists()
+    paths = [path] if is_one else [one for name in str(path).split(",") for one in _matches(name)]
+    return [_source(kind, text, labels, one, options) for one in paths]
+
+
+def _matches(name: str) -> list[Path]:
+    """Expand a glob or a regular expression in a file's name, in natural order."""
+    path = Path(name.strip())
+    if path.exists() or not path.parent.is_dir():
+        return [path]
+    files = [one for one in path.parent.iterdir() if ".kotoba-" not in one.name and one.is_file()]
+    found = [one for one in files if fnmatchcase(one.name, path.name)]
+    with suppress(re.error):
+        found = found or [one for one in files if re.fullmatch(path.name, one.name)]
+    found.sort(key=lambda one: re.sub(r"\d+", lambda digits: digits[0].zfill(20), one.name))
+    return found or [path]
+
+
+def _with_shared_header(group: Sequence[Source]) -> Sequence[Source]:
+    """Give the header of a group's first CSV file to the others, which may repeat it."""
+    first, *others = group
+    if not others or first.format != "csv" or first.header is not None:
+        return group
+    with first.content() as table:
+        assert isinstance(table, Table)
+        header = io.StringIO()
+        csv.writer(header, lineterminator="").writerow(table.header)
+        has_rows = any(isinstance(batch, Cells) or batch.rows for batch in table.batches)
+    others = [replace(one, header=header.getvalue()) for one in others]
+    return [first, *others] if has_rows else others
+
+
+def _source(
+    kind: Kind, text: str, labels: tuple[str, ...], path: Path, options: InputOptions
+) -> Source:
     path, part = _path_and_part(path)
     if path.exists() and not path.is_file():
         why = "not a regular file; it has to be read more than once"
@@ -91,8 +138,10 @@ def _source(kind: Kind, text: str, options: InputOptions) -> Source:
         part=part,
         labels=labels,
         header=options.node_header if kind == "nodes" else options.edge_header,
-        delimiter=_character(options.delimiter) or delimiter,
-        list_delimiter=options.list_delimiter,
+        delimiter=_character("--delimiter", options.delimiter) or delimiter,
+        detects_delimiter=options.delimiter is None,
+        list_delimiter=_unescaped(options.list_delimiter),
+        options=_checked(options.reading),
         empty_is_null=options.update,
     )
 
@@ -117,10 +166,40 @@ def _path_and_part(path: Path) -> tuple[Path, str | None]:
     return path, None
 
 
-def _character(text: str | None) -> str | None:
+def _checked(options: ReadOptions) -> ReadOptions:
+    """Validate the options as typed, and give each value its one spelling."""
+    try:
+        encoding = options.encoding and codecs.lookup(options.encoding).name
+        "".encode(encoding or "utf-8")
+    except LookupError:
+        why = f"{options.encoding!r} is unknown; examples are utf-8, cp1252 and shift-jis"
+        raise CommandFailed(f"--encoding: {why}", exit_code=2) from None
+    if options.decimal not in (None, ".", ","):
+        raise CommandFailed("--decimal: a point or a comma", exit_code=2)
+    if options.date_format is not None and not re.search("%[Yy]", options.date_format):
+        raise CommandFailed("--date-format: a format with a year, such as %d/%m/%Y", exit_code=2)
+    id_types = {None: None, "string": "string", "integer": "int", "int": "int", "long": "int"}
+    if (id_type := options.id_type and options.id_type.lower()) not in id_types:
+        raise CommandFailed("--id-type: string or integer", exit_code=2)
+    return replace(
+        options,
+        encoding=encoding or None,
+        quote="" if options.quote in ("", "none") else _character("--quote", options.quote),
+        comment="" if options.comment == "none" else options.comment,
+        id_type=id_types[id_type],
+    )
+
+
+def _character(option: str, text: str | None) -> str | None:
     if text is None:
         return None
-    one = {"tab": "\t", "\\t": "\t"}.get(text.lower(), text)
-    if len(one) != 1:
-        raise CommandFailed("--delimiter: one character, or tab", exit_code=2)
+    if len(one := _unescaped(text)) != 1 or one in "\r\n":
+        raise CommandFailed(f"{option}: one character, or tab", exit_code=2)
     return one
+
+
+def _unescaped(text: str) -> str:
+    """Read ``tab``, ``\\t`` and ``U+007C`` as the character that they name."""
+    if re.fullmatch(r"U\+[0-9A-Fa-f]{4}", text):
+        return chr(int(text.removeprefix("U+"), 16))
+    return "\t" if text.lower() in ("tab", "\\t") else text

@@ -146,7 +146,27 @@ def _file(source: Source, sample: Sample) -> _File:
             columns.append(_Plain(one, column_of(source, one.text, one.key)))
         except BadSource:
             continue  # reading reports it, for the file or for the objects with this key
-    return _File(source, columns)
+    file = _File(source, columns)
+    for blank in file.having("blank"):
+        _skip_unnamed(file, blank)
+    return file
+
+
+def _skip_unnamed(file: _File, blank: _Plain) -> None:
+    """Ignore a leading column of row numbers, as pandas and R write. Refuse other values."""
+    values, key = [value for value in blank.values if value.strip()], blank.field.key
+    if not values:
+        return
+    before = file.columns[: file.columns.index(blank)]
+    if all(one.column.role == "blank" for one in before) and all(map(str.isdecimal, values)):
+        file.implied[key] = Column("ignore")
+        file.notes.append(f"skipped column {key}, which numbers the rows (--map '{key}=id')")
+        return
+    path = file.source.path
+    raise BadSource(
+        f"{path}: column {key} has no name, but values such as {values[0][:40]!r}; add "
+        f"--map '{path.name}:{key}=NAME' or --map '{path.name}:{key}=:IGNORE'"
+    )
 
 
 # Nodes
@@ -195,7 +215,10 @@ def _assign_spaces(nodes: Sequence[_File], ends: Sequence[_End]) -> None:
         is_named = any(file is other for end in ends for other in end.nodes)
         if are_apart or (is_named and all_named):
             file.space = file.own_space
-        file.implied[file.id.field.key] = replace(file.id.column, role="id", space=file.space)
+        kind = file.id.column.kind or file.source.options.id_type
+        file.implied[file.id.field.key] = replace(
+            file.id.column, role="id", space=file.space, kind=kind
+        )
 
 
 def _overlap(nodes: Sequence[_File]) -> bool:

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 __all__ = ["DocumentRows", "TableRows", "flat_fields"]
 
+_NO_NAME: Final = "has a value in a column without a name"
+
 
 class TableRows:
     """Builds rows from cells in the order of ``columns``."""
@@ -52,6 +54,8 @@ class TableRows:
 
     def _column_batch(self, lines: Sequence[int], texts: Sequence[Sequence[Any]]) -> ColumnBatch:
         source, columns = self._source, self._columns
+        if any(any(texts[place]) for place in self._places.get("blank", ())):
+            raise BadValue(_NO_NAME)
         places = [self._places[role] for role in ("id", "start", "end") if role in self._places]
         named = tuple(Names(columns[own[0]].space, self._names(texts, own)) for own in places)
         properties = {
@@ -187,7 +191,9 @@ def _assemble(source: Source, line: int, fields: Any, *, joins: bool = False) ->
                     properties[column.name] = value
             if role in ("property", "ignore") or field_ in (None, "", []):
                 continue
-            if role == "label":
+            if role == "blank":
+                why = why or (_NO_NAME if str(field_).strip() else None)
+            elif role == "label":
                 labels += _labels(field_, source.list_delimiter)
             else:
                 if role in names and not joins:

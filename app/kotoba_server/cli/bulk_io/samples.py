@@ -37,13 +37,15 @@ class Sample:
     fields: list[Field]
     notes: Sequence[str]
     is_text: bool = False
+    lines: Sequence[int] = ()
+    """The line of each row of a table."""
 
 
 def sample_of(source: Source) -> Sample:
     """Raises BadSource."""
     with source.content() as content:
         if isinstance(content, Table):
-            return Sample(_table_fields(content), content.notes, content.is_text)
+            return _table_sample(content)
         if isinstance(content, Documents):
             return Sample(_document_fields(content), content.notes)
         return Sample([], content.notes)
@@ -71,17 +73,19 @@ def cell_batches(table: Table) -> Iterator[Cells]:
     return (batch for batch in table.batches if isinstance(batch, Cells))
 
 
-def _table_fields(table: Table) -> list[Field]:
+def _table_sample(table: Table) -> Sample:
     fields = [Field(position_key(place), text) for place, text in enumerate(table.header)]
+    lines: list[int] = []
     rows = 0
     for batch in table.batches:
         if isinstance(batch, Cells):
+            lines += batch.lines
             for one, cells in zip(fields, batch.columns, strict=True):
                 one.cells += cells
         rows += len(batch.ends)
         if rows >= _ROWS or (batch.ends and batch.ends[-1] >= _BYTES):
             break
-    return fields
+    return Sample(fields, table.notes, table.is_text, lines)
 
 
 def _document_fields(content: Documents) -> list[Field]:

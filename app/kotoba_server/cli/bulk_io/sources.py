@@ -30,6 +30,7 @@ from kotoba_server.cli.bulk_io.formats.content import (
     Table,
 )
 from kotoba_server.cli.bulk_io.headers import columns_of
+from kotoba_server.cli.bulk_io.read_options import ReadOptions
 from kotoba_server.cli.bulk_io.row_builders import DocumentRows, TableRows
 from kotoba_server.cli.bulk_io.rows import Row, Rows
 
@@ -61,7 +62,10 @@ class Source:
     """The header of a CSV file that has none."""
     columns: Mapping[str, str] = field(default_factory=dict)
     delimiter: str = ","
+    detects_delimiter: bool = False
+    """If true, ``delimiter`` is only what the file's name suggests."""
     list_delimiter: str = ";"
+    options: ReadOptions = field(default_factory=ReadOptions)
     empty_is_null: bool = False
     """If true, an empty field removes the property from an existing entity."""
     implied: Mapping[str, Column] = field(default_factory=dict)
@@ -70,6 +74,8 @@ class Source:
     """The ID space of a node file whose id column planning found."""
     notes: tuple[str, ...] = ()
     """What was detected, as phrases for the user."""
+    hints: tuple[str, ...] = ()
+    """Options that the user may have wanted."""
 
     @property
     def size(self) -> int:
@@ -99,6 +105,7 @@ class Source:
         )
         hashing = sha256(orjson.dumps(options))
         hashing.update(b"" if self.part is None else orjson.dumps(self.part))
+        hashing.update(orjson.dumps(given) if (given := self.options.given()) else b"")
         with self.path.open("rb") as stream:
             end = self.size if size is None else size
             while piece := stream.read(min(_PIECE_BYTES, end - stream.tell())):
@@ -149,15 +156,17 @@ class Reading:
     def chunks(self, rows_max: int, bytes_max: int) -> Iterator[list[Rows]]:
         """Yield chunks that end with the row that reaches a bound.
 
-        They are the same in every attempt, regardless of buffering.
+        They are the same in every attempt, regardless of buffering. Skipped rows count, so a chunk
+        may be empty.
         """
         chunk: list[Rows] = []
         room, full_at = rows_max, bytes_max
         for rows, ends in self._batches:
             begin = 0
-            while begin < len(rows):
-                end = min(begin + room, bisect_left(ends, full_at, begin) + 1, len(rows))
-                _extend(chunk, rows[begin:end])
+            while begin < len(ends):
+                end = min(begin + room, bisect_left(ends, full_at, begin) + 1, len(ends))
+                if rows:
+                    _extend(chunk, rows[begin:end])
                 room, begin = room - (end - begin), end
                 if not room or ends[end - 1] >= full_at:
                     yield chunk

@@ -33,6 +33,7 @@ from kotoba_server.cli.bulk_io.loader import (
 )
 from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges
 from kotoba_server.cli.bulk_io.missing_nodes import missing_nodes, require_ends
+from kotoba_server.cli.bulk_io.preview import dry_run, print_detected, print_hints
 from kotoba_server.cli.bulk_io.progress import Meter, metered
 from kotoba_server.cli.bulk_io.reruns import Reruns
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
@@ -59,6 +60,7 @@ _RESUME: Final = "run the same command to resume"
 class ImportOptions(InputOptions):
     """The command's options."""
 
+    dry_run: bool = False
     state: Path | None = None
     again: bool = False
     allow_duplicates: bool = False
@@ -80,6 +82,8 @@ class ImportOptions(InputOptions):
 def import_files(url: str, options: ImportOptions) -> int:
     """Run the import and return the exit code."""
     sources, keys = sources_of(options), _keys(options)
+    if options.dry_run:
+        return 0 if dry_run(sources, as_json=options.as_json) else _ROWS_FAILED
     suffix = ".kotoba-update" if options.update else ".kotoba-state"
     state = options.state or _beside(sources[0].path, suffix)
     errors_path = options.errors_file or _beside(state, ".errors.ndjson")
@@ -93,6 +97,7 @@ def import_files(url: str, options: ImportOptions) -> int:
     try:
         for source in sources:  # check all first, so that a corrected command starts clean
             source.check_header()
+        print_detected(sources)
         ledger = Ledger(state)
         try:
             outcome = asyncio.run(_load(url, options, sources, keys, ledger))
@@ -113,6 +118,7 @@ def import_files(url: str, options: ImportOptions) -> int:
         print_json(outcome, errors_path, update=options.update)
     else:
         print_table(outcome, errors_path, update=options.update, bulk=options.initial)
+    print_hints(sources)
     return _ROWS_FAILED if outcome.failed else 0
 
 

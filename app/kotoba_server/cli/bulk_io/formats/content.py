@@ -20,7 +20,11 @@ class BadSource(Exception):
 
 
 class Batch(NamedTuple):
-    """Finished rows, and the end of each."""
+    """Finished rows, and the end of each.
+
+    Without rows, it stands for a blank row or a comment. That counts toward the size of a chunk, so
+    that chunks do not depend on which rows are skipped.
+    """
 
     rows: Rows
     ends: Sequence[int]

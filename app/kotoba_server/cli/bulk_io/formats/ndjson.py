@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from cluster_core.csv_input.lines import NO_UTF8, Lines
-from cluster_core.csv_input.unpacking import Stream, unpacked
+from cluster_core.csv_input.unpacking import Stream
 from kotoba_server.cli.bulk_io.formats.content import Document, Documents
+from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded, text_file
 from kotoba_server.cli.bulk_io.rows import BadRow
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 
@@ -18,14 +18,16 @@ __all__ = ["read"]
 
 
 def read(source: Source, raw: Stream) -> Documents:
-    return Documents(_documents(Lines(unpacked(raw, refuse_bombs=False))))
+    file = text_file(source)
+    return Documents(_documents(file, file.lines(raw)), file.notes)
 
 
-def _documents(lines: Lines) -> Iterator[Document]:
-    for text in lines:
+def _documents(file: TextFile, lines: TextLines) -> Iterator[Document]:
+    while text := lines.take():
         line = lines.number
-        if lines.had_invalid_utf8():
-            yield Document(line, BadRow(line, NO_UTF8), lines.offset)
+        text = text.removeprefix("\ufeff")  # Joined files have a byte order mark each.
+        if not is_decoded(text):
+            yield Document(line, BadRow(line, file.why_invalid), lines.offset)
         elif text.strip():
             try:
                 value = read_json(text)
