@@ -15,7 +15,7 @@ from pathlib import Path
 from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
 from kotoba_server.cli.bulk_io.formats.content import Cells, Table
 from kotoba_server.cli.bulk_io.inference import with_types
-from kotoba_server.cli.bulk_io.mappings import with_mappings
+from kotoba_server.cli.bulk_io.mappings import split_mapping, with_mappings
 from kotoba_server.cli.bulk_io.plain_headers import with_roles
 from kotoba_server.cli.bulk_io.read_options import ReadOptions
 from kotoba_server.cli.bulk_io.samples import sample_of
@@ -43,10 +43,9 @@ class InputOptions:
 
 
 def sources_of(options: InputOptions) -> list[Source]:
+    _check_spelling(options)
     named: dict[Kind, Sequence[str]] = {"nodes": options.nodes, "edges": options.edges}
     groups = [_group(kind, text, options) for kind, texts in named.items() for text in texts]
-    if not options.list_delimiter:
-        raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
     if not groups:
         raise Misused("nothing to import: give --nodes FILE or --edges FILE")
     try:
@@ -58,6 +57,19 @@ def sources_of(options: InputOptions) -> list[Source]:
             for source, sample in zip(sources, samples, strict=True)
         ]
         return list(map(with_types, with_roles(sources, samples), samples))
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+
+
+def _check_spelling(options: InputOptions) -> None:
+    """Refuse options that are wrong whatever the files contain."""
+    if options.format is not None and options.format not in FORMATS:
+        raise CommandFailed(f"--format: one of {', '.join(FORMATS)}", exit_code=2)
+    if not options.list_delimiter:
+        raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
+    try:
+        for text in options.columns:
+            split_mapping(text)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 
@@ -124,7 +136,7 @@ def _source(
         chosen = options.format or guess_format(path)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
-    if chosen is None or chosen not in FORMATS:
+    if chosen is None:
         raise CommandFailed(f"{path}: give --format, one of {', '.join(FORMATS)}", exit_code=2)
     if part is None and chosen == "spreadsheet":
         part = options.sheet

@@ -17,7 +17,7 @@ from kotoba_server.cli.bulk_io.columns import BadColumn, name_in, parse_column
 from kotoba_server.cli.bulk_io.samples import field_names
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
-__all__ = ["with_mappings"]
+__all__ = ["split_mapping", "with_mappings"]
 
 _NAMES_MAX: Final = 1_000
 """Column names that are kept to suggest one."""
@@ -46,7 +46,8 @@ def with_mappings(sources: Sequence[Source], texts: Sequence[str]) -> list[Sourc
     return mapped
 
 
-def _parsed(text: str, sources: Sequence[Source]) -> _Mapping:
+def split_mapping(text: str) -> tuple[str, str]:
+    """Return the ``[FILE:]COLUMN`` and the ``SPEC`` of a mapping. Raises BadSource."""
     left, equals, spec = text.rpartition("=")
     try:
         if not equals:
@@ -54,6 +55,11 @@ def _parsed(text: str, sources: Sequence[Source]) -> _Mapping:
         parse_column(spec)
     except BadColumn as error:
         raise BadSource(f"--map: {error}") from None
+    return left, spec
+
+
+def _parsed(text: str, sources: Sequence[Source]) -> _Mapping:
+    left, spec = split_mapping(text)
     for colon in (place for place, character in enumerate(left) if character == ":"):
         if any(_is_named(source.path, left[:colon]) for source in sources):
             return _Mapping(text, left[:colon], left[colon + 1 :], spec)
