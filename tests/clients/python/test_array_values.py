@@ -60,7 +60,7 @@ def as_parameter(value):
         (pa.array([1], pa.time64("ns")), [Temporal("localtime", "00:00:00.000000001")]),
         (pa.scalar(3), 3),
     ],
-    ids=repr,
+    ids=lambda value: type(value).__name__,
 )
 def test_a_value_is_sent_as_its_python_equivalent(value, expected) -> None:
     assert repr(stored(value)) == repr(as_parameter(value)) == repr(expected)
