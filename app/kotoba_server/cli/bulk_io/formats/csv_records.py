@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import repeat
 from typing import Final, NamedTuple
 
 from cluster_core.csv_input.lines import ROW_BYTES_MAX
@@ -50,6 +51,21 @@ class Dialect:
             skipinitialspace=self.skips_spaces,
             strict=True,
         )
+
+    def columns(self, lines: Sequence[str], width: int) -> Sequence[Sequence[str]] | None:
+        """Parse lines by column. Returns None unless each is one record of ``width`` fields."""
+        text, delimiter = "".join(lines), self.delimiter
+        text = text.replace("\r\n", "\n") if "\r" in text else text
+        if not (self.skips_spaces or (self.quote and self.quote in text) or "\r" in text):
+            if set(map(str.count, lines, repeat(delimiter))) != {width - 1}:
+                return None
+            cells = text.removesuffix("\n").replace("\n", delimiter).split(delimiter)
+            return [cells[place::width] for place in range(width)]
+        try:
+            columns = list(zip(*self.parse(lines), strict=True))
+        except (csv.Error, ValueError):
+            return None
+        return columns if len(columns) == width and len(columns[0]) == len(lines) else None
 
     def split(self, line: str) -> list[str]:
         """Split a line without regard to quotes."""

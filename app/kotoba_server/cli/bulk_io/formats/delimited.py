@@ -5,7 +5,6 @@ A block of lines is parsed at once if each is an ordinary row, and otherwise rec
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import groupby
@@ -115,11 +114,7 @@ class _Body:
             return None
         if dialect.keeps_empty_strings and dialect.quote * 2 in text:
             return None
-        try:
-            columns = list(zip(*dialect.parse(ahead), strict=True))
-        except (csv.Error, ValueError):
-            return None
-        if len(columns) != self._width or len(columns[0]) != len(ahead):
+        if (columns := dialect.columns(ahead, self._width)) is None:
             return None
         is_usual = self._unusual.isdisjoint(map(str.strip, columns[0]))
         return self._trimmed(columns) if is_usual else None

@@ -90,7 +90,7 @@ class TextLines:
 
     def take_ahead(self) -> list[int]:
         """Consume the block, and return the offset after each line."""
-        is_ascii = all(map(str.isascii, self._ahead))
+        is_ascii = "".join(self._ahead).isascii()
         ends = list(accumulate(map(len if is_ascii else _size, self._ahead), initial=self.offset))
         self.number, self.offset = self.number + len(self._ahead), ends[-1]
         self._ahead.clear()
