@@ -47,6 +47,7 @@ def read(folder, content, name="a.csv", **reading):
         ("Staff list,March 2024,draft\n" + CLEAN, "header in line 2"),
         ("# by hand\n" + CLEAN.replace("p2", "# a, b, c\np2"), "begin with '# '"),
         (CLEAN.replace("p2", ",,\n  \n\nid,name,n:int\np2") + ",,\n", ""),
+        (CLEAN.replace("p1", ",,(kg)\np1"), "units in line 2"),
         (CLEAN + "Total,,3\n,,\n", "footer 'Total,,3' in line 4"),
         (f"```csv\n{CLEAN}```\n", "footer"),
         (",id,name,n:int\n0,p1,Zoë,1\n1,p2,Ben,2\n", "numbers the rows"),
@@ -166,3 +167,9 @@ async def test_identity_and_chunks_are_those_of_earlier_releases(tmp_path):
     with closing(source.rows()) as reading:
         lines = [[row.line for rows in one for row in rows] for one in reading.chunks(2, 99)]
     assert lines == [[2], [5, 6]]
+
+
+def test_an_unquoted_comma_and_space_is_text_if_that_gives_the_row_its_width(tmp_path):
+    content = "id,at,town\n1,Mill,Ely\n2,12, High St,Ely\n3,a,b,c\n4,Quay,Rye\n"
+    assert read(tmp_path, content)[1:3] == [{"id": "2", "at": "12, High St", "town": "Ely"}, 4]
+    assert read(tmp_path, content, quote='"')[1:3] == [3, 4]

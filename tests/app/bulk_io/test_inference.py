@@ -80,3 +80,9 @@ def test_inference_is_suggested_where_it_helps(tmp_path):
     ((source, (row,)),) = planned(tmp_path, {"a.csv": "id,born,zip\n1,1985,01234\n"}, ["a.csv"])
     assert row.properties["born"] == "1985"
     assert source.hints == ("born stayed text; --infer-types finds numbers, booleans and dates",)
+
+
+def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
+    files, reading = {"a.csv": "n\n1\nabout 2\n3\n"}, ReadOptions(infer_types=True)
+    ((source, _),) = planned(tmp_path, files, ["a.csv"], reading=reading)
+    assert source.hints == ("n stayed text because of 'about 2' in line 3",)

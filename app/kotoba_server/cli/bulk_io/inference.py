@@ -36,6 +36,7 @@ _CODE: Final = re.compile(r"\+.*|-?0\d.*|\d+[eE]\d+|.*[ .,]|.* .*|(\d+\.){3}\d+"
 """Texts that could be read as numbers, but are postal codes, phone numbers and the like."""
 _HAS_OFFSET: Final = re.compile(r"T.*[Z+\[-]")
 _FLOAT_DIGITS: Final = 17
+_HINT_ROWS: Final = 200
 _TEXT_NULLS: Final = ("NULL", "\\N")
 
 
@@ -52,6 +53,8 @@ class _Survey:
     """The decimal separators or date orders that some value requires."""
     unclear: tuple[int, str] | None = None
     """A value with two readings, and its line."""
+    obstacle: tuple[int, str] | None = None
+    """The first value that is text, and its line."""
     has_gaps: bool = False
     has_fractions: bool = False
     has_long_ints: bool = False
@@ -86,6 +89,7 @@ class _Survey:
                 elif self._add(text) and self.unclear is None:
                     self.unclear = lines[cells.index(cell)], text
             if not self.is_open:
+                self.obstacle = lines[cells.index(cell)], cell
                 return
 
     def _add_plain_numbers(self, texts: dict[str, None]) -> bool:
@@ -157,7 +161,7 @@ def with_types(source: Source, sample: Sample) -> Source:
     surveys = _surveys(source, sample)
     for survey in surveys:
         survey.add(survey.sampled.cells, sample.lines, source.list_delimiter)
-    hints = _hints(source, surveys)
+    sampled = surveys
     if not source.options.infer_types:
         surveys = [survey for survey in surveys if not survey.infers]
     if any(_needs_all_rows(survey) for survey in surveys):
@@ -176,7 +180,10 @@ def with_types(source: Source, sample: Sample) -> Source:
     }
     notes = _notes(changed.values())
     return replace(
-        source, implied={**source.implied, **changed}, notes=(*source.notes, *notes), hints=hints
+        source,
+        implied={**source.implied, **changed},
+        notes=(*source.notes, *notes),
+        hints=_hints(source, sampled),
     )
 
 
@@ -272,6 +279,12 @@ def _hints(source: Source, surveys: Sequence[_Survey]) -> tuple[str, ...]:
     if names and not source.options.infer_types:
         listed = ", ".join(names[:8]) + ", …" * (len(names) > 8)
         hints.append(f"{listed} stayed text; --infer-types finds numbers, booleans and dates")
+    for one in untyped if source.options.infer_types else ():
+        cells = [cell for cell in one.sampled.cells[:_HINT_ROWS] if cell]
+        typed = sum(bool(number_readings(cell) or date_readings(cell)) for cell in cells)
+        if one.obstacle is not None and 2 * typed > len(cells):
+            line, text = one.obstacle
+            hints.append(f"{one.column.name} stayed text because of {text[:40]!r} in line {line}")
     texts = [one for one in untyped if not (one.kind and source.options.infer_types)]
     hints += (
         f"{marker} stayed text; --null '{marker}' makes it a missing value"

@@ -99,6 +99,8 @@ class DocumentRows:
             return document
         if not isinstance(document, dict):
             return BadRow(line, "not an object")
+        if exported := self._exported(line, document):
+            return exported
         try:
             fields = [(self._of(name), value) for name, value in flat_fields(document).items()]
         except BadSource as error:
@@ -114,6 +116,21 @@ class DocumentRows:
             if len(self._known) < _KNOWN_MAX:
                 self._known[name] = column
         return column
+
+    def _exported(self, line: int, document: dict[str, Any]) -> Row | None:
+        """Build a row directly if the object is just as an export writes it."""
+        source = self._source
+        if not document.keys() <= _EXPORTED_KEYS[source.kind] or not _is_entity(document):
+            return None
+        get, properties = document.get, document["properties"]
+        if type(cid := get("cid")) is not str:
+            return None
+        if type(labels := get("labels")) is list:
+            return NodeRow(line, ("", cid), [*source.labels, *labels], properties)
+        start, end, label = get("source_cid"), get("target_cid"), get("label")
+        if type(start) is str and type(end) is str and type(label) is str and label:
+            return EdgeRow(line, ("", start), ("", end), label, properties)
+        return None
 
     def _entity(self, line: int, document: dict[str, Any], fields: list[tuple[Column, Any]]) -> Row:
         """Build a row from an object with ``properties``. ``fields`` are the keys beside them."""
@@ -153,6 +170,7 @@ _NODE_KEYS: Final = frozenset({"properties", "labels", "cid"})
 _EDGE_KEYS: Final = frozenset({"properties", "label", "cid", "source_cid", "target_cid"})
 _METADATA: Final = frozenset({"version", "created_at", "updated_at"})
 """What an export says about the stored entity with that ``cid``."""
+_EXPORTED_KEYS: Final = {"nodes": _NODE_KEYS | _METADATA, "edges": _EDGE_KEYS | _METADATA}
 
 
 def flat_fields(document: Any) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from typing import Final
 
 from kotoba_server.cli.bulk_io.formats.csv_records import Record
 
-__all__ = ["declares_roles", "filled", "looks_like_data", "title_count"]
+__all__ = ["declares_roles", "filled", "is_units_row", "looks_like_data", "title_count"]
 
 _ROLE: Final = re.compile(r"(?i).*:(ID|START_ID|END_ID|LABEL|TYPE)\b.*|~(id|label|from|to)")
 _KNOWN_NAME: Final = re.compile(
@@ -73,6 +73,19 @@ def _is_title(record: Record, below: Sequence[Record], *, is_apart: bool) -> boo
         return header_follows or (is_apart and len(fields) != width)
     is_plain = _is_surely_header(rows[0]) and not any(" " in name.strip() for name in rows[0])
     return is_phrase and (is_plain or (header_follows and (is_apart or len(fields) != width)))
+
+
+def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:
+    """Test whether a row has only words such as ``(kg)``, each above a column of numbers."""
+    rows = [one.fields for one in below if len(one.fields) == len(fields)]
+    if len(fields) < 2 or fields[0].strip() or not filled(fields):
+        return False
+    for place, text in enumerate(map(str.strip, fields)):
+        column = [cell for row in rows if (cell := row[place].strip())]
+        is_numeric = bool(column) and all(map(_NUMBER_OR_DATE.fullmatch, column))
+        if text and (not is_numeric or _DIGITS.search(text)):
+            return False
+    return True
 
 
 def looks_like_data(fields: Sequence[str], below: Sequence[Record]) -> bool:

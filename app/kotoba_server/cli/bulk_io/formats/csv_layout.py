@@ -17,10 +17,17 @@ from cluster_core.csv_input.errors import Unreadable
 from kotoba_server.cli.bulk_io.formats.csv_headings import (
     declares_roles,
     filled,
+    is_units_row,
     looks_like_data,
     title_count,
 )
-from kotoba_server.cli.bulk_io.formats.csv_records import JOINS_ROWS, Dialect, Record, RecordReader
+from kotoba_server.cli.bulk_io.formats.csv_records import (
+    JOINS_ROWS,
+    Dialect,
+    Record,
+    RecordReader,
+    rejoined,
+)
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded
 
 if TYPE_CHECKING:
@@ -41,8 +48,12 @@ class Layout:
     """It ends with empty names if the rows end with a delimiter."""
     lines_before: int
     """The number of lines before the first row."""
+    has_units: bool
+    """If true, the first row gives the units of the columns."""
     comment: str
     trims: bool
+    rejoins: bool
+    """If true, a comma and a space inside an overlong row are text."""
     notes: list[str]
 
 
@@ -76,7 +87,19 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
     rows = _records("".join(head[before:]), dialect, before, len(header))
     _check_quotes(rows, notes)
     comment = _comment(source, [*head[skipped:before][:-1]], rows, len(header), notes)
-    return Layout(dialect, _padded(header, rows), before, comment, trims, notes)
+    has_units = options.skip_lines is None and bool(rows) and is_units_row(rows[0].fields, rows[1:])
+    if has_units:
+        notes.append(f"skipped the units in line {rows[0].line} (--skip-lines keeps them)")
+    return Layout(
+        dialect,
+        _padded(header, rows),
+        before,
+        has_units,
+        comment,
+        trims,
+        _rejoins(source, dialect, rows, len(header), notes),
+        notes,
+    )
 
 
 def _shown(delimiter: str) -> str:
@@ -167,11 +190,27 @@ def _spaces(
     if spaced and (is_usual or any(name.startswith(" ") for name in names[1:])):
         notes.append("removed spaces after the delimiter (--no-trim-strings)")
         return True, False
-    for one in rows:
+    for one in (one for one in rows if len(one.fields) == len(names)):
         if filled([f for f in one.fields if f != f.strip(" ") and f'"{f}"' not in one.text]):
             notes.append(f"kept spaces around a value in line {one.line} (--trim-strings)")
             break
     return dialect.delimiter == " ", False
+
+
+def _rejoins(
+    source: Source, dialect: Dialect, rows: Sequence[Record], width: int, notes: list[str]
+) -> bool:
+    """Detect a writer that does not quote text such as ``12, High Street``."""
+    options = source.options
+    if dialect.delimiter != "," or options.quote is not None or options.ignore_extra_columns:
+        return False
+    for one in rows:
+        if len(one.fields) > width == len(rejoined(one.fields, width)):
+            notes.append(
+                f"unquoted ', ' is text, as in line {one.line} (--quote '\"' fails such rows)"
+            )
+            return True
+    return False
 
 
 def _keeps_empty_strings(

@@ -18,7 +18,7 @@ from cluster_core.csv_input.records import cause_of
 from kotoba_server.cli.bulk_io.columns import EMPTY_STRING
 from kotoba_server.cli.bulk_io.formats.text_files import TextLines
 
-__all__ = ["JOINS_ROWS", "Dialect", "Record", "RecordReader"]
+__all__ = ["JOINS_ROWS", "Dialect", "Record", "RecordReader", "rejoined"]
 
 JOINS_ROWS: Final = (
     "quotes join lines that each look like a row; give --quote none if the quotes are text, or "
@@ -75,6 +75,17 @@ class Dialect:
 
 def _unescaped(line: str) -> str:
     return _ESCAPE.sub(lambda found: '""' if found[1] == '"' else "\\", line)
+
+
+def rejoined(fields: list[str], width: int) -> list[str]:
+    """Undo the splits at ", " in unquoted text, if exactly that gives a row its width."""
+    joined = fields[:2]
+    for field in fields[2:]:
+        if field.startswith(" "):
+            joined[-1] += "," + field
+        else:
+            joined.append(field)
+    return joined if len(joined) == width else fields
 
 
 class Record(NamedTuple):

@@ -17,7 +17,7 @@ from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.csv_footers import TOTAL_LABELS, is_subtotal, last_row_line
 from kotoba_server.cli.bulk_io.formats.csv_headings import filled
 from kotoba_server.cli.bulk_io.formats.csv_layout import Layout, layout_of
-from kotoba_server.cli.bulk_io.formats.csv_records import Record, RecordReader
+from kotoba_server.cli.bulk_io.formats.csv_records import Record, RecordReader, rejoined
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded, text_file
 from kotoba_server.cli.bulk_io.rows import BadRow
 
@@ -95,6 +95,9 @@ class _Body:
         lines = self._lines
         for _ in range(self._layout.lines_before):
             lines.take()
+        if self._layout.has_units:
+            self._records.read()
+            yield Batch([], [lines.offset])
         while lines.number < last and (ahead := lines.ahead()):
             first, until = lines.number + 1, lines.number + len(ahead)
             if until <= last and self._records.is_settled and (columns := self._by_columns(ahead)):
@@ -145,6 +148,8 @@ class _Body:
             if self._options.skip_footer != 0 and is_subtotal(fields):
                 why = "looks like a row of totals; --skip-footer 0 imports it"
         if len(fields) != self._width and not why:
+            if self._layout.rejoins:
+                fields = rejoined(fields, self._width)
             if self._options.ignore_extra_columns:
                 fields = fields[: self._width]
             if len(self._names) <= len(fields) <= self._width:

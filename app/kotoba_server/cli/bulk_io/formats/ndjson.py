@@ -23,14 +23,14 @@ def read(source: Source, raw: Stream) -> Documents:
 
 
 def _documents(file: TextFile, lines: TextLines) -> Iterator[Document]:
-    while text := lines.take():
-        line = lines.number
-        text = text.removeprefix("\ufeff")  # Joined files have a byte order mark each.
-        if not is_decoded(text):
-            yield Document(line, BadRow(line, file.why_invalid), lines.offset)
-        elif text.strip():
-            try:
-                value = read_json(text)
-            except BadJson as error:
-                value = BadRow(line, str(error))
-            yield Document(line, value, lines.offset)
+    while block := list(lines.ahead()):
+        first = lines.number + 1
+        for line, (text, end) in enumerate(zip(block, lines.take_ahead(), strict=True), first):
+            if not is_decoded(text):
+                yield Document(line, BadRow(line, file.why_invalid), end)
+            elif not text.isspace():
+                try:
+                    value = read_json(text.removeprefix("\ufeff"))  # Joined files have a BOM each.
+                except BadJson as error:
+                    value = BadRow(line, str(error))
+                yield Document(line, value, end)
