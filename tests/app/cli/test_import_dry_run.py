@@ -55,7 +55,13 @@ def test_the_options_of_neo4j_admin_are_accepted(tmp_path):
 
 @pytest.mark.parametrize(
     "option",
-    ["--overwrite-destination", "--encoding=rot13", "--decimal=x", "--id-type=actual", "--quote=ab"],
+    [
+        "--overwrite-destination",
+        "--encoding=rot13",
+        "--decimal=x",
+        "--id-type=actual",
+        "--quote=ab",
+    ],
 )
 def test_an_unusable_option_is_named(tmp_path, option):
     (tmp_path / "a.csv").write_text("id\na\n")
