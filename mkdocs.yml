@@ -23,6 +23,7 @@ nav:
       - use/csv.md
       - use/file-formats.md
       - use/export.md
+      - use/load-csv.md
       - use/cypher.md
       - use/cypher-functions.md
       - use/procedures.md

@@ -20,14 +20,14 @@ from tests.documents import (
     comparable,
     typed_in,
 )
-from tests.sessions import play, session_of
+from tests.sessions import session_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 DOCUMENT: Final = ROOT / "docs/use/import-export.md"
 PEOPLE: Final = "MATCH (p:Person) RETURN p.name, p.age ORDER BY p.name"
-WHO_KNOWS: Final = "MATCH (a:Person:Admin)-[k:KNOWS]->(b) RETURN a.name, a.tags, k.since, b.name"
-ALICE_KNOWS_BOB: Final = [["Alice", ["kind", "tall"], 2020, "Bob"]]
+WHO_KNOWS: Final = "MATCH (a:Person)-[k:KNOWS]->(b) RETURN a.name, a.age, k.since, b.name"
+ALICE_KNOWS_BOB: Final = [["Alice", 30, 2020, "Bob"]]
 
 
 @pytest.fixture
@@ -39,9 +39,10 @@ def port(tmp_path: Path) -> Iterator[int]:
 
 @pytest.fixture
 def shell(port: int, tmp_path: Path) -> Iterator[Shell]:
-    """In a folder with the two files of the document."""
-    for name, text in zip(("people.csv", "knows.csv"), blocks_of(DOCUMENT, "csv"), strict=True):
-        (tmp_path / name).write_text(text)
+    """In a folder with the files of the document."""
+    names = ("people", "knows", "staff", "teams", "members")
+    for name, text in zip(names, blocks_of(DOCUMENT, "csv"), strict=True):
+        (tmp_path / f"{name}.csv").write_text(text)
     with Shell(tmp_path, {8080: port}) as opened:
         opened.do("set -o pipefail")
         yield opened
@@ -58,8 +59,8 @@ def ask(port: int, statement: str) -> list[list[Any]]:
 
 def test_every_command_works(shell: Shell, port: int, tmp_path: Path) -> None:
     bulk_load_export_and_delete(shell, port, tmp_path)
-    shell.do("rm *.kotoba-state*")
     import_and_upsert(shell, port, tmp_path)
+    edge_list_and_tables(shell, port)
 
 
 def bulk_load_export_and_delete(shell: Shell, port: int, tmp_path: Path) -> None:
@@ -94,18 +95,29 @@ def bulk_load_export_and_delete(shell: Shell, port: int, tmp_path: Path) -> None
 
 
 def import_and_upsert(shell: Shell, port: int, tmp_path: Path) -> None:
-    plain, mapped = section("Import")
+    (plain,) = section("Import")
     shell.do(plain.text)
     assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
 
-    play(section("Upsert"), shell)
-
-    (tmp_path / "people.csv").write_text("no,name,Age (years)\n7,Carol,41\n")
-    shell.do(mapped.text)
-    assert ask(port, PEOPLE) == [["Alice", 31], ["Bob", 27], ["Carol", 41]]
+    edit, update = section("Upsert")
+    shell.do(edit.text)
+    assert comparable(shell.do(update.text)).endswith(comparable(update.shown))
+    assert ask(port, PEOPLE) == [["Alice", 31], ["Bob", 27]]
 
     (by_key,) = typed_in(ROOT / "docs/start/data-model.md")
     for age in (19, 20):
         (tmp_path / "people.csv").write_text(f"email,name,age:int\nd@example.org,Dan,{age}\n")
         shell.do(by_key)
-        assert ask(port, PEOPLE)[3:] == [["Dan", age]]
+        assert ask(port, PEOPLE)[2:] == [["Dan", age]]
+
+
+def edge_list_and_tables(shell: Shell, port: int) -> None:
+    shell.do("kotoba delete --all --yes")
+    for command in (*section("Edge lists"), *section("Relational tables")):
+        shell.do(command.text)
+    assert ask(port, "MATCH (a:Person)-->(b:Person) RETURN a.id, b.id") == [["p1", "p2"]]
+    assert ask(port, "MATCH (a:Staff)-[e]->(b) RETURN type(e), a.name, b.name ORDER BY type(e)") == [
+        ["LEADS", "Ben", "Storage"],
+        ["MEMBER_OF", "Ada", "Storage"],
+        ["REPORTS_TO", "Ben", "Ada"],
+    ]

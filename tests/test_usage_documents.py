@@ -58,7 +58,7 @@ def test_files_with_their_own_headers_are_refused_whole_until_they_are_mapped(
     shell: Shell, db: Client, tmp_path: Path
 ) -> None:
     (tmp_path / "people.csv").write_text("name,born\nAda,1815\nMary,1780\n")
-    (tmp_path / "knows.csv").write_text("from,to,since\nAda,Mary,1834\n")
+    (tmp_path / "knows.csv").write_text("who,whom\nAda,Mary\n")
     _, plain, _ = session_of(README, under="Import and query")
     (mapped,) = typed_in(README, language="bash")
     assert "--map" in shell.run(plain.text)

@@ -198,28 +198,30 @@ def import_(
     ] = 300.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
 ) -> None:
-    """Import nodes, and edges that name them, from CSV and NDJSON files.
+    """Import nodes and edges from CSV, Parquet, Excel, JSON and GraphML files.
 
     \b
-      kotoba import --nodes Person=people.csv --edges KNOWS=knows.csv
+      kotoba import --nodes Person=people.csv --edges KNOWS=knows.csv --infer-types
 
     \b
-    people.csv:  personId:ID,name,age:int,tags:string[],:LABEL
-                 p1,Alice,30,kind;tall,Admin
-    knows.csv:   :START_ID,:END_ID,since:int
-                 p1,p2,2020
+    people.csv:  id,name,age          knows.csv:  source,target,since
+                 p1,Alice,30                      p1,p2,2020
 
     \b
-    Files with headers of their own:
+    Other headers:
       kotoba import --nodes Person=people.csv --map 'no=:ID' --map 'Age (years)=age:int'
 
     \b
-    The output of kotoba export:
-      kotoba import --nodes nodes.ndjson --edges edges.ndjson
+    An edge list without a node file:
+      kotoba import --edges KNOWS=knows.csv --create-missing-nodes
+
+    \b
+    A foreign key as an edge:
+      kotoba import --nodes Staff=staff.csv --foreign-key 'Staff.boss-[REPORTS_TO]->Staff'
 
     \b
     After people.csv was edited, or every night:
-      kotoba import --update --node-key Person=personId --nodes Person=people.csv
+      kotoba import --update --node-key Person=id --nodes Person=people.csv
 
     With --bulk it is several times as fast. The cluster must be empty, and serves no other
     client until the load is verified; kotoba restore --give-up empties it again.
@@ -228,7 +230,10 @@ def import_(
     written. An empty field removes the property. Properties and nodes that the file does not have
     are kept. --node-key declares a unique index, and is not needed after that.
 
-    To resume an interrupted import, run the same command again; nothing is written twice.
+    To resume an interrupted import, run the same command again; nothing is written twice. The
+    same command also imports rows that were appended. It stops before writing if the graph already
+    has rows of a new or edited file.
+
     Exit code 3: done, but some rows failed; they are listed in the errors file.
     See docs/use/import-export.md.
     """

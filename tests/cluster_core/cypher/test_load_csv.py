@@ -114,6 +114,6 @@ async def test_a_transaction_is_not_replayed_with_other_content(cluster, tmp_pat
 
 async def test_the_documented_example_runs(cluster, tmp_path):
     (tmp_path / "towns.csv").write_text("name;population\nUlm;129000\n")
-    (example,) = blocks_of(ROOT / "docs/use/import-export.md", "cypher")
+    (example,) = blocks_of(ROOT / "docs/use/load-csv.md", "cypher")
     await rows(cluster, example)
     assert await rows(cluster, "MATCH (t:Town) RETURN t.population, t.line") == [[129_000, 2]]
