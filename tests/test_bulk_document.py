@@ -116,7 +116,9 @@ def edge_list_and_tables(shell: Shell, port: int) -> None:
     for command in (*section("Edge lists"), *section("Relational tables")):
         shell.do(command.text)
     assert ask(port, "MATCH (a:Person)-->(b:Person) RETURN a.id, b.id") == [["p1", "p2"]]
-    assert ask(port, "MATCH (a:Staff)-[e]->(b) RETURN type(e), a.name, b.name ORDER BY type(e)") == [
+    assert ask(
+        port, "MATCH (a:Staff)-[e]->(b) RETURN type(e), a.name, b.name ORDER BY type(e)"
+    ) == [
         ["LEADS", "Ben", "Storage"],
         ["MEMBER_OF", "Ada", "Storage"],
         ["REPORTS_TO", "Ben", "Ada"],

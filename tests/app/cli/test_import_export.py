@@ -81,6 +81,15 @@ def test_a_repeated_import_is_a_no_op_unless_the_again_flag_is_given(
     assert len(node.entities) == 10
 
 
+def test_an_import_waits_for_the_id_of_a_forming_cluster(node, people, monkeypatch):
+    status, ids = node._status, iter([None] * 3)
+    monkeypatch.setattr(node, "_status", lambda: status() | {"cluster_id": next(ids, "c1")})
+    assert kotoba(node, "import", f"--nodes={people}") == 3
+    ledger = Ledger(people.with_name("people.csv.kotoba-state"))
+    assert ledger.cluster_id == "c1"
+    ledger.close()
+
+
 def test_edges_can_follow_later_with_the_same_state(
     node: FakeNode, people: Path, knows: Path, tmp_path: Path
 ) -> None:

@@ -248,6 +248,16 @@ def test_missing_nodes_are_created_once_despite_interruptions(new, monkeypatch, 
         assert new.rows("MATCH (n:Page) RETURN n.id") == [("a",), ("b",), ("c",), ("d",)]
 
 
+@pytest.mark.parametrize(
+    ("end", "option", "ids"),
+    [("2", "", ["1", "2"]), ("2", "--infer-types", [1, 2]), ("02", "--infer-types", ["02", "1"])],
+)
+def test_missing_nodes_have_numeric_ids_on_request(s, end, option, ids):
+    write(links=f"source,target\n1,{end}\n")
+    assert s.load(f"--edges L=links.csv --create-missing-nodes {option}") == 0
+    assert s.rows("MATCH (n) RETURN n.id") == [(one,) for one in ids]
+
+
 def test_failed_edges_are_retried_with_missing_nodes(s):
     write(knows=KNOWS + "3,9,2022\n")
     assert (s.load(FILES), s.counts()) == (3, (3, 2))

@@ -190,7 +190,7 @@ class Ledger:
 
     @property
     def cluster_id(self) -> str | None:
-        return self._fact("cluster")
+        return self._fact("cluster") or None  # Earlier releases stored "" for a forming cluster.
 
     @property
     def is_update(self) -> bool:

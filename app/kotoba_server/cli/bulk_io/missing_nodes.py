@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
@@ -11,6 +12,7 @@ from kotoba_server.cli.bulk_io.derived import (
     FileNumbers,
     Input,
     chunks_of,
+    file_of,
     first_rows,
     title_of,
 )
@@ -21,6 +23,7 @@ from kotoba_server.cli.bulk_io.sources import BadSource
 __all__ = ["MissingNodes", "missing_nodes", "require_ends"]
 
 _SCAN_ROWS: Final = 5_000
+_INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
 
 
 class MissingNodes(Derived):
@@ -36,6 +39,7 @@ class MissingNodes(Derived):
         self._end = end
         self._labels = list(labels)
         self._ledger = ledger
+        self._has_numbers = _has_numeric_ids(edges)
 
     def convert(self, rows: Rows, numbers: FileNumbers | None) -> list[Row]:
         firsts: dict[Key, int] = {}
@@ -56,7 +60,17 @@ class MissingNodes(Derived):
 
     def _node(self, key: Key, line: int) -> NodeRow:
         space, name = key
-        return NodeRow(line, key, self._labels or ([space] if space else []), {"id": name})
+        value = int(name) if self._has_numbers and _INTEGER.fullmatch(name) else name
+        return NodeRow(line, key, self._labels or ([space] if space else []), {"id": value})
+
+
+def _has_numeric_ids(edges: Input) -> bool:
+    """Follow ``--id-type``, or with ``--infer-types`` the first rows."""
+    options = file_of(edges).options
+    if options.id_type is not None or not options.infer_types:
+        return options.id_type == "int"
+    rows = (row for row in first_rows(edges) if isinstance(row, EdgeRow))
+    return all(_INTEGER.fullmatch(name) for row in rows for _, name in (row.source, row.target))
 
 
 def missing_nodes(

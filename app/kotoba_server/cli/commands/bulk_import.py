@@ -131,6 +131,7 @@ async def _load(
         inputs += missing_nodes(inputs, options.missing_labels, ledger)
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
+            await api.wait_for_cluster()
             meter.comparing(sum(source.size for source in sources))
             identified = await identify(inputs, meter.compared)
             run = _Run(api, ledger, meter, options, identified)

@@ -94,6 +94,16 @@ class Api:
             raise
         return self
 
+    async def wait_for_cluster(self) -> None:
+        """Wait until ``cluster_id`` is known. A server has none while its cluster is forming."""
+
+        def forming(answer: ApiResponse) -> str | None:
+            return None if answer.json()["cluster_id"] else "the cluster is still forming"
+
+        if not self.cluster_id:
+            self.status = (await self.request("GET", "/v1/status", unsettled=forming)).json()
+            self.cluster_id = self.status["cluster_id"]
+
     async def __aexit__(
         self,
         kind: type[BaseException] | None,
