@@ -310,6 +310,7 @@ async def test_failed_nodes_are_not_retried_before_an_unfinished_file(
     node.trouble = [None, None, (500, "internal"), (500, "internal")]
     with pytest.raises(CommandFailed, match="internal"):
         await load(node, ledger, nodes, names, edges)
+    node.trouble = []  # the first error may have cancelled the second chunk before it arrived
     node.failing = lambda one: None
     reports = await load(node, ledger, nodes, names, edges)
     assert [report.written for report in reports] == [0, 1, 3], "as in the first attempt"
