@@ -14,6 +14,7 @@ import pytest
 
 from kotoba_server.cli.bulk_io import sources
 from kotoba_server.cli.bulk_io.bulk_load import BulkLoad
+from kotoba_server.cli.bulk_io.formats import text_files
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger
 from kotoba_server.cli.bulk_io.rows import Names
 from kotoba_server.cli.bulk_io.sources import Source
@@ -40,6 +41,7 @@ FILES = {
         ":LABEL,f:float,s", ["", "A;B", "A;"], ["", "-0.0", "1", "x"], ["", "%b", "é"]
     ),
     "named nodes.csv": csv("n:int,:ID(p)", ["1", ""], [f"p{number}" for number in range(9)]),
+    "valid nodes.csv": csv("n:int,f:float,s", ["1", ""], ["-0.0", "2.5"], ["", "%b", "é"]),
     "nodes.ndjson": ndjson(
         [{"labels": labels, "properties": one} for labels, one in product(LABELS, PROPERTIES)]
     ),
@@ -89,7 +91,10 @@ def test_columnar_and_row_by_row_loading_give_the_same_result(
         taken.append(made := by_columns(*arguments))
         return made
 
-    with patch.object(sources, "_BUFFER_BYTES", 64):
+    with (
+        patch.object(sources, "_BUFFER_BYTES", 64),
+        patch.object(text_files, "_BLOCK_CHARACTERS", 64),
+    ):
         with patch.object(BulkLoad, "_by_columns", noting):
             quickly = loaded(tmp_path / "quickly", chunk_rows)
         with patch.object(BulkLoad, "_by_columns", return_value=None):
