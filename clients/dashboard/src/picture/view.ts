@@ -179,6 +179,7 @@ export class View {
       numbers.get(edge.source_cid) ?? 0,
       numbers.get(edge.target_cid) ?? 0,
     ]);
+    this.#core.resize(); // Cytoscape caches the size, and notices a change only after a delay
     const task: Task = {
       count: numbers.size,
       ends: Uint32Array.from(ends),
