@@ -1,6 +1,6 @@
 """Conversion of numpy, pandas, polars and Arrow values to Python values.
 
-None of these libraries is imported here: whoever holds one of their values has imported it.
+These libraries are not imported here, because a caller with such a value has imported them.
 """
 
 from __future__ import annotations

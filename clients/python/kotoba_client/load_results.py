@@ -20,7 +20,7 @@ class RowFailure(NamedTuple):
 
 @dataclass
 class LoadResult:
-    """What became of the rows. Each is counted once."""
+    """Row counts by outcome. Each row is counted once."""
 
     created: int = 0
     updated: int = 0

@@ -82,7 +82,7 @@ _OPTIONS: Final = re.compile(
 )
 _GREMLIN: Final[dict[str, Role]] = {"~id": "id", "~label": "label", "~from": "start", "~to": "end"}
 _CARDINALITIES: Final = (None, "single", "set")
-"""What Gremlin CSV allows in parentheses after a type."""
+"""The qualifiers that Gremlin CSV allows in parentheses after a type."""
 _HAS_ZONE: Final = re.compile(r"(?:Z|\]|:\d\d(?:[.,]\d+)?[+-][\d:]+)$")
 _POINT_TEXT: Final = re.compile(r"(?i)\{([^{}]*)\}|point\(\s*\{([^{}]*)\}\s*\)")
 _POINT_KEYS: Final = frozenset({"x", "y", "z", "longitude", "latitude", "height", "crs", "srid"})

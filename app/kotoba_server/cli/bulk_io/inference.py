@@ -42,7 +42,7 @@ _TEXT_NULLS: Final = ("NULL", "\\N")
 
 @dataclass(slots=True)
 class _Survey:
-    """What the values of one column have shown so far."""
+    """Type inference state of one column."""
 
     sampled: Field
     column: Column

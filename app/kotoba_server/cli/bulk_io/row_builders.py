@@ -169,7 +169,7 @@ _ENTITY_COLUMNS: Final = {
 _NODE_KEYS: Final = frozenset({"properties", "labels", "cid"})
 _EDGE_KEYS: Final = frozenset({"properties", "label", "cid", "source_cid", "target_cid"})
 _METADATA: Final = frozenset({"version", "created_at", "updated_at"})
-"""What an export says about the stored entity with that ``cid``."""
+"""An export's metadata about the stored entity with that ``cid``."""
 _EXPORTED_KEYS: Final = {"nodes": _NODE_KEYS | _METADATA, "edges": _EDGE_KEYS | _METADATA}
 
 

@@ -73,7 +73,7 @@ class Source:
     id_space: str | None = None
     """The ID space of a node file whose id column planning found."""
     notes: tuple[str, ...] = ()
-    """What was detected, as phrases for the user."""
+    """Detected settings, as phrases for the user."""
     hints: tuple[str, ...] = ()
     """Options that the user may have wanted."""
 

@@ -25,7 +25,7 @@ _CAUSES_MAX: Final = 1_000
 _EXAMPLES: Final = 3
 _DETAIL_CHARACTERS: Final = 300
 _PARTICULARS: Final = re.compile(r"""(?<!\w)('.*?'|".*?")(?!\w)|\bbaf\w+|(?<!\w)\d+""")
-"""What differs between rows that fail for one cause: values, CIDs and numbers."""
+"""The variable parts of a failure message: values, CIDs and numbers."""
 
 
 @dataclass(slots=True)
