@@ -48,6 +48,7 @@ def test_statements_write_read_fail_and_are_explained(visitor: Visitor) -> None:
     expect(page.get_by_role("region", name="The plan")).to_contain_text(" ms (")
 
     page.set_viewport_size({"width": 390, "height": 844})
+    assert page.evaluate("() => document.documentElement.scrollWidth") == 390
     page.get_by_text("Examples", exact=True).click()
     expect(examples.first).to_be_in_viewport(ratio=1)
     assert page.evaluate("() => document.documentElement.scrollWidth") == 390
