@@ -69,6 +69,7 @@ async def live(world: World) -> None:
     await _use_unique_keys(world)
     await world.nodes[0].ask(_violate_a_constraint)
     await world.nodes[0].ask(_drop_a_search_index)
+    await world.nodes[0].ask(_drop_a_uniqueness_constraint)
     await _back_up(world)
     await _follow_piece_by_piece(world)
     await _move_replicas(world)
@@ -260,6 +261,12 @@ async def _drop_a_search_index(cluster: KotobaCluster) -> None:
     """The drop asks all servers whether their catalogs still have the index."""
     await cluster.execute_cypher("CREATE FULLTEXT INDEX words FOR (p:Person) ON EACH [p.name]")
     await cluster.execute_cypher("DROP INDEX words")
+
+
+async def _drop_a_uniqueness_constraint(cluster: KotobaCluster) -> None:
+    """The drop asks all servers whether their partitions still serve lookups by the key."""
+    await cluster.execute_cypher("CREATE CONSTRAINT codes FOR (c:City) REQUIRE c.code IS UNIQUE")
+    await cluster.execute_cypher("DROP CONSTRAINT codes")
 
 
 async def _follow_piece_by_piece(world: World) -> None:

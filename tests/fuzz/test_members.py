@@ -91,7 +91,7 @@ async def _hear_mutants(
 ) -> None:
     """Deliver mutated requests of ``methods``, mutated responses and mutated calls."""
     unheard = methods - {method for _, method in corpus.frames}
-    assert not unheard, f"let the life make the nodes ask for {sorted(unheard)}"
+    assert not unheard, f"extend tests/fuzz/life.py so that the servers send {sorted(unheard)}"
     # Membership requests are skipped, because they are granted to any member.
     kinds = sorted(
         (kind, method)
