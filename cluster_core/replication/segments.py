@@ -2,21 +2,47 @@
 
 A segment is an ordinary intent whose id is its transaction's id followed by a sequence number. The
 segments of one transaction never conflict with each other (``txn/segmented_prepare.py``).
+
+A disaster recovery can cut a partition's log between two segments, or between their resolutions.
+Two marks keep the partition's share of the transaction atomic even then: an id tells if further
+segments follow, and the first resolution stores the outcome for the others.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
+from cluster_core.common.types import GroupId
 from cluster_core.replication.intents import Intent
+from cluster_core.storage import keys
 
-__all__ = ["SegmentIndex", "is_segment", "segment_id", "transaction_of"]
+__all__ = [
+    "SegmentIndex",
+    "is_complete",
+    "is_segment",
+    "outcome_key",
+    "segment_id",
+    "transaction_of",
+]
 
 _TRANSACTION_ID_BYTES: Final = 16
+_LAST_SEGMENT_ID_BYTES: Final = _TRANSACTION_ID_BYTES + 4
 
 
-def segment_id(transaction: bytes, number: int) -> bytes:
-    return transaction + number.to_bytes(4, "big")
+def segment_id(transaction: bytes, number: int, *, is_last: bool) -> bytes:
+    """Return the id of a segment. ``is_last`` if it completes its partition's share."""
+    return transaction + number.to_bytes(4, "big") + (b"" if is_last else b"+")
+
+
+def is_complete(share: Iterable[Intent]) -> bool:
+    """Return True if a partition has all segments, given that it has resolved none."""
+    return any(len(one.transaction) == _LAST_SEGMENT_ID_BYTES for one in share)
+
+
+def outcome_key(group: GroupId, transaction: bytes) -> bytes:
+    """Return the key that holds the commit timestamp, or 0, while a share is partly resolved."""
+    return keys.state(group, b"outcome" + transaction)
 
 
 def is_segment(intent_id: bytes) -> bool:

@@ -4,7 +4,7 @@ An edge has one half in its source's partition (the record and the OUT entry) an
 target's (the IN entry). A transaction writes both. After a recovery (``jobs/disaster_recovery/``),
 each partition continues from the end of its own log, so the halves may disagree. *The source half
 is authoritative*, provided that both vertices exist. This also concerns edges within a partition:
-a segmented transaction or a chunked deletion writes them, and their ends, in several log entries.
+a chunked deletion removes them in several log entries, and a salvaged store may lack segments.
 
 Each leader therefore scans its edges once and asks the responsible leaders about the other halves:
 

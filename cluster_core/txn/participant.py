@@ -44,7 +44,7 @@ from cluster_core.replication.intents import Intent
 from cluster_core.replication.locks import Priority
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.segments import is_segment, transaction_of
+from cluster_core.replication.segments import is_complete, is_segment, outcome_key, transaction_of
 from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.txn.read_validation import (
@@ -246,6 +246,22 @@ def _work_of(parts: Sequence[Part]) -> int:
         return work
     sifting = PARTS_PER_TURN // 4 if read_set.sieves else 0
     return work + len(read_set.entries) + len(read_set.lists) + sifting
+
+
+def _outcome_of_share(segments: list[Intent], stored: bytes | None, commit: Timestamp) -> Timestamp:
+    """Return the outcome of a partition's ``segments``, given the home's decision ``commit``.
+
+    The two differ only after a disaster recovery has cut the log of the home or of this partition.
+    """
+    if stored is not None:
+        return int.from_bytes(stored, "big")
+    if commit and segments and not is_complete(segments):
+        log.warning(
+            "discarding one partition's share of transaction %s, because some of it was lost",
+            transaction_of(segments[0].transaction).hex(),
+        )
+        return 0
+    return commit
 
 
 @dataclass
@@ -503,17 +519,24 @@ class Participant:
         This continues after the caller has timed out. Concurrent calls share the work. With
         ``holding``, the segments that lock the edges of a hub remain. They have no writes.
         """
+        key = outcome_key(group, transaction)
         while True:
             async with self._resolving:
                 replica, evaluation = self._router.leading(group)
                 segments = evaluation.segments.of(transaction)
-                todo = (one for one in segments if not (holding and one.detach))
+                stored = evaluation.plain(key)
+                outcome = _outcome_of_share(segments, stored, commit)
+                todo = (one for one in segments if not (holding and outcome and one.detach))
                 segment = next(todo, None)
                 if segment is None:
                     break
                 draft = replica.draft()
                 draft.advance(self._clock.now())
-                draft.resolve(segment, commit)
+                draft.resolve(segment, outcome)
+                if stored is None and len(segments) > 1:
+                    draft.put(key, outcome.to_bytes(8, "big"))
+                elif stored is not None and len(segments) == 1:
+                    draft.delete(key)
                 await replica.propose(draft, in_ms(self._config.limits.timeout_ms))
         await confirm(replica)  # another call's last entry may still be in flight
 

@@ -103,16 +103,20 @@ class SegmentedPrepare:
             for group in groups:
                 parts = transaction.remote[group].parts
                 wanted = [part for part in parts if isinstance(part, ReadSet) == reads]
+                left = len(parts if reads else wanted)
                 for segment in segments_of(wanted, self._limits):
                     if not transaction.open:
                         return
-                    await self._send(attempt, group, segment)
+                    left -= len(segment)
+                    await self._send(attempt, group, segment, is_last=not left)
         except OutcomeUnknown as error:  # there is no record yet, so it cannot commit
             transaction.fail(NoLeader(error.detail))
         except KotobaError as error:
             transaction.fail(error)
 
-    async def _send(self, attempt: _Attempt, group: GroupId, parts: list[Part]) -> None:
+    async def _send(
+        self, attempt: _Attempt, group: GroupId, parts: list[Part], *, is_last: bool
+    ) -> None:
         """Have a segment prepared and applied."""
         transaction, deadline = attempt.transaction, attempt.deadline
         if not self._router.may_try_again(deadline):
@@ -120,7 +124,7 @@ class SegmentedPrepare:
                 "the transaction was not prepared within its timeout_ms, and nothing is written; "
                 "raise the timeout, or use CALL { … } IN TRANSACTIONS"
             )
-        name = segment_id(transaction.id, next(attempt.numbers))
+        name = segment_id(transaction.id, next(attempt.numbers), is_last=is_last)
         item = PrepareItem(name, transaction.begin, transaction.home, group, parts)
 
         async def ask(node: NodeId) -> bytes:

@@ -28,6 +28,9 @@ could elect a second leader.
 applied on every survivor. Its member list and partition tables are new, since an old table could
 make a server delete the only copy of a partition.
 
+**Transactions stay atomic only within each partition.** Ordinary transaction recovery decides the
+intents that are left, from whatever records survive (see also ``replication/segments.py``).
+
 **A partition with no surviving replica starts empty.** Otherwise every query would wait for it.
 
 A survivor that has not been rewritten is refused like a lost server, and its partitions wait for

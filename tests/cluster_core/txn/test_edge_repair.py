@@ -18,7 +18,7 @@ from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import Digest, EntityId, id_of, partition_of
 from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.segments import SegmentIndex
+from cluster_core.replication.segments import SegmentIndex, is_complete
 from cluster_core.storage import MemoryDisk, MemoryEngine, keys, mvcc
 from cluster_core.txn import edge_repair
 from cluster_core.txn.resolution import Decided, IntentResolver
@@ -151,12 +151,15 @@ def links(engine: Engine, table: bytes) -> set[tuple[EntityId, EntityId, EntityI
 
 @pytest.mark.slow
 async def test_a_transaction_that_lost_some_of_its_segments_leaves_whole_edges() -> None:
+    """A salvaged store can have gaps before a partition's last segment."""
     segments_of, disk = SegmentIndex.of, MemoryDisk()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(
             SegmentIndex,
             "of",
-            lambda *given: [one for one in segments_of(*given) if one.transaction[-1] % 5],
+            lambda *given: [
+                one for one in segments_of(*given) if is_complete([one]) or one.transaction[-2] % 5
+            ],
         )
         async with running(disk) as node:
             await node.execute_cypher(

@@ -14,9 +14,16 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 from cluster_core.topology.membership.bootstrap import InitialCluster
+from cluster_core.txn import participant
 from cluster_core.txn.edge_repair import EdgeRepair
 from tests.simulation.mutants.hunt import Everywhere, Mutant
-from tests.simulation.schedules.disaster_recovery import lose_a_majority, lose_a_partition
+from tests.simulation.schedules.disaster_recovery import (
+    lose_a_majority,
+    lose_a_partition,
+    lose_the_last_resolutions,
+    lose_the_last_segments,
+)
+from tests.simulation.schedules.large_transactions import SEGMENTED
 from tests.simulation.schedules.steps import TWO_PARTITIONS
 
 __all__ = ["MUTANTS"]
@@ -55,7 +62,36 @@ def skips_edge_repair(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(EdgeRepair, "_walk", glance)
 
 
+def commits_incomplete_shares(patch: pytest.MonkeyPatch) -> None:
+    """A partition commits the segments that it has, although the later ones were lost."""
+    patch.setattr(participant, "is_complete", lambda _: True)
+
+
+def forgets_the_outcome_of_a_share(patch: pytest.MonkeyPatch) -> None:
+    """A partition that has committed some segments aborts the rest if the record is gone."""
+    outcome = participant._outcome_of_share
+    patch.setattr(
+        participant,
+        "_outcome_of_share",
+        lambda segments, stored, commit: commit and outcome(segments, stored, commit),
+    )
+
+
 MUTANTS = [
+    Mutant(
+        broken=commits_incomplete_shares,
+        area="Recovery",
+        rule="a partition commits segments only if it has them all",
+        scenario=Everywhere(lose_the_last_segments, SEGMENTED),
+        within=3,
+    ),
+    Mutant(
+        broken=forgets_the_outcome_of_a_share,
+        area="Recovery",
+        rule="a partition resolves all segments as it resolved the first",
+        scenario=Everywhere(lose_the_last_resolutions, SEGMENTED),
+        within=3,
+    ),
     Mutant(
         broken=keeps_the_cluster_id,
         area="Recovery",

@@ -31,9 +31,9 @@ def counts_unanswered_segments(patch: pytest.MonkeyPatch) -> None:
     """A segment counts as applied although its response was lost."""
     send = SegmentedPrepare._send
 
-    async def hopeful(*arguments: Any) -> None:
+    async def hopeful(*arguments: Any, **how: bool) -> None:
         with suppress(OutcomeUnknown):
-            await send(*arguments)
+            await send(*arguments, **how)
 
     patch.setattr(SegmentedPrepare, "_send", hopeful)
 

@@ -5,7 +5,13 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.harness.world import play
-from tests.simulation.schedules.disaster_recovery import lose_a_majority, lose_a_partition
+from tests.simulation.schedules.disaster_recovery import (
+    lose_a_majority,
+    lose_a_partition,
+    lose_the_last_resolutions,
+    lose_the_last_segments,
+)
+from tests.simulation.schedules.large_transactions import SEGMENTED
 from tests.simulation.schedules.steps import TWO_PARTITIONS
 
 pytestmark = pytest.mark.simulation
@@ -20,3 +26,15 @@ def test_survivors_recover_with_all_their_data(seed: int, nodes: int) -> None:
 @pytest.mark.slow
 def test_a_partition_recovers_from_a_single_server() -> None:
     play(0, lose_a_partition, nodes=5, config=TWO_PARTITIONS)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_a_partition_that_lost_segments_applies_none(seed: int) -> None:
+    play(seed, lose_the_last_segments, config=SEGMENTED)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_a_partition_that_committed_a_segment_commits_all(seed: int) -> None:
+    play(seed, lose_the_last_resolutions, config=SEGMENTED)

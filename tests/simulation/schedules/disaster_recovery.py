@@ -7,7 +7,7 @@ its mutant (``mutants/``) and pass without it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -16,7 +16,7 @@ import msgspec
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import DATA
-from cluster_core.common.types import META_GROUP, Digest, GroupId, NodeName, group_of
+from cluster_core.common.types import META_GROUP, Digest, GroupId, NodeName, Timestamp, group_of
 from cluster_core.errors import KotobaError
 from cluster_core.graph.operations import CreateEdge, UpdateNode
 from cluster_core.jobs.disaster_recovery import (
@@ -27,25 +27,42 @@ from cluster_core.jobs.disaster_recovery import (
     rewrite,
 )
 from cluster_core.replication.mvcc_gc import VERSIONED
+from cluster_core.replication.replica import Replica
 from cluster_core.storage import MemoryEngine, keys
+from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import (
     at_home,
+    at_rest,
+    at_three_leaders,
+    create,
     execute,
+    held,
     leading,
     named,
     one_in_each_partition,
     read,
+    replica_of,
+    set_links,
     table_of,
     update,
 )
 
-__all__ = ["lose_a_majority", "lose_a_partition", "refound"]
+__all__ = [
+    "lose_a_majority",
+    "lose_a_partition",
+    "lose_the_last_resolutions",
+    "lose_the_last_segments",
+    "refound",
+]
 
 REPLICAS: Final = 3
+
+THINGS: Final = 24
+"""Vertices of a large transaction in each partition: several segments under ``SEGMENTED``."""
 
 Pairs = dict[GroupId, dict[bytes, bytes]]
 """The applied graph data of each partition."""
@@ -147,6 +164,77 @@ async def lose_a_partition(world: World) -> None:
 def _has_learner(world: World, group: GroupId) -> bool:
     _, replica = leading(world, group)
     return bool(replica.raft.applied_configuration.learners)
+
+
+async def lose_the_last_segments(world: World) -> None:
+    """A large transaction's COMMITTED record survives, and only some segments of one partition."""
+    with held(IntentResolver, "finish"):
+        things, lagging, survivor = await _commit_beside_a_lagging_replica(world, _has_segment)
+    shares = await _recover_alone(world, survivor, things)
+    assert shares[lagging] == {0}, "a partition has applied a part of its share"
+    assert {1} in shares.values(), "the record was to survive"
+
+
+async def lose_the_last_resolutions(world: World) -> None:
+    """A large transaction's record is deleted, and one partition goes back to when it had committed
+    only some of its segments.
+    """
+    things, lagging, survivor = await _commit_beside_a_lagging_replica(world, _has_version)
+    shares = await _recover_alone(world, survivor, things)
+    assert shares[lagging] == {1}, "a partition has applied a part of its share"
+
+
+def _has_segment(replica: Replica, before: Timestamp) -> bool:
+    return any(not intent.only_reads for intent in replica.intents.stored())
+
+
+def _has_version(replica: Replica, before: Timestamp) -> bool:
+    return any(keys.split_version(key)[1] > before for key, _ in replica.table(keys.ENTITY))
+
+
+async def _commit_beside_a_lagging_replica(
+    world: World, stops: Callable[[Replica, Timestamp], bool]
+) -> tuple[dict[GroupId, list[Digest]], GroupId, SimNode]:
+    """Set ``n`` to 1 in one large transaction, and then crash all servers.
+
+    One replica gets no more entries once it ``stops``. Returns the vertices, its group and server.
+    """
+    watch = Watch(world)
+    leaders = at_three_leaders(world, await at_home(world))
+    things: dict[GroupId, list[Digest]] = {group: [] for group in world.groups[1:]}
+    while short := [group for group, made in things.items() if len(made) < THINGS]:
+        created = await create(leading(world, short[0])[0], n=0)
+        things[group_of(created.partition)].append(created.digest)
+    await world.until(watch.is_level, 10, "all level")
+    (_, coordinator), (group, leader), (_, survivor) = world.random.sample([*leaders.items()], 3)
+    replica = replica_of(survivor, group)
+    writing = asyncio.ensure_future(
+        coordinator.ask(lambda cluster: cluster.execute_cypher("MATCH (t:Thing) SET t.n = 1"))
+    )
+    await world.until(lambda: stops(replica, created.timestamp), 5, "under way", every=0.000_1)
+    set_links(world, survivor, leader, cut=True)
+    await writing
+    await asyncio.sleep(0.1)
+    assert len(replica.intents), "the replica was to miss the end of the transaction"
+    for node in world.nodes:
+        await node.crash()
+    return things, group, survivor
+
+
+async def _recover_alone(
+    world: World, survivor: SimNode, things: dict[GroupId, list[Digest]]
+) -> dict[GroupId, set[int]]:
+    """Recover from one server, and return the values of ``n`` in each partition."""
+    for node in [one for one in world.nodes if one is not survivor]:
+        world.give_up(node)
+    await refound(world, [survivor])
+    watch = Watch(world)
+    watch.segments.spans_partitions = False
+    await at_rest(world, watch)
+    shares = {group: set(await read(survivor, *made)) for group, made in things.items()}
+    assert all(len(one) == 1 for one in shares.values()), f"a share is partly applied: {shares}"
+    watch.at_rest(History())
+    return shares
 
 
 async def refound(world: World, survivors: Sequence[SimNode]) -> RecoveryPlan:

@@ -119,11 +119,11 @@ async def _renew_slowly(world: World, delay_s: float) -> asyncio.Future[Any]:
     segmented = coordinator.cluster.node.executor._transactions._segmented
     send, writing = segmented._send, asyncio.Event()
 
-    async def slow(attempt: Any, group: int, parts: Any) -> None:
+    async def slow(attempt: Any, group: int, parts: Any, **how: bool) -> None:
         if type(parts[0]).__name__ == "WriteSet":
             writing.set()
             await asyncio.sleep(delay_s)
-        await send(attempt, group, parts)
+        await send(attempt, group, parts, **how)
 
     segmented._send = slow  # type: ignore[method-assign]
     renewing = asyncio.ensure_future(_cypher(coordinator, _RENEW))

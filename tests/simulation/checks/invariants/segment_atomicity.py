@@ -1,4 +1,7 @@
-"""Invariant: the segments of a transaction all abort, or all commit at one timestamp."""
+"""Invariant: the segments of a transaction all abort, or all commit at one timestamp.
+
+After a disaster recovery this holds only within each partition.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,8 @@ class SegmentAtomicity:
     def __init__(self) -> None:
         self.outcomes: dict[bytes, Timestamp] = {}
         """The commit timestamp of each segmented transaction, or 0 if it aborted."""
+        self.spans_partitions = True
+        self._shares: dict[tuple[GroupId, bytes], Timestamp] = {}
         self._checked: dict[GroupId, int] = {}
 
     def check(self, replicas: list[ReplicaView]) -> None:
@@ -22,5 +27,11 @@ class SegmentAtomicity:
                 command = command_of(view.entry(index) or b"")
                 for intent, commit in command.resolved if command else ():
                     if is_segment(intent):
-                        first = self.outcomes.setdefault(transaction_of(intent), commit)
-                        assert commit == first, f"segments were resolved at {first} and {commit}"
+                        self._note(view.group, transaction_of(intent), commit)
+
+    def _note(self, group: GroupId, transaction: bytes, commit: Timestamp) -> None:
+        if self.spans_partitions:
+            first = self.outcomes.setdefault(transaction, commit)
+        else:
+            first = self._shares.setdefault((group, transaction), commit)
+        assert commit == first, f"segments were resolved at {first} and {commit}"

@@ -2,7 +2,7 @@
 
 Checked at quiescence:
 
-- No intent is left.
+- No intent is left, and no outcome of a partly resolved transaction.
 - A replica's in-memory transaction records equal the stored ones. A record that is missing from
   memory would never be finished.
 - An edge has its record and its adjacency entries at both source and target, or none of the three.
@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from cluster_core.common.types import EntityId, GroupId, group_of, partition_of
 from cluster_core.graph.records import EDGE, VERTEX, record_kind
+from cluster_core.replication.segments import outcome_key
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 
@@ -27,6 +28,9 @@ class TransactionAtomicity:
         for view in replicas:
             if view.group:
                 groups.setdefault(view.group, view)
+                outcomes = outcome_key(view.group, b"")
+                stored = (key for key, _ in view.table(keys.STATE))
+                assert not any(key.startswith(outcomes) for key in stored), "an outcome is left"
                 left = [key[3:].hex() for key, _ in view.table(keys.INTENT)]
                 assert not left, f"{view.node}, group {view.group}: intents are left: {left}"
                 stored = dict(view.table(keys.RECORD))
