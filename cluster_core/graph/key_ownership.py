@@ -15,7 +15,7 @@ from cluster_core.errors import AlreadyExists, Conflict, KeyMoved
 from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.edge_keys import require_lacks_key
-from cluster_core.graph.indexes import IndexDefinition, is_enforced
+from cluster_core.graph.indexes import IndexDefinition, IndexState, is_enforced
 from cluster_core.graph.parts import (
     ChangeKey,
     ChangeVertex,
@@ -38,6 +38,7 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.unique import (
+    DROPPED,
     UniqueKey,
     index_of,
     is_edge_owner,
@@ -51,6 +52,7 @@ __all__ = [
     "changes_of_keys",
     "check_moves",
     "evaluate_ownership",
+    "is_dropped",
     "key_taken",
     "keys_after",
     "keys_of",
@@ -139,6 +141,8 @@ def evaluate_ownership(part: ChangeKey | KeepKey | KeepVertex | LacksKey, view: 
         case LacksKey():
             require_lacks_key(part, view)
         case KeepKey(key, owner):
+            if is_dropped(view, key):
+                raise KeyMoved(DROPPED)
             if owner_of(view, key) != owner:
                 raise KeyMoved("the key now belongs to a different node; try again")
         case KeepVertex(digest, version):
@@ -175,6 +179,12 @@ def key_taken(owner: Digest, index: IndexDefinition | None) -> AlreadyExists:
     names = list(index.unique)
     detail = f"node {cid}, a {index.label}, has the same {' and '.join(names)}"
     return AlreadyExists(detail, existing=cid, label=index.label, properties=names)
+
+
+def is_dropped(view: View, key: UniqueKey) -> bool:
+    """Return True if this partition refuses lookups of ``key``, whose entry may become stale."""
+    index = view.definition(index_of(key))
+    return index is not None and index.state >= IndexState.DROPPING
 
 
 def owner_of(view: View, key: UniqueKey) -> Digest:

@@ -286,7 +286,7 @@ class ChangeKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=10):
 
 
 class KeepKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=11):
-    """Precondition: ``owner`` still has the unique key by which the operation found it."""
+    """Precondition: a lookup of the unique key would still return ``owner``, which may be empty."""
 
     key: UniqueKey
     owner: Digest

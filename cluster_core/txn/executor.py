@@ -16,7 +16,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
-from cluster_core.common.types import EntityId, GroupId, Timestamp, group_of, id_of
+from cluster_core.common.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import (
     Conflict,
     InternalError,
@@ -39,7 +39,7 @@ from cluster_core.graph.parts import (
     guards_of,
     locks_of,
 )
-from cluster_core.graph.unique import partition_of_key
+from cluster_core.graph.unique import UniqueKey, partition_of_key
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
@@ -325,7 +325,7 @@ class Executor:
                 require_record_quota(replica, item.batch)
         elif item.dedupe:
             require_record_quota(replica, item.dedupe)
-        if item.block and _is_keyless_creation(item.operation, evaluation):
+        if item.block and not item.found and _is_keyless_creation(item.operation, evaluation):
             return self._create(job, replica, evaluation, draft)
         placed = decompose(
             item.operation,
@@ -337,7 +337,7 @@ class Executor:
         detach = _detached_in_chunks(placed[0][1])
         kept = [
             (partition_of_key(key, self._partition_count), KeepKey(key, owner))
-            for key, owner in item.found
+            for key, owner in _lookups_to_check(item, evaluation)
         ]
         placed = [*kept, *placed]  # check the key first: the operation may move it
         home = item.partition
@@ -456,6 +456,13 @@ def _detached_in_chunks(part: Part) -> EntityId:
 
 def _moves_edge_keys(part: Part) -> bool:
     return isinstance(part, PutEdge | ChangeEdge) and bool(part.moves)
+
+
+def _lookups_to_check(item: Item, evaluation: Evaluation) -> tuple[tuple[UniqueKey, Digest], ...]:
+    """Return the item's key lookups, unless it repeats a creation, which has taken the key."""
+    if item.found and item.digest and evaluation.newest(keys.entity(evaluation.group, item.digest)):
+        return ()
+    return item.found
 
 
 def _is_keyless_creation(operation: Operation, evaluation: Evaluation) -> bool:

@@ -15,10 +15,9 @@ import msgspec
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
 from cluster_core.common.types import Digest, GroupId, NodeId, group_of
 from cluster_core.errors import Conflict, KotobaError, NoLeader, OutcomeUnknown, Unavailable
-from cluster_core.graph.indexes import IndexState
-from cluster_core.graph.key_ownership import owner_of
+from cluster_core.graph.key_ownership import is_dropped, owner_of
 from cluster_core.graph.parts import LockKind
-from cluster_core.graph.unique import DROPPED, UniqueKey, index_of, lock_of, partition_of_key
+from cluster_core.graph.unique import DROPPED, UniqueKey, lock_of, partition_of_key
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.rpc import decoded
@@ -121,10 +120,7 @@ class KeyOwners:
 
 
 def _owner(evaluation: Evaluation, key: UniqueKey) -> Digest | None:
-    index = evaluation.definition(index_of(key))
-    if index is not None and index.state >= IndexState.DROPPING:
-        return None
-    return owner_of(evaluation, key)
+    return None if is_dropped(evaluation, key) else owner_of(evaluation, key)
 
 
 def _holder(evaluation: Evaluation, key: UniqueKey) -> object | None:

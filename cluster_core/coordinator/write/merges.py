@@ -1,9 +1,9 @@
 """Merge (upsert) execution: resolves keyed operations into plain ones, with optimistic retry.
 
-A lookup may be stale by the time of the write. An update therefore locks the key that led to its
-vertex, and a creation fails if the key was taken meanwhile. In both cases the lookup is repeated
-until a write succeeds. Only definite failures are retried, because repeating a merge with an
-unknown outcome could overwrite another client's later write.
+A lookup may be stale by the time of the write. The write therefore locks the key, and fails if its
+owner has changed or its index was dropped meanwhile. The lookup is then repeated until a write
+succeeds. Only definite failures are retried, because repeating a merge with an unknown outcome
+could overwrite another client's later write.
 """
 
 from __future__ import annotations
@@ -216,7 +216,8 @@ class Merges:
         nonce = self._random.randbytes(NONCE_BYTES)
         made = place_among(creation, (there,), nonce, self._partition_count)
         check_size(made.block, self.limits)
-        return Item(there, creation, made.nonce, digest=made.digest, block=made.block)
+        found = ((key, b""),)
+        return Item(there, creation, made.nonce, digest=made.digest, block=made.block, found=found)
 
     def _placed(self, operation: Operation, found: list[tuple[UniqueKey, Digest]]) -> Item:
         is_creation = isinstance(operation, CreateNode | CreateEdge)
@@ -305,7 +306,8 @@ class TransactionLookups:
             (key,) = keys
             holder = pending_writes.holder(key)
             if not holder:
-                return BatchOperation(node_creation(merge), asked.ref or _own_ref(index), refs), ()
+                creation = BatchOperation(node_creation(merge), asked.ref or _own_ref(index), refs)
+                return creation, ((key, owners[key]),)
             if isinstance(holder, str):
                 refs["cid"] = holder
                 return BatchOperation(node_update(merge, b""), asked.ref, refs), ()

@@ -36,6 +36,7 @@ from tests.simulation.harness.world import SIM_CONFIG, World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules.keyed_writes import (
+    change_by_a_key_that_is_lifted,
     change_who_had_the_key,
     create_again_when_it_is_gone,
     create_two_of_a_kind,
@@ -43,6 +44,7 @@ from tests.simulation.schedules.keyed_writes import (
     link_and_hear_nothing,
     merge_an_edge_at_two_nodes,
     merge_and_hear_nothing,
+    merge_by_a_key_that_is_lifted,
     merge_long_values,
     merge_what_was_just_changed,
     refuse_while_a_try_is_late,
@@ -125,6 +127,16 @@ def uses_only_local_index_definitions(patch: pytest.MonkeyPatch) -> None:
 def looks_up_dropped_indexes(patch: pytest.MonkeyPatch) -> None:
     """A dropped index still reports that a key has no owner."""
     patch.setattr(key_owners, "_owner", key_ownership.owner_of)
+
+
+def trusts_keys_of_dropped_indexes(patch: pytest.MonkeyPatch) -> None:
+    """A write by key accepts the key's entry although its index is no longer maintained."""
+    patch.setattr(key_ownership, "is_dropped", lambda *_: False)
+
+
+def creates_without_checking_the_lookup(patch: pytest.MonkeyPatch) -> None:
+    """A merge's creation relies on the constraint alone to detect that its key was taken."""
+    patch.setattr(executor, "_lookups_to_check", lambda item, _: () if item.block else item.found)
 
 
 def skips_key_owner_check(patch: pytest.MonkeyPatch) -> None:
@@ -252,6 +264,16 @@ MUTANTS = [
         "a dropped index serves no lookup",
         ask_by_a_dropped_index,
         nodes=5,
+    ),
+    _seen_by(
+        trusts_keys_of_dropped_indexes,
+        "a write by key fails if the index was dropped after its lookup",
+        change_by_a_key_that_is_lifted,
+    ),
+    _seen_by(
+        creates_without_checking_the_lookup,
+        "a merge creates a vertex only while its lookup is valid",
+        merge_by_a_key_that_is_lifted,
     ),
     _seen_by(
         skips_key_owner_check,

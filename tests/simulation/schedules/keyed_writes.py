@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
+from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.common.types import group_of
-from cluster_core.errors import AlreadyExists, NotFound, OutcomeUnknown
-from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, NodeKey
+from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, OutcomeUnknown
+from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode, NodeKey
 from cluster_core.graph.nonces import create
 from cluster_core.graph.operations import (
     CreateEdge,
@@ -24,7 +25,8 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.unique import partition_of_key, unique_key
 from cluster_core.graph.values import Value
-from cluster_core.scan.plan import FindEdges
+from cluster_core.scan.plan import FindEdges, FindNodes
+from cluster_core.txn.key_owners import KeyOwners
 from tests.simulation.checks.invariants.unique_ownership import ONLY
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
@@ -36,6 +38,7 @@ from tests.simulation.schedules.steps import (
     at_home,
     at_rest,
     execute,
+    held,
     leading,
     read,
     set_links,
@@ -45,6 +48,7 @@ from tests.simulation.schedules.steps import (
 from tests.simulation.schedules.unique_keys import ANN, indexed, merge, person, refused_by
 
 __all__ = [
+    "change_by_a_key_that_is_lifted",
     "change_who_had_the_key",
     "create_again_when_it_is_gone",
     "create_two_of_a_kind",
@@ -52,6 +56,8 @@ __all__ = [
     "link_and_hear_nothing",
     "merge_an_edge_at_two_nodes",
     "merge_and_hear_nothing",
+    "merge_anew_and_hear_nothing",
+    "merge_by_a_key_that_is_lifted",
     "merge_long_values",
     "merge_what_was_just_changed",
     "refuse_while_a_try_is_late",
@@ -107,6 +113,56 @@ async def change_who_had_the_key(world: World) -> None:
     assert (await updating).digest == bob, "who had the key before is changed"
     assert await read(node, ann, bob) == [0, 1]
     await at_rest(world, watch, history)
+
+
+async def change_by_a_key_that_is_lifted(world: World) -> None:
+    """A constraint is dropped between an update's lookup and its write. The vertex gets another
+    value, while the entry of the old one is not deleted yet.
+    """
+    watch, history = Watch(world), History()
+    node = await indexed(world)
+    ann = (await merge(node, n=0)).digest
+    asked = world.nodes[1]
+    led = HeldUp(asked.cluster.node.writes.merges._delivery, "each")
+    updating = asyncio.ensure_future(_find(asked, _update_by_key(ANN)))
+    await led.begun()
+    with held(PartitionIndexes, "_clear"):
+        await _drop(node)
+        await update(node, ann, email=BOB)
+        led.release()
+        with suppress(InvalidRequest):
+            await updating
+    assert await read(node, ann) == [0], "a vertex is changed by a key that it no longer has"
+    await at_rest(world, watch, history)
+
+
+async def merge_by_a_key_that_is_lifted(world: World) -> None:
+    """A constraint is dropped between a merge's lookup and its creation, alone and in a
+    transaction. Another client creates the vertex before that.
+    """
+    watch, history = Watch(world), History()
+    node = await indexed(world)
+    asked = world.nodes[1]
+    merging = FindingOperation(MergeNode(label="Person", key={"email": ANN}))
+    with held(KeyOwners, "each", after=True) as lookups:
+        merges = [
+            asyncio.ensure_future(_find(asked, merging)),
+            asyncio.ensure_future(asked.ask(lambda it: it.execute_transaction([merging]))),
+        ]
+        await world.until(lambda: len(lookups) == len(merges), 5, "the key is looked up")
+        await execute(node, person())
+        await _drop(node)
+    for one in merges:
+        with suppress(InvalidRequest):
+            await one
+    found = await ask(node, FindNodes(labels=("Person",)))
+    assert len(found.rows) == 1, "a merge has created a duplicate"
+    await at_rest(world, watch, history)
+
+
+async def _drop(node: SimNode) -> None:
+    await node.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
+    await asyncio.sleep(0.6)  # until no partition enforces it
 
 
 async def find_what_was_just_created(world: World) -> None:
@@ -192,6 +248,25 @@ async def merge_and_hear_nothing(world: World) -> None:
     with suppress(OutcomeUnknown):
         await merging
     assert await read(other, ann.digest) == [2], "a merge was repeated over a later write"
+    await at_rest(world, watch, history)
+
+
+async def merge_anew_and_hear_nothing(world: World) -> None:
+    """The response to a merge's creation is lost. Its retry meets its own key, and succeeds."""
+    watch, history = Watch(world), History()
+    await indexed(world)
+    asked = world.nodes[0]
+    writes = asked.cluster.node.writes
+    send = writes.merges._delivery._at
+
+    async def lossy(node: str, positions: list[int], items: Any, outcomes: Any, *how: Any) -> None:
+        del writes.merges._delivery._at
+        await send(node, positions, items, outcomes, *how)
+        outcomes.update(dict.fromkeys(positions, OutcomeUnknown("the response is lost")))
+
+    writes.merges._delivery._at = lossy  # type: ignore[method-assign, assignment]
+    made = await merge(asked)
+    assert (await merge(asked)).digest == made.digest
     await at_rest(world, watch, history)
 
 

@@ -217,14 +217,18 @@ class HeldUp:
 
 
 @contextmanager
-def held(owner: type, method: str) -> Iterator[list[asyncio.Event]]:
-    """Block all calls of a method until the block ends. Yields an event that releases each."""
+def held(owner: type, method: str, *, after: bool = False) -> Iterator[list[asyncio.Event]]:
+    """Block all calls of a method until the block ends. Yields an event that releases each.
+
+    With ``after``, the method runs, and only its result is held back.
+    """
     called, calls = getattr(owner, method), []
 
     async def late(*arguments: Any) -> Any:
+        result = await called(*arguments) if after else None
         calls.append(asyncio.Event())
         await calls[-1].wait()
-        return await called(*arguments)
+        return result if after else await called(*arguments)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(owner, method, late)
