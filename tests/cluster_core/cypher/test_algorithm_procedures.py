@@ -261,6 +261,9 @@ async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
         ("gds.shortestPath.dijkstra.stream('g')", "use algo.dijkstra"),
         ("gds.graph.project('g', '*', '*')", "need no projection"),
         ("algo.wcc(gds.util.asNode(1))", "yield the nodes themselves"),
+        ("algo.wcc(graph.names())", "a cluster has one graph"),
+        ("genai.vector.encodeBatch([], 'p', {})", "compute embeddings in the application"),
+        ("dbms.security.createUser('a', 'b')", "controlled by API keys"),
     ],
 )
 async def test_a_mistake_is_explained(node, call, message):
