@@ -9,6 +9,7 @@ import pytest
 
 from kotoba_client import Client
 from kotoba_server.cli import run
+from kotoba_server.cli.bulk_io.graph_checks import GraphChecks
 from kotoba_server.cli.bulk_io.ledger import Ledger
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
@@ -121,6 +122,61 @@ def test_rows_that_the_graph_has_stop_the_import(s, files, options):
     for _ in range(2):
         assert (s.load(options), s.counts()) == (2, (3, 2))
         assert all(text in s.said for text in ("already has", "--update", "--again"))
+
+
+def test_one_known_edge_in_a_large_file_stops_the_import(s):
+    assert s.load(FILES) == 0
+    rows = "".join(f"3,1,{n}\n" for n in range(6_001))
+    write(more=f":START_ID,:END_ID,since\n{rows}2,3,2021\n")
+    assert (s.load(f"--edges KNOWS=more.csv --state {STATE}"), s.counts()) == (2, (3, 2))
+    assert "first on line 6003" in s.said
+
+
+def test_edges_that_cannot_be_checked_stop_the_import(s, monkeypatch):
+    assert s.load(FILES) == 0
+    write(more=KNOWS.replace("202", "199"))
+    answer = GraphChecks._answer
+
+    async def timing_out(self, path, body):
+        return None if path == "/v1/cypher" else await answer(self, path, body)
+
+    monkeypatch.setattr(GraphChecks, "_answer", timing_out)
+    assert (s.load(f"--edges KNOWS=more.csv --state {STATE}"), s.counts()) == (2, (3, 2))
+    assert "could not check" in s.said
+
+
+def test_a_copy_under_another_label_is_pointed_out(s):
+    assert s.load(FILES) == 0
+    assert (s.load(f"{FILES.replace('Person', 'User')} --state lost"), s.counts()) == (0, (6, 4))
+    assert "same values and other labels" in s.said
+
+
+@pytest.mark.parametrize("others", ["", FILES])
+def test_a_failed_edge_that_was_corrected_is_not_retried(s, others):
+    write(knows=KNOWS + "3,4,2022\n", di="id:ID\n4\n", fix=":START_ID,:END_ID,since\n3,4,2022\n")
+    assert s.load(FILES) == 3
+    s.load(f"{others} --nodes Person=di.csv --edges KNOWS=fix.csv --state {STATE}")
+    assert s.counts() == (4, 3)
+    assert (s.load(FILES), s.counts()) == (3, (4, 3))
+
+
+@pytest.mark.parametrize(
+    ("people", "code"),
+    [
+        ("id:ID,n:int\n1,1\n2,2\n3,3\n", 0),
+        ("Staff list\nid:ID,n:int\n1,1\n2,2\n3,3\n", 2),
+        ("id:ID,n:int\n1,1\n,\n2,2\n3,3\n", 2),
+        ("id:ID,n:int\n1,1\n2,NA\n3,3\n", 2),
+    ],
+)
+def test_an_earlier_release_is_resumed_only_if_it_read_the_same_rows(s, monkeypatch, people, code):
+    write(people=people)
+    assert interrupted(s, f"{FILES} --chunk 1 --connections 1", monkeypatch, after=1) == 1
+    before = s.counts()
+    with closing(sqlite3.connect(STATE)) as state:
+        state.execute("DROP TABLE passes")
+    assert (s.load(FILES), s.counts()) == (code, before if code else (3, 2))
+    assert ("an earlier release" in s.said) == bool(code)
 
 
 def test_other_rows_with_the_same_labels_are_added(s):

@@ -5,6 +5,7 @@ A check that needs a scan may time out on a large graph, and then returns None.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -25,6 +26,8 @@ _SCAN_MS: Final = 30_000
 _ROWS_MAX: Final = 2_000
 _GROUPS_MAX: Final = 20
 """Kinds of nodes in one file that are searched for; each costs two scans of its label."""
+_SPLITS: Final = 8
+"""The number of requests that replace one that was too large or too slow."""
 _VALUE_CHARACTERS_MAX: Final = 1_000
 _UNANSWERED: Final = (
     HTTPStatus.GATEWAY_TIMEOUT,
@@ -33,10 +36,9 @@ _UNANSWERED: Final = (
 )
 _EDGES_BETWEEN: Final = """
 UNWIND $rows AS row
-MATCH (a) WHERE elementId(a) = row[1]
-MATCH (b) WHERE elementId(b) = row[2]
-MATCH (a)-[e]->(b) WHERE type(e) = row[3]
-RETURN row[0], properties(e)
+MATCH (a) WHERE elementId(a) = row[0]
+MATCH (a)-[e]->(b) WHERE elementId(b) IN row[1]
+RETURN row[0], elementId(b), type(e), properties(e)
 """
 
 
@@ -115,13 +117,42 @@ class GraphChecks:
 
     async def matching_edges(self, rows: Sequence[tuple[EdgeRow, str, str]]) -> list[Match] | None:
         """Find the rows, given with the CIDs of their ends, whose type and ends an edge has."""
-        wanted = [[at, source, target, row.label] for at, (row, source, target) in enumerate(rows)]
-        body = {"statement": _EDGES_BETWEEN, "parameters": {"rows": wanted}}
-        edges = await self._answer("/v1/cypher", body)
+        targets: defaultdict[str, list[str]] = defaultdict(list)
+        for _, source, target in rows:
+            targets[source].append(target)
+        body = {"statement": _EDGES_BETWEEN, "parameters": {"rows": list(targets.items())}}
+        edges = await self._answer("/v1/cypher", body) if rows else []
         if edges is None:
-            return None
-        pairs = ((rows[at][0], properties) for at, properties in edges)
-        return [Match(row.line, _agree(row.properties, properties)) for row, properties in pairs]
+            return await self._matching_in_parts(rows) if len(rows) > 1 else None
+        found: defaultdict[tuple[str, ...], list[dict[str, Any]]] = defaultdict(list)
+        for source, target, label, properties in edges:
+            found[source, target, label].append(properties)
+        return [
+            Match(row.line, any(_agree(row.properties, one) for one in parallel))
+            for row, source, target in rows
+            if (parallel := found.get((source, target, str(row.label))))
+        ]
+
+    async def _matching_in_parts(
+        self, rows: Sequence[tuple[EdgeRow, str, str]]
+    ) -> list[Match] | None:
+        matches: list[Match] = []
+        size = math.ceil(len(rows) / _SPLITS)
+        for begin in range(0, len(rows), size):
+            if (found := await self.matching_edges(rows[begin : begin + size])) is None:
+                return None
+            matches += found
+        return matches
+
+    async def has_under_other_labels(self, rows: Sequence[NodeRow]) -> bool:
+        """Return whether a node with any labels has the values of one of the rows."""
+        if (name := _most_selective(rows)[0]) is None:
+            return False
+        values = [row.properties.get(name) for row in rows]
+        where = {"property": name, "op": "in", "value": list(filter(_is_searchable, values))}
+        nodes = await self._rows({"kind": "find_nodes", "where": where, "limit": _ROWS_MAX})
+        stored = [node["properties"] for node in nodes or ()]
+        return any(row.properties in stored for row in rows if row.properties)
 
     async def _rows(self, query: dict[str, Any]) -> list[Any] | None:
         return await self._answer("/v1/query", {"query": query})

@@ -331,19 +331,24 @@ class Ledger:
 
     # Files and chunks
 
-    def open_file(self, identity: bytes, name: str, chunk_rows: int) -> FileProgress:
+    def open_file(
+        self, identity: bytes, name: str, chunk_rows: int, *, retries: bool = True
+    ) -> FileProgress:
         """Return the progress of the file with ``identity``, registering it if it is new.
 
         A file keeps its chunk size once begun, because the Idempotency-Keys depend on it. A
         finished file in which every row failed starts again under a new number: what its rows
-        lacked, such as the end nodes of edges, may exist now.
+        lacked, such as the end nodes of edges, may exist now. Without ``retries``, no file is
+        reopened just for its failed edges.
         """
         self._forget_failed(identity)
-        self._reopen(identity)
-        self._db.execute(
+        self._reopen(identity, retries)
+        made = self._db.execute(
             "INSERT OR IGNORE INTO files (identity, name, chunk_rows) VALUES (?, ?, ?)",
             (identity, name, chunk_rows),
         )
+        if made.rowcount:
+            self._db.execute("INSERT INTO passes (file) VALUES (?)", (made.lastrowid,))
         file, chunk_rows, done, *progress = self._db.execute(
             "SELECT file, chunk_rows, done, coalesce(pass, 0), coalesce(last_line, 0), "
             "coalesce((SELECT written FROM chunks WHERE file = files.file AND chunk = ?), 0) "
@@ -353,13 +358,13 @@ class Ledger:
         self._commit()
         return FileProgress(file, chunk_rows, bool(done), *progress)
 
-    def _reopen(self, identity: bytes) -> None:
+    def _reopen(self, identity: bytes, may_retry: bool) -> None:
         """Begin another pass over a finished file, if it has new rows or edges to retry."""
         found = self._db.execute(
             "SELECT file FROM files LEFT JOIN passes USING (file) WHERE identity = ? "
             "AND (appended OR coalesce(node_passes, 0) < ? AND EXISTS "
             "(SELECT 1 FROM errors WHERE file = files.file AND code = 'unknown_key'))",
-            (identity, self._node_passes),
+            (identity, self._node_passes if may_retry else 0),
         ).fetchone()
         if found is None or self._is_bulk_load or self.has_unfinished_file():
             return
@@ -385,6 +390,23 @@ class Ledger:
         """The number of finished passes that wrote nodes."""
         return int(self._fact("node_passes") or 0)
 
+    def may_retry(self, file: int) -> bool:
+        """Return whether another pass over this finished file would retry edges."""
+        found = self._db.execute(
+            "SELECT 1 FROM errors JOIN files USING (file) "
+            "WHERE file = ? AND done AND code = 'unknown_key'",
+            (file,),
+        )
+        return found.fetchone() is not None
+
+    def cancel_retries(self, file: int, lines: Iterable[int]) -> None:
+        """Record that the graph has the edges of these failed rows."""
+        self._db.executemany(
+            "UPDATE errors SET code = 'already_exists', detail = 'the edge was added later' "
+            "WHERE file = ? AND line = ? AND code = 'unknown_key'",
+            zip(repeat(file), lines),
+        )
+
     def retries(self, file: int, first: int, last: int) -> set[int]:
         """Return the lines of this range that the current pass sends again."""
         return self._lines("retries", file, first, last)
@@ -404,6 +426,15 @@ class Ledger:
             "FROM files LEFT JOIN passes USING (file) ORDER BY file"
         )
         return list(map(FileRecord._make, found))
+
+    def is_unfinished_legacy(self, identity: bytes) -> bool:
+        """Return whether a release without layout detection began this file and did not end it."""
+        found = self._db.execute(
+            "SELECT 1 FROM files WHERE identity = ? AND NOT done "
+            "AND file NOT IN (SELECT file FROM passes)",
+            (identity,),
+        )
+        return found.fetchone() is not None
 
     def files_with_ids(self) -> set[int]:
         return {file for (file,) in self._db.execute("SELECT DISTINCT file FROM nodes")}

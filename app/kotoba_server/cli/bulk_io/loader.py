@@ -28,6 +28,7 @@ from cluster_core.graph.cid import parse_cid
 from kotoba_server.cli.bulk_io.create_operations import Creations
 from kotoba_server.cli.bulk_io.derived import Identified, Input, chunks_of, file_of
 from kotoba_server.cli.bulk_io.ledger import Counts, FileProgress, Ledger, RowError
+from kotoba_server.cli.bulk_io.legacy_resume import require_same_rows
 from kotoba_server.cli.bulk_io.rows import ColumnBatch, Key, NodeRow, Row, Rows
 from kotoba_server.cli.connection.api import TRANSIENT, Api, ApiResponse
 from kotoba_server.command_errors import CommandFailed
@@ -223,13 +224,19 @@ class Loader:
         else:
             facts = [self._api.cluster_id, self._update.told, *(one.hex() for one in identities)]
             self._began = self._ledger.begin_update(" ".join(facts), self._update.now)
-        return [await self._load_file(one) for one in inputs]
+        known = {record.identity for record in self._ledger.files()}
+        # A new file of edges may hold corrected rows, which a retry would write a second time.
+        retries = all(one.identity in known for one in inputs if one.input.kind == "edges")
+        return [await self._load_file(one, retries=retries) for one in inputs]
 
-    async def _load_file(self, one: Identified) -> FileReport:
+    async def _load_file(self, one: Identified, *, retries: bool) -> FileReport:
         source = one.input
         _require_unchanged(one)
         chunk_rows = self._chunk_rows or self._default_chunk_rows(source)
-        progress = self._ledger.open_file(one.identity, str(file_of(source).path), chunk_rows)
+        if self._update is None and self._ledger.is_unfinished_legacy(one.identity):
+            require_same_rows(file_of(source))
+        name = str(file_of(source).path)
+        progress = self._ledger.open_file(one.identity, name, chunk_rows, retries=retries)
         self._numbers[id(source)] = progress.file
         self._watcher.began(source, one.size)
         if progress.done:

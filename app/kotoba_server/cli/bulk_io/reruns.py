@@ -9,16 +9,19 @@ Only some of them are gone        The import stops.
 Rows were appended to a file      Only those are imported.
 A new file has rows of the graph  The import stops. This covers an edited file, other options and
                                   a lost state file.
+The graph has a failed edge       The edge is not retried.
 ================================  ================================================================
 
-Both checks use samples, which cover small files entirely. Deletions are also found by counting.
+Every row of edges is checked. Nodes and deletions are checked by samples, which cover small files
+entirely, because a search for nodes may scan their label. Deletions are also found by counting.
 """
 
 from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -53,6 +56,7 @@ class _Survey(NamedTuple):
     """Evenly spaced rows."""
     labels: set[str | None]
     """The first label of each row, until there are more than ``_LABELS_MAX``."""
+    rows: int
 
 
 class Reruns:
@@ -90,8 +94,7 @@ class Reruns:
         ledger.check_order(self._identities)
         if not (is_empty or again or allow_duplicates):
             for one, record in zip(self._inputs, records, strict=True):
-                if not ledger.is_admitted(one.identity):
-                    await self._require_new_rows(one, record)
+                await self._check_overlap(one, record)
         for one, record in zip(self._inputs, records, strict=True):
             if record is not None and record.identity != one.identity:
                 ledger.mark_appended(record.file, one.identity)
@@ -239,35 +242,115 @@ class Reruns:
 
     # Duplicates
 
-    async def _require_new_rows(self, one: Identified, earlier: FileRecord | None) -> None:
-        """Raise CommandFailed if the graph has rows of ``one`` that follow those of ``earlier``."""
-        kind, title = one.input.kind, title_of(one.input)
-        if not await self._has_any(one, set(map(_label_of, first_rows(one.input)))):
+    async def _check_overlap(self, one: Identified, record: FileRecord | None) -> None:
+        """Raise CommandFailed if the graph has rows that this run would write."""
+        ledger = self._ledger
+        is_new = not ledger.is_admitted(one.identity)
+        if record is not None and record.done and not ledger.counts(record.file).written:
+            is_new, record = not ledger.has_unfinished_file(), None  # It starts again.
+        if record is not None and ledger.may_retry(record.file):
+            await self._drop_settled_retries(one, record.file)
+        if not is_new:
             return
-        sample = (await self._survey(one, 0 if earlier is None else earlier.last_line)).sample
-        is_edited = earlier is None and self._has_known_name(one)
-        matches = await self._matches(one, sample, is_edited=is_edited)
-        if matches is None:
-            self._note(f"could not check whether the graph already has the {kind} of {title}")
-        elif lines := sorted({match.line for match in matches if match.is_equal or is_edited}):
-            cause = "; the file or its options changed since its import" if is_edited else ""
-            if not self._ledger.files():
-                cause = f"; {self._ledger.path} has no record of an earlier import"
+        after_line = 0 if record is None else record.last_line
+        is_edited = record is None and self._has_known_name(one)
+        if one.input.kind == "edges":
+            await self._require_new_edges(one, after_line, is_edited=is_edited)
+        else:
+            await self._require_new_nodes(one, after_line, is_edited=is_edited)
+
+    async def _drop_settled_retries(self, one: Identified, file: int) -> None:
+        """Keep a failed edge from being retried if it was added in another way."""
+        for rows in self._checked_chunks(one, 0):
+            failed = self._ledger.failed_lines(file, rows[0].line, rows[-1].line)
+            matches = await self._matching_edges(one, (r for r in rows if r.line in failed))
+            self._ledger.cancel_retries(file, [match.line for match in matches if match.is_equal])
+
+    async def _require_new_edges(
+        self, one: Identified, after_line: int, *, is_edited: bool
+    ) -> None:
+        if not await self._graph.has_any("edges"):
+            return
+        checked = 0
+        for rows in self._checked_chunks(one, after_line):
+            checked += len(rows)
+            matches = await self._matching_edges(one, rows)
+            if lines := [match.line for match in matches if match.is_equal or is_edited]:
+                raise self._overlap(one, lines, checked, is_edited=is_edited)
+
+    def _checked_chunks(self, one: Identified, after_line: int) -> Iterator[list[Row]]:
+        self._meter.begin(f"checking {title_of(one.input)}", float(one.size))
+        for chunk, position in chunks_of(one.input, _SCAN_ROWS):
+            if rows := list(chain.from_iterable(_after(some, after_line) for some in chunk)):
+                yield rows
+            self._meter.advance(float(position), len(rows))
+
+    async def _matching_edges(self, one: Identified, rows: Iterable[Row]) -> list[Match]:
+        """Raises CommandFailed if the cluster cannot answer."""
+        ledger = self._ledger
+        await asyncio.sleep(0)  # Keeps Ctrl-C responsive.
+        edges = [row for row in rows if isinstance(row, EdgeRow)]
+        if not await self._has_any(one, set(map(_label_of, edges))):
+            return []
+        ends = [(cid_of_end(ledger, e.source), cid_of_end(ledger, e.target)) for e in edges]
+        known = [(edge, a, b) for edge, (a, b) in zip(edges, ends, strict=True) if a and b]
+        if (matches := await self._graph.matching_edges(known)) is None:
             raise _refused(
-                f"{title}: the graph already has {kind} of this file ({len(lines):,} of "
-                f"{len(sample):,} rows checked, first on line {lines[0]}){cause}. Nothing was "
-                f"written. {_UPDATE}, --allow-duplicates to add these rows anyway, or {_AGAIN}"
+                f"{title_of(one.input)}: could not check whether the graph already has these "
+                "edges. Nothing was written. Run the command again, or add --allow-duplicates"
+            )
+        return matches
+
+    async def _require_new_nodes(
+        self, one: Identified, after_line: int, *, is_edited: bool
+    ) -> None:
+        title = title_of(one.input)
+        first = [row for row in first_rows(one.input) if isinstance(row, NodeRow)]
+        if not await self._has_any(one, set(map(_label_of, first))):
+            await self._warn_if_relabelled(one, first)
+            return
+        sample, _, rows = await self._survey(one, after_line)
+        matches = await self._matching_nodes(one, sample, is_edited=is_edited)
+        if matches is None:
+            self._note(f"could not check whether the graph already has the nodes of {title}")
+        elif matches:
+            lines = [match.line for match in matches]
+            raise self._overlap(one, lines, len(sample), is_edited=is_edited)
+        elif len(sample) < rows:
+            self._note(
+                f"{title}: only {len(sample):,} of {rows:,} rows were compared with the graph's "
+                "nodes; if others may be there already, use --update"
+            )
+        else:
+            await self._warn_if_relabelled(one, first)
+
+    async def _warn_if_relabelled(self, one: Identified, first: Sequence[NodeRow]) -> None:
+        """Nodes with other labels may be a deliberate copy, so this does not stop the import."""
+        new = [row for row in first if not (row.key and self._ledger.is_claimed(row.key))]
+        has_edges = any(other.input.kind == "edges" for other in self._inputs)
+        if has_edges and await self._graph.has_under_other_labels(new):
+            self._note(
+                f"{title_of(one.input)}: the graph has nodes with the same values and other "
+                "labels; this import adds a second copy of them, with its own edges"
             )
 
-    async def _matches(
+    def _overlap(
+        self, one: Identified, lines: Sequence[int], checked: int, *, is_edited: bool
+    ) -> CommandFailed:
+        cause = "; the file or its options changed since its import" if is_edited else ""
+        if not self._ledger.files():
+            cause = f"; {self._ledger.path} has no record of an earlier import"
+        return _refused(
+            f"{title_of(one.input)}: the graph already has {one.input.kind} of this file "
+            f"({len(set(lines)):,} of {checked:,} rows checked, first on line {min(lines)})"
+            f"{cause}. Nothing was written. {_UPDATE}, --allow-duplicates to add these rows "
+            f"anyway, or {_AGAIN}"
+        )
+
+    async def _matching_nodes(
         self, one: Identified, sample: Sequence[Row], *, is_edited: bool
     ) -> list[Match] | None:
         ledger = self._ledger
-        if one.input.kind == "edges":
-            edges = [row for row in sample if isinstance(row, EdgeRow)]
-            ends = [(cid_of_end(ledger, e.source), cid_of_end(ledger, e.target)) for e in edges]
-            known = [(edge, a, b) for edge, (a, b) in zip(edges, ends, strict=True) if a and b]
-            return await self._graph.matching_edges(known) if known else []
         nodes = [row for row in sample if isinstance(row, NodeRow)]
         taken = {row.line for row in nodes if row.key and ledger.digest(row.key)}
         if taken and is_edited and one.input is file_of(one.input):
@@ -298,7 +381,7 @@ class Reruns:
                     sample, step = sample[::2], 2 * step
             self._meter.advance(float(position), sum(map(len, chunk)))
             await asyncio.sleep(0)  # Keeps Ctrl-C responsive.
-        return _Survey(sample, labels)
+        return _Survey(sample, labels, seen)
 
 
 def _after(rows: Rows, line: int) -> Rows:
