@@ -106,7 +106,7 @@ def import_(
         bool | None, typer.Option(help="A backslash escapes a quote.  [detected]")
     ] = None,
     ignore_empty_strings: Annotated[
-        bool | None, typer.Option(help="A quoted empty field is missing.  [detected]")
+        bool | None, typer.Option(help="A quoted empty field is missing.  [default: yes]")
     ] = None,
     ignore_extra_columns: Annotated[
         bool, typer.Option("--ignore-extra-columns", help="Drop fields beyond the header.")

@@ -130,8 +130,10 @@ def test_a_decompression_bomb_is_refused(tmp_path):
         read(tmp_path, gzip.compress(b"a\n" * 9_000_000), "a.csv.gz")
 
 
-def test_a_quoted_empty_field_is_a_string_unless_all_text_is_quoted(tmp_path):
-    assert read(tmp_path, ':ID,a,b,c:int,d\n1,"",,"","x,"",y"\n') == [{"a": "", "d": 'x,",y'}]
+def test_a_quoted_empty_field_is_a_string_only_on_request(tmp_path):
+    content = ':ID,a,b,c:int,d\n1,"",,"","x,"",y"\n'
+    assert read(tmp_path, content, ignore_empty_strings=False) == [{"a": "", "d": 'x,",y'}]
+    assert read(tmp_path, content) == [{"d": 'x,",y'}]
     assert read(tmp_path, '":ID","a"\n"1",""\n') == [{}]
     assert read(tmp_path, ':ID,a\n1,""\n', ignore_empty_strings=True) == [{}]
 

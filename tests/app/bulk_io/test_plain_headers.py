@@ -51,9 +51,18 @@ def test_a_repeated_plain_id_is_only_a_property_if_no_edge_needs_it(tmp_path):
     assert [row.key for row in rows_of(tmp_path, {"n.csv": "id\n1\n1\n"}, ["n.csv"])] == [None] * 2
 
 
-def test_a_label_column_gives_labels_unless_it_holds_captions(tmp_path):
+@pytest.mark.parametrize("more", ["a.csv", "b.csv"])
+def test_a_plain_id_may_repeat_late_or_in_another_file(tmp_path, more):
+    files = {"a.csv": "id\n" + "".join(f"{n}\n" for n in range(20_000)), "b.csv": "id\nx\n"}
+    files[more] += "19999\n"
+    found = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"])
+    assert (len(found), {row.key for row in found}) == (20_002, {None})
+
+
+def test_a_label_column_gives_labels_only_if_it_is_mapped(tmp_path):
     files = {"a.csv": "id,label\n1,Town\n2,Town\n", "b.csv": "Id,Label\n3,Ada\n4,Ben\n"}
-    found = rows_of(tmp_path, files, ["a.csv", "b.csv"])
+    assert [row.labels for row in rows_of(tmp_path, files, ["a.csv"])] == [[], []]
+    found = rows_of(tmp_path, files, ["a.csv", "b.csv"], columns=["label=:LABEL"])
     assert [row.labels for row in found] == [["Town"], ["Town"], [], []]
 
 

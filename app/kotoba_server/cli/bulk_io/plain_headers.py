@@ -1,4 +1,4 @@
-"""Roles for headers that declare none: finds ids, edge ends, labels and types by column name.
+"""Roles for headers that declare none: finds ids, edge ends and types by column name.
 
 A plain id column stays a property. Plain ids share one ID space, like ``:ID``. A file gets the
 space of its label instead if an edge column names that label (``Person.id``), or if the ids of two
@@ -8,13 +8,15 @@ files overlap. The choice depends only on the files and options, so a resumed im
 from __future__ import annotations
 
 import re
+import sqlite3
 from collections.abc import Collection, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from kotoba_server.cli.bulk_io.columns import Column, Role
 from kotoba_server.cli.bulk_io.headers import column_of
-from kotoba_server.cli.bulk_io.samples import Field, Sample
+from kotoba_server.cli.bulk_io.samples import Field, Sample, cells_of
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
 __all__ = ["with_roles"]
@@ -115,8 +117,10 @@ def with_roles(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Sou
     nodes = [file for file in files if file.source.kind == "nodes"]
     edges = [file for file in files if file.source.kind == "edges"]
     for file in nodes:
-        _find_id(file, is_needed=bool(edges))
+        _find_id(file)
         _find_labels(file)
+    if not edges:
+        _drop_repeating_ids(nodes)
     nodes = [file for file in nodes if file.id is not None]
     ends = [end for file in edges for end in _ends(file, nodes)]
     _assign_spaces(nodes, ends)
@@ -172,7 +176,7 @@ def _skip_unnamed(file: _File, blank: _Plain) -> None:
 # Nodes
 
 
-def _find_id(file: _File, *, is_needed: bool) -> None:
+def _find_id(file: _File) -> None:
     if declared := file.having("id"):
         file.id, file.space = declared[0], declared[0].column.space
         return
@@ -184,14 +188,11 @@ def _find_id(file: _File, *, is_needed: bool) -> None:
         return
     if any(isinstance(cell, (bool, list, dict)) for cell in found.field.cells):
         return
-    if not is_needed and len(set(found.values)) < len(found.values):
-        file.notes.append(f"{name} repeats, so it does not identify the nodes")
-        return
     file.id = found
 
 
 def _find_labels(file: _File) -> None:
-    """Find a column of labels. One without repeats, like Gephi's ``Label``, holds captions."""
+    """Point out a column that may hold labels. It may as well hold captions or classes."""
     found = file.named("labels", "label")
     if found is None or file.source.labels or file.having("label"):
         return
@@ -199,16 +200,42 @@ def _find_labels(file: _File) -> None:
     texts = [";".join(map(str, cell)) if isinstance(cell, list) else cell for cell in cells]
     if not texts or not all(isinstance(text, str) and _LABELS.fullmatch(text) for text in texts):
         return
-    if found.word == "labels" or len(set(texts)) < len(texts):
-        file.implied[found.field.key] = replace(found.column, role="label")
-    else:
-        text = found.field.text
-        file.notes.append(f"{text} is a property; if it holds labels, add --map '{text}=:LABEL'")
+    text = found.field.text
+    file.notes.append(f"{text} is a property; if it holds labels, add --map '{text}=:LABEL'")
+
+
+def _drop_repeating_ids(nodes: Sequence[_File]) -> None:
+    """Keep a plain id as a mere property if it repeats in the files of one label."""
+    for space in {file.own_space for file in nodes}:
+        files = [file for file in nodes if file.own_space == space and file.has_plain_id]
+        for file in files if _has_repeats(files) else ():
+            assert file.id is not None
+            name = file.id.field.text.strip()
+            file.notes.append(f"{name} repeats, so it does not identify the nodes")
+            file.id = None
+
+
+def _has_repeats(files: Sequence[_File]) -> bool:
+    """Compare the ids of all rows, in a temporary database that keeps memory flat."""
+    with closing(sqlite3.connect("")) as seen:
+        seen.execute("CREATE TABLE ids (id BLOB PRIMARY KEY) WITHOUT ROWID")
+        try:
+            for file in files:
+                assert file.id is not None
+                cells = cells_of(file.source, file.id.field.key)
+                texts = (str(cell).strip() for cell in cells if cell is not None)
+                ids = (text.encode(errors="replace") for text in texts if text)
+                seen.executemany("INSERT INTO ids VALUES (?)", zip(ids))
+        except sqlite3.IntegrityError:
+            return True
+    return False
 
 
 def _assign_spaces(nodes: Sequence[_File], ends: Sequence[_End]) -> None:
     plain = [file for file in nodes if file.has_plain_id]
     are_apart = _overlap([file for file in nodes if not file.space])
+    if not ends and len({file.own_space for file in plain}) > 1:
+        are_apart = are_apart or _has_repeats(plain)
     all_named = all(end.nodes for end in ends)
     for file in plain:
         assert file.id is not None

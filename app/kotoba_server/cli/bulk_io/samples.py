@@ -13,7 +13,7 @@ from kotoba_server.cli.bulk_io.row_builders import flat_fields
 from kotoba_server.cli.bulk_io.rows import BadRow
 from kotoba_server.cli.bulk_io.sources import Source
 
-__all__ = ["Field", "Sample", "cell_batches", "field_names", "sample_of"]
+__all__ = ["Field", "Sample", "cell_batches", "cells_of", "field_names", "sample_of"]
 
 _ROWS: Final = 5_000
 _BYTES: Final = 256 << 10
@@ -66,6 +66,17 @@ def field_names(source: Source) -> Iterator[str]:
         with closing(unmapped.rows()) as reading:
             for row in reading:
                 yield from () if isinstance(row, BadRow) else row.properties
+
+
+def cells_of(source: Source, key: str) -> Iterator[Any]:
+    """Yield the cells of all rows in the field with this key."""
+    with source.content() as content:
+        if isinstance(content, Table):
+            place = list(map(position_key, range(len(content.header)))).index(key)
+            for batch in cell_batches(content):
+                yield from batch.columns[place]
+        elif isinstance(content, Documents):
+            yield from (flat_fields(one.value).get(key) for one in content.documents)
 
 
 def cell_batches(table: Table) -> Iterator[Cells]:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 
 from cluster_core.csv_input.errors import Unreadable
 from kotoba_server.cli.bulk_io.formats.csv_headings import (
-    declares_roles,
     filled,
     is_units_row,
     looks_like_data,
@@ -82,7 +81,7 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
         notes.append(f"skipped the lines above the header in line {top.line} (--skip-lines)")
     rows = _records("".join(head[before:]), dialect, before, len(header))
     skips, trims = _spaces(source, dialect, top, rows, notes)
-    keeps_empty = _keeps_empty_strings(source, dialect, top, header)
+    keeps_empty = bool(dialect.quote) and options.ignore_empty_strings is False
     dialect = replace(dialect, skips_spaces=skips, keeps_empty_strings=keeps_empty)
     rows = _records("".join(head[before:]), dialect, before, len(header))
     _check_quotes(rows, notes)
@@ -211,17 +210,6 @@ def _rejoins(
             )
             return True
     return False
-
-
-def _keeps_empty_strings(
-    source: Source, dialect: Dialect, top: Record | None, header: Sequence[str]
-) -> bool:
-    """``""`` is the empty string for ``neo4j-admin``, but not for writers that quote every text."""
-    if source.options.ignore_empty_strings is not None:
-        return bool(dialect.quote) and not source.options.ignore_empty_strings
-    written = dialect.split(top.text if top else source.header or "")
-    quotes_all = all(name.strip().startswith(dialect.quote) for name in written)
-    return declares_roles(header) and not quotes_all
 
 
 # Header
