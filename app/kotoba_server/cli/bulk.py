@@ -66,7 +66,7 @@ def import_(
     ] = False,
     encoding: Annotated[
         str | None,
-        typer.Option(help="Of CSV and NDJSON, such as cp1252.  [detected]", metavar="NAME"),
+        typer.Option(help="Of CSV and JSON, such as cp1252.  [detected]", metavar="NAME"),
     ] = None,
     quote: Annotated[
         str | None,

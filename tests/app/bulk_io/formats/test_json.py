@@ -10,6 +10,7 @@ import networkx as nx
 import pytest
 
 from kotoba_server.cli.bulk_io.formats import json_stream
+from kotoba_server.cli.bulk_io.read_options import ReadOptions
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 PEOPLE = [{"name": 'Zoë "NaN" ]}', "score": 1.5e300}, {"name": "Ben", "tags": ["a"], "ok": True}]
@@ -162,3 +163,9 @@ def test_an_unsupported_format_is_named(saved, content, what):
 @pytest.mark.parametrize("name", ["[no]", "<no>", "{no}", "PAR1", "ORC", "graph"])
 def test_a_csv_header_is_not_mistaken_for_another_format(saved, name):
     assert properties(saved(f"{name},b\n1,2\n", "a.csv")) == [{name: "1", "b": "2"}]
+
+
+def test_a_given_encoding_applies_to_an_array(tmp_path):
+    path = tmp_path / "a.json"
+    path.write_bytes('[{"name": "Zoë"}]'.encode("cp1252"))
+    assert properties(path, reading=ReadOptions(encoding="cp1252")) == [{"name": "Zoë"}]

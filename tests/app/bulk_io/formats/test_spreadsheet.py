@@ -8,6 +8,7 @@ import pytest
 
 from kotoba_server.cli.bulk_io.formats import sheet_scan
 from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.read_options import ReadOptions
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 DATE, TIME, DURATION = 1, 2, 3
@@ -103,11 +104,23 @@ def test_a_row_of_group_names_is_not_the_header(xlsx):
     ]
 
 
-def test_rows_of_units_and_totals_are_pointed_out(xlsx):
+def test_rows_of_units_and_totals_are_skipped(xlsx):
     path = xlsx(A=[["item", "mass"], [None, "kg"], ["salt", 2], ["Total", 2]])
     (source,) = sources_of(InputOptions(nodes=[str(path)], edges=[]))
+    assert "units in row 2" in " ".join(source.notes)
+    assert "totals in row 4" in " ".join(source.notes)
+    assert properties(path) == [{"item": "salt", "mass": 2}]
+    kept = ReadOptions(skip_lines=0, skip_footer=0)
+    (source,) = sources_of(InputOptions(nodes=[str(path)], edges=[], reading=kept))
     assert "column 'mass' mixes text" in " ".join(source.notes)
-    assert "row 4 looks like totals" in " ".join(source.notes)
+    assert len(properties(path, reading=kept)) == 3
+
+
+def test_unclear_totals_are_refused_and_subtotals_fail(xlsx):
+    path = xlsx(A=[["a", "b", "n"], ["Sum", None, 0], ["x", "y", 2], ["Total", None, 9]])
+    assert "--skip-footer 1" in refusal(path)
+    failed, row = properties(path, reading=ReadOptions(skip_footer=1))
+    assert ("totals" in failed, row) == (True, {"a": "x", "b": "y", "n": 2})
 
 
 def test_a_missing_header_must_be_given(xlsx):

@@ -45,7 +45,7 @@ def _documents(source: Source, raw: Stream) -> Iterator[Document]:
         yield from ndjson.read(source, raw).documents
         return
     json_arrays.check_syntax(source)
-    stream = JsonStream(unpacked(raw, refuse_bombs=False))
+    stream = JsonStream(unpacked(raw, refuse_bombs=False), source.options.encoding)
     while is_grouped and stream.peek():
         for _ in stream.items():
             yield from stream.documents()

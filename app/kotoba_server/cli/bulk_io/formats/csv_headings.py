@@ -8,8 +8,18 @@ from typing import Final
 
 from kotoba_server.cli.bulk_io.formats.csv_records import Record
 
-__all__ = ["declares_roles", "filled", "is_units_row", "looks_like_data", "title_count"]
+__all__ = [
+    "NO_UNIT",
+    "declares_roles",
+    "filled",
+    "has_known_name",
+    "is_units_row",
+    "looks_like_data",
+    "title_count",
+]
 
+NO_UNIT: Final = ("", "-")
+"""The cells of a row of units that are above columns without one."""
 _ROLE: Final = re.compile(r"(?i).*:(ID|START_ID|END_ID|LABEL|TYPE)\b.*|~(id|label|from|to)")
 _KNOWN_NAME: Final = re.compile(
     r"(?i:id|name|source|target|from|to|src|dst|label|type|.*[_. ]id)|\w*[a-z]I[dD]"
@@ -17,6 +27,7 @@ _KNOWN_NAME: Final = re.compile(
 )
 _NUMBER_OR_DATE: Final = re.compile(r"[+-]?\d[\d.,:/TZ +-]*")
 _YEAR: Final = re.compile(r"(19|20)\d\d")
+_PROSE: Final = re.compile(r"[,:] |\d")
 _DIGITS: Final = re.compile(r"\d+")
 
 
@@ -29,14 +40,14 @@ def declares_roles(fields: Sequence[str]) -> bool:
     return any(_ROLE.fullmatch(field.strip()) for field in fields)
 
 
-def _has_known_name(fields: Sequence[str]) -> bool:
+def has_known_name(fields: Sequence[str]) -> bool:
     names = [field.strip() for field in fields if len(field) < 200]
     return declares_roles(names) or any(map(_KNOWN_NAME.fullmatch, names))
 
 
 def _is_surely_header(fields: Sequence[str]) -> bool:
     names = [field.strip().casefold() for field in fields]
-    return _has_known_name(fields) and not any(map(_NUMBER_OR_DATE.fullmatch, names))
+    return has_known_name(fields) and not any(map(_NUMBER_OR_DATE.fullmatch, names))
 
 
 def title_count(records: Sequence[Record]) -> int:
@@ -59,7 +70,7 @@ def _is_title(record: Record, below: Sequence[Record], *, is_apart: bool) -> boo
     header_follows = any(_is_surely_header(row) and filled(row) > 1 for row in rows[:10])
     if record.text.startswith(("#", "//", "```")):  # "#,name" and "# from,to" may be headers
         is_last = not below[0].text.startswith("#")
-        is_header = _has_known_name(fields) or fields[:1] == ["#"] or " " not in record.text
+        is_header = has_known_name(fields) or fields[:1] == ["#"] or " " not in record.text
         fits = own == len(fields) == width and (width > 1 or record.text[1:2].isalpha())
         return header_follows or not (is_last and fits and is_header)
     if record.why:
@@ -72,18 +83,21 @@ def _is_title(record: Record, below: Sequence[Record], *, is_apart: bool) -> boo
     if own < usual and fields[0].strip():
         return header_follows or (is_apart and len(fields) != width)
     is_plain = _is_surely_header(rows[0]) and not any(" " in name.strip() for name in rows[0])
+    if is_plain and len(fields) == width and not is_apart:  # Data such as "id,integer" may follow.
+        has_numbers = any(_NUMBER_OR_DATE.fullmatch(cell) for row in rows[1:] for cell in row)
+        is_plain = has_numbers or declares_roles(rows[0]) or bool(_PROSE.search(record.text))
     return is_phrase and (is_plain or (header_follows and (is_apart or len(fields) != width)))
 
 
 def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:
     """Test whether a row has only words such as ``(kg)``, each above a column of numbers."""
     rows = [one.fields for one in below if len(one.fields) == len(fields)]
-    if len(fields) < 2 or fields[0].strip() or not filled(fields):
+    if len(fields) < 2 or fields[0].strip() not in NO_UNIT or not filled(fields):
         return False
     for place, text in enumerate(map(str.strip, fields)):
         column = [cell for row in rows if (cell := row[place].strip())]
         is_numeric = bool(column) and all(map(_NUMBER_OR_DATE.fullmatch, column))
-        if text and (not is_numeric or _DIGITS.search(text)):
+        if text not in NO_UNIT and (not is_numeric or _DIGITS.search(text)):
             return False
     return True
 
@@ -101,7 +115,7 @@ def looks_like_data(fields: Sequence[str], below: Sequence[Record]) -> bool:
         if _YEAR.fullmatch(name):  # A table may have a column for each year.
             is_like = all(map(_YEAR.fullmatch, column))
         elif _NUMBER_OR_DATE.fullmatch(name):
-            is_like = all(map(_NUMBER_OR_DATE.fullmatch, column)) and not _has_known_name(fields)
+            is_like = all(map(_NUMBER_OR_DATE.fullmatch, column)) and not has_known_name(fields)
         elif "@" in name[1:]:
             is_like = all("@" in text for text in column)
         else:

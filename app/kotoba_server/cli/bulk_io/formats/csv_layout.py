@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from cluster_core.csv_input.errors import Unreadable
 from kotoba_server.cli.bulk_io.formats.csv_headings import (
     filled,
+    has_known_name,
     is_units_row,
     looks_like_data,
     title_count,
@@ -238,7 +239,9 @@ def _header(
         )
     if len(header) == 1 and not source.columns:
         _check_only_column(source, dialect, header[0])
-    return top, [header[0].removeprefix("# "), *header[1:]] if header[0][2:] else header
+    first = header[0].removeprefix("# ")
+    is_comment_mark = has_known_name([first]) or (first and " " not in first)  # not "# of items"
+    return top, [first, *header[1:]] if is_comment_mark else header
 
 
 def _given_header(text: str, dialect: Dialect) -> list[str]:

@@ -49,8 +49,8 @@ class _Layout:
 
 
 def read(source: Source, raw: Stream) -> Documents | Graph:
-    layout = _layout(source.path, source.stamp)
-    stream = JsonStream(unpacked(raw, refuse_bombs=False))
+    layout = _layout(source.path, source.stamp, source.options.encoding)
+    stream = JsonStream(unpacked(raw, refuse_bombs=False), source.options.encoding)
     if layout is None or (layout.is_flat and not layout.arrays):
         if source.part is not None:
             raise Unreadable(f"it has no array named {source.part!r}")
@@ -64,7 +64,7 @@ def read(source: Source, raw: Stream) -> Documents | Graph:
 
 
 def holds_both(source: Source, raw: Stream) -> bool:
-    layout = _layout(source.path, source.stamp)
+    layout = _layout(source.path, source.stamp, source.options.encoding)
     if source.part is not None or layout is None or (graph := layout.graph()) is None:
         return False
     return layout.arrays[graph["edges" if source.kind == "nodes" else "nodes"]]
@@ -72,14 +72,14 @@ def holds_both(source: Source, raw: Stream) -> bool:
 
 def check_syntax(source: Source) -> None:
     """Raise Unreadable unless the whole file is JSON."""
-    _layout(source.path, source.stamp)
+    _layout(source.path, source.stamp, source.options.encoding)
 
 
 @lru_cache(maxsize=64)
-def _layout(path: Path, _stamp: object) -> _Layout | None:
+def _layout(path: Path, _stamp: object, encoding: str | None) -> _Layout | None:
     """Check the syntax of the whole file, and describe it if it is a single object."""
     with path.open("rb") as raw:
-        stream = JsonStream(unpacked(raw, refuse_bombs=True))
+        stream = JsonStream(unpacked(raw, refuse_bombs=True), encoding)
         layout = None
         if not stream.peek():
             raise Unreadable("the file is empty")

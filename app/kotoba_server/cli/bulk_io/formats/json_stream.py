@@ -29,9 +29,10 @@ _decode: Final = json.JSONDecoder(parse_int=float, strict=False).raw_decode
 
 
 class JsonStream:
-    """A cursor in UTF-8, UTF-16 or UTF-32 JSON. Its methods raise Unreadable."""
+    """A cursor in JSON: Unicode, unless ``encoding`` is given. Its methods raise Unreadable."""
 
-    def __init__(self, stream: Stream) -> None:
+    def __init__(self, stream: Stream, encoding: str | None = None) -> None:
+        self._encoding = encoding
         self._stream = stream
         self._decoder: codecs.IncrementalDecoder | None = None
         self._text = ""
@@ -133,7 +134,8 @@ class JsonStream:
         try:
             piece = self._stream.read(max(_PIECE_BYTES, len(rest)))
             if self._decoder is None:
-                decoder = codecs.getincrementaldecoder(json.detect_encoding(piece))
+                found, given = json.detect_encoding(piece), self._encoding or ""
+                decoder = codecs.getincrementaldecoder(found if found.startswith(given) else given)
                 self._decoder = decoder("surrogateescape")
             self._text = rest + self._decoder.decode(piece, not piece)
         except (*READ_ERRORS, UnicodeError) as error:

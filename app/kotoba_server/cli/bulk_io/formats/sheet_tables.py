@@ -6,11 +6,11 @@ The line of a row is its number in the sheet.
 from __future__ import annotations
 
 import csv
-import re
+import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, time, timedelta
-from itertools import accumulate, islice
+from itertools import accumulate, islice, takewhile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cluster_core.csv_input.errors import Unreadable
@@ -18,6 +18,8 @@ from cluster_core.graph.temporal import Duration, from_text
 from cluster_core.graph.values import value_to_json
 from kotoba_server.cli.bulk_io.columns import BadValue, Column
 from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
+from kotoba_server.cli.bulk_io.formats.csv_footers import TOTAL_LABELS
+from kotoba_server.cli.bulk_io.formats.csv_headings import NO_UNIT
 from kotoba_server.cli.bulk_io.formats.sheet_scan import column_letters
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
 from kotoba_server.cli.bulk_io.headers import column_of, position_key
@@ -30,7 +32,6 @@ __all__ = ["SheetRow", "table_of"]
 _HEAD_ROWS: Final = 100
 _BATCH_ROWS: Final = 1_000
 _EXACT_MAX: Final = 2**53
-_TOTAL: Final = re.compile(r"(?i)\s*(grand )?(totals?|sum)[\s:]*")
 
 
 class SheetRow(NamedTuple):
@@ -61,7 +62,15 @@ def table_of(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list
         left = min(_filled(row)[0] for row in head)
         given = next(csv.reader([source.header], delimiter=source.delimiter))
         names, skipped = [""] * left + given, 0
-    types = _types(islice(rows(), skipped, None), len(head[0].cells))
+    if source.options.skip_lines is None and _is_units_row(head[skipped:]):
+        notes.append(f"skipped the units in row {head[skipped].line} (--skip-lines 0 keeps them)")
+        skipped += 1
+    last = _last_line(source, lambda: islice(rows(), skipped, None), notes)
+
+    def body() -> Iterator[SheetRow]:
+        return takewhile(lambda row: row.line <= last, islice(rows(), skipped, None))
+
+    types = _types(body(), len(head[0].cells))
     if len(names) > len(types):
         raise Unreadable("the given header has more columns than the sheet")
     fields: list[_Field] = []
@@ -69,7 +78,7 @@ def table_of(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list
         name = names[place] if place < len(names) else ""
         if not name and found:
             letters = column_letters(place)
-            if not fields and found == {int} and _is_index(islice(rows(), skipped, None), place):
+            if not fields and found == {int} and _is_index(body(), place):
                 notes.append(f"skipped column {letters}, which only numbers the rows")
                 continue
             name = f"column{letters}"
@@ -77,19 +86,62 @@ def table_of(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list
         if name:
             column = column_of(source, name, position_key(len(fields)))
             fields.append(_Field(place, name, column, found))
-    notes += _warnings(fields, deque(rows(), maxlen=1)[0])
-    batches = _batches(fields, islice(rows(), skipped, None))
+    notes += _warnings(fields)
+    batches = _batches(fields, body(), fails_totals=source.options.skip_footer != 0)
     return Table([field.name for field in fields], batches, notes=notes)
 
 
-def _warnings(fields: Sequence[_Field], last: SheetRow) -> Iterator[str]:
-    """Point out signs of rows that are not data, such as units and totals."""
+def _warnings(fields: Sequence[_Field]) -> Iterator[str]:
+    """Point out signs of rows that are not data."""
     for _, name, column, types in fields:
         is_untyped = column.role == "property" and column.kind is None
         if is_untyped and str in types and types - {str, BadValue}:
             yield f"column {name!r} mixes text with other values; --map can give it one type"
-    if _TOTAL.fullmatch(str(last.cells[_filled(last)[0]])):
-        yield f"row {last.line} looks like totals, but is imported; delete it if it is not data"
+
+
+def _is_number(cell: Any) -> bool:
+    return type(cell) in (int, float)
+
+
+def _is_units_row(rows: Sequence[SheetRow]) -> bool:
+    """Test whether the first row has only words such as ``(kg)``, each above numbers."""
+    if len(rows) < 2:
+        return False
+    columns = list(zip(*(row.cells for row in rows), strict=True))
+    used = [(top, [cell for cell in below if cell != ""]) for top, *below in columns]
+    used = [(top, below) for top, below in used if below or top != ""]
+    units = [(top, below) for top, below in used if top not in NO_UNIT]
+    return (
+        bool(units)
+        and used[0][0] in NO_UNIT
+        and all(type(top) is str and not any(map(str.isdigit, top)) for top, _ in units)
+        and all(below and str not in map(type, below) for _, below in units)
+    )
+
+
+def _totals_in(row: SheetRow) -> list[int]:
+    """Return the places of the numbers if the row is a label such as Total, and numbers."""
+    label, *others = _filled(row)
+    is_labelled = str(row.cells[label]).strip() in TOTAL_LABELS
+    return others if is_labelled and all(_is_number(row.cells[one]) for one in others) else []
+
+
+def _last_line(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list[str]) -> int:
+    """Return the last line before the footer. Raises Unreadable if that is unclear."""
+    last = next(iter(deque(rows(), maxlen=1)), None)
+    if last is None:
+        return 0
+    if source.options.skip_footer is not None or not (places := _totals_in(last)):
+        return last.line - (source.options.skip_footer or 0)
+    for place in places:
+        above = (row.cells[place] for row in rows() if row.line < last.line and not _totals_in(row))
+        if math.isclose(sum(filter(_is_number, above)), last.cells[place], abs_tol=0.005):
+            notes.append(f"skipped the totals in row {last.line} (--skip-footer 0)")
+            return last.line - 1
+    raise Unreadable(
+        f"row {last.line} looks like a row of totals; give --skip-footer 1 to leave it out, or "
+        "--skip-footer 0 to import it"
+    )
 
 
 def _filled(row: SheetRow) -> list[int]:
@@ -175,10 +227,15 @@ def _value(cell: Any, types: set[type]) -> Any:
     return cell
 
 
-def _batches(fields: Sequence[_Field], rows: Iterator[SheetRow]) -> Iterator[Cells | Batch]:
+def _batches(
+    fields: Sequence[_Field], rows: Iterator[SheetRow], *, fails_totals: bool
+) -> Iterator[Cells | Batch]:
     offset = 0
     while some := list(islice(rows, _BATCH_ROWS)):
         failures: dict[int, str] = {}
+        for index, row in enumerate(some if fails_totals else ()):
+            if 0 < len(_totals_in(row)) < len(fields) - 1:
+                failures[index] = "looks like a row of totals; --skip-footer 0 imports it"
         columns = [_column(field, some, failures) for field in fields]
         sizes = (sum(len(cell) if type(cell) is str else 8 for cell in row.cells) for row in some)
         ends = list(accumulate(sizes, initial=offset))[1:]
