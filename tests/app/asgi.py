@@ -30,7 +30,7 @@ def http_scope(method: str, path: str, **fields: Any) -> dict[str, Any]:
 async def send_http(
     gateway: Gateway, scope: dict[str, Any], *messages: dict[str, Any]
 ) -> list[dict[str, Any]]:
-    """What the gateway sends when it receives ``messages``, and then that the client is gone."""
+    """Return the gateway's output for ``messages`` followed by a client disconnect."""
     waiting = iter(messages)
     sent: list[dict[str, Any]] = []
 
@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 
 async def while_others_run(work: Coroutine[Any, Any, T], *, turns_min: int = 10) -> T:
-    """What ``work`` returns; it must have let others run in between."""
+    """Return the result of ``work``, and check that it yielded to other tasks."""
     task = asyncio.ensure_future(work)
     turns = 0
     while not task.done():

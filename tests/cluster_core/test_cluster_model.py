@@ -99,8 +99,7 @@ class Model:
         return {name: self.random.choice([None, 1, 2]) for name in "pq"}
 
     def allows(self, operation: Operation, taken: set[Digest]) -> bool:
-        """Whether it will succeed after operations on ``taken``, which it must have nothing to do
-        with."""
+        """Return True if the operation will succeed, and is independent of ``taken``."""
         named = {operation.digest} if not isinstance(operation, CreateNode | CreateEdge) else set()
         if isinstance(operation, CreateEdge):
             named = {operation.source, operation.target}

@@ -10,7 +10,7 @@ ADVICE = (
     "Other versions of the program cannot read this, or misread it: undo it, or count up what they "
     "are told by: the newest protocol for what travels (SPOKEN), FORMAT_VERSION for what rests. "
     "Only a new field at the end of a struct, whose default means what its absence did, needs "
-    "neither. `python -m tests.formats.wire` then writes these files anew."
+    "neither. `python -m tests.formats.wire` then regenerates these files."
 )
 
 

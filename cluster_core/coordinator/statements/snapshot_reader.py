@@ -82,7 +82,7 @@ class _StatementGather(ScatterGather):
     """The column cache, if the statement reads it. That counts toward no scan limit."""
 
     scanned_earlier = 0
-    """What was scanned under earlier budgets."""
+    """The entries scanned under earlier budgets."""
 
     def extend(self, deadline: float) -> None:
         self._deadline = deadline

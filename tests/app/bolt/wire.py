@@ -85,7 +85,7 @@ class Wire:
         return ANSWERS[tag], fields[0] if fields else None
 
     async def ask(self, *messages: Message) -> list[str]:
-        """What became of each: its kind, or of a failure the code, without ``Neo.``."""
+        """Return the kind of each response, or a failure's code without ``Neo.``."""
         self.say(*messages)
         outcomes: list[str] = []
         while len(outcomes) < len(messages):

@@ -67,7 +67,7 @@ def write(path: Path, header: list[str], rows: Iterable[list[object]]) -> None:
 
 
 def expected() -> Counter[str]:
-    """What is true of the graph, whatever the CIDs are."""
+    """Return the expected graph, without its CIDs."""
     nodes = (
         told("node", ["Person"], {"n": n, "even": n % 2 == 0, "tags": ["a", f"b{n}"]})
         for n in range(ROWS)

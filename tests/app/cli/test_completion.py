@@ -42,8 +42,7 @@ _kotoba
 """,
     "fish": 'kotoba completion fish | source; complete --do-complete "$LINE"',
 }
-"""What Tab does behind ``$LINE``. Zsh completes nothing without a terminal, so its part is played
-here."""
+"""Scripts that complete ``$LINE``. Zsh needs a terminal, so its completion system is mocked."""
 
 
 class _Members(BaseHTTPRequestHandler):

@@ -25,7 +25,7 @@ def mode(path: Path) -> int:
 
 
 def open_ones(folder: Path) -> list[Path]:
-    """What others than the owner may do anything with, the folder included."""
+    """Return the paths with group or world permissions, including the folder."""
     return [path for path in (folder, *folder.rglob("*")) if mode(path) & 0o077]
 
 

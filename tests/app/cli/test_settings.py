@@ -68,7 +68,7 @@ def test_peers_are_separated_by_commas_in_both_places(monkeypatch: pytest.Monkey
 
 
 def test_an_empty_variable_counts_as_unset(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What hands variables on, as Compose does, has empty ones for those that are not set."""
+    """Compose passes an unset variable as an empty one."""
     monkeypatch.setenv("KOTOBA_CLUSTER_SECRET", "")
     monkeypatch.setenv("KOTOBA_TICK_MS", "")
     settings = load_settings(NodeSettings, {})

@@ -26,7 +26,7 @@ HEAVY: Final = {
     "uvicorn": "the server",
     "websockets": "what `kotoba events` needs alone",
 }
-"""What may not be imported, and what it is: together more than half a second of CPU."""
+"""Modules that start-up must not import. Together they take over half a second of CPU."""
 
 COMMANDS: Final = ["--version", "--help", "status", "issues", "members", "partitions", "keys list"]
 

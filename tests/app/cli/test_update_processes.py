@@ -61,7 +61,7 @@ def kotoba(cluster: LocalCluster, folder: Path, *options: str) -> subprocess.Com
 
 
 def update(cluster: LocalCluster, folder: Path, *options: str) -> list[dict[str, Any]]:
-    """What became of each file."""
+    """Return the outcome of each file."""
     ended = kotoba(cluster, folder, "--update", "--json", *options)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     files: list[dict[str, Any]] = json.loads(ended.stdout)["files"]

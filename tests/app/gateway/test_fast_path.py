@@ -172,7 +172,7 @@ async def test_no_response_allows_cross_origin_access(client: httpx.AsyncClient)
 async def test_a_request_cancelled_by_shutdown_is_told_whether_to_retry(
     method: str, path: str, content: bytes, status: int, code: str
 ) -> None:
-    """Only a write may have been done; whoever got a bare 500 could not tell."""
+    """A failed write has an unknown outcome, which a bare 500 would not tell the client."""
 
     class Stuck(FakeDatabase):
         async def execute_operation(self, *_: Any, **how: Any) -> Any:

@@ -36,7 +36,7 @@ def reference(name: str) -> dict[str, str]:
 
 
 def is_valid(document: dict[str, Any], name: str, value: dict[str, Any]) -> bool:
-    """Whether ``value`` is what the schema ``name`` of the document says."""
+    """Validate ``value`` against the document's schema ``name``."""
     schema = {**reference(name), "components": document["components"]}
     return bool(OAS31Validator(schema).is_valid(value))
 

@@ -79,7 +79,7 @@ class Client:
         return status
 
     async def is_closed(self) -> bool:
-        """Whether the server hung up; it has all the time that it needs to."""
+        """Wait for the server to close the connection, and return True if it does."""
         try:
             async with asyncio.timeout(10):
                 await self._reader.read()
@@ -100,7 +100,7 @@ class Server(EmbeddedServer):
     ) -> None:
         super().__init__(app, ssl=tls)
         self.trust: ssl.SSLContext | None = None
-        """What clients need to speak TLS."""
+        """The TLS context for clients."""
         self._port = port
         self._clients: list[Client] = []
 
@@ -110,7 +110,7 @@ class Server(EmbeddedServer):
         return self._clients[-1]
 
     async def after(self, seconds: float) -> None:
-        """What it does when that much time has passed since it looked last."""
+        """Run the periodic check as if ``seconds`` had passed since the last one."""
         now = asyncio.get_running_loop().time()
         await self.connections.close_overdue(now)
         await self.connections.close_overdue(now + seconds)

@@ -21,7 +21,7 @@ FIRST = b"GET /first HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
 class Parsed:
-    """What uvicorn's parser makes of some bytes."""
+    """The result of parsing some bytes with uvicorn's parser."""
 
     def __init__(self, data: bytes) -> None:
         self.url = b""

@@ -66,7 +66,7 @@ class Node:
         self.events: list[str] = []
         self.answer: Callable[[str, bytes], Awaitable[bytes]] | None = None
         self.certified: str | None = None
-        """Who called last, by his certificate."""
+        """The name in the last caller's certificate."""
 
     def on_hello(self, hello: Hello, *, certified: str | None = None) -> int:
         peer = self.transport._wanted.get(hello.node_id)

@@ -70,7 +70,7 @@ async def count(at: KotobaCluster) -> int:
 
 
 def keys_of(one: KotobaCluster, group: GroupId) -> list[bytes]:
-    """What the store has of ``group``, but for the record of who was there."""
+    """Return the stored keys of ``group``, except the record of its former replica."""
     assert one.engine is not None
     prefix = keys.group_prefix(group)
     found = [

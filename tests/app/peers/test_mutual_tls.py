@@ -217,7 +217,7 @@ async def test_certificate_and_ca_are_rotated_under_load(
 
 
 async def knock(node: Node, context: ssl.SSLContext) -> bool:
-    """Whether the node's address for peers opens."""
+    """Return True if the server's peer address accepts the connection."""
     async with httpx.AsyncClient(verify=context) as http:
         try:
             return bool((await http.get(f"https://{node.address}/")).status_code)

@@ -73,7 +73,7 @@ def test_another_format_is_refused_untouched(
 
 @pytest.mark.parametrize("left", ["*.sst", "*.log"])
 def test_a_partial_store_is_left_untouched(tmp_path: Path, left: str) -> None:
-    """RocksDB refuses it once, and at the next start begins anew and removes the rest."""
+    """RocksDB would refuse it once, and at the next start replace it with an empty store."""
     engine = RocksEngine(tmp_path)
     batch = engine.batch()
     batch.put(DATA, b"key", b"value")

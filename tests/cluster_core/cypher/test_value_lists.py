@@ -113,7 +113,7 @@ async def test_an_ordered_scan_stays_ordered(node):
 
 
 def equal(one, other):
-    """Whether Cypher's ``=`` is true."""
+    """Return True if Cypher's ``=`` is true."""
     if isinstance(one, list) and isinstance(other, list):
         return len(one) == len(other) and all(map(equal, one, other))
     return one is not None and isinstance(one, bool) == isinstance(other, bool) and one == other

@@ -69,7 +69,7 @@ class DictView:
         return live[:limit]
 
     def forget_deleted(self) -> None:
-        """What a collection does once the horizon has passed everything."""
+        """Collect garbage as if the GC threshold had passed all versions."""
         self.versions = {key: found for key, found in self.versions.items() if found[-1][1]}
 
     def write(self, outcome: Outcome, timestamp: Timestamp) -> None:

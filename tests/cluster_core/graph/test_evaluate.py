@@ -421,7 +421,7 @@ def test_of_two_deletions_the_second_finds_nothing() -> None:
 
 
 class Model:
-    """What the graph should hold: the simplest thing that could be right."""
+    """A minimal reference model of the graph."""
 
     def __init__(self) -> None:
         self.nodes: dict[Digest, dict[str, Value]] = {}

@@ -40,7 +40,7 @@ from tests.cluster_core.graph.small_graph import SmallGraph
 
 
 class Several:
-    """What a home leader and its participants do with a transaction, without the cluster."""
+    """Evaluates a transaction as its coordinator and participants would, without a cluster."""
 
     def __init__(self, graph: SmallGraph) -> None:
         self.graph = graph

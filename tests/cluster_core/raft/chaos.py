@@ -27,12 +27,12 @@ MEMBERS_MAX = 6
 
 
 class Oracle:
-    """What has been seen so far, and the promises that must hold over it."""
+    """The history so far, and the invariants that must hold over it."""
 
     def __init__(self, group: Group) -> None:
         self.group = group
         self.leaders: dict[int, int] = {}
-        """Who led each term."""
+        """The leader of each term."""
         self.votes: dict[tuple[int, int], int] = {}
         """Whom a replica told, in a term, that it has its vote."""
         self.committed: list[tuple[Entry, int]] = []
@@ -43,7 +43,7 @@ class Oracle:
         """For each read, what was committed when it was asked for."""
         self.reads_served = 0
         self.persisted: dict[int, int] = {}
-        """What each replica took for durable when that was last looked at."""
+        """The index that each replica considered durable at the last check."""
         self.acknowledged: dict[int, tuple[int, int]] = {}
         """Term and index of what each replica acknowledged last."""
         self.initial_cluster = Configuration.of(group.voters, group.learners)
@@ -89,7 +89,7 @@ class Oracle:
                 self.durability(replica)
 
     def on_some_steps(self) -> None:
-        """What stays wrong once it is."""
+        """Check the invariants whose violations persist."""
         self.log_matching()
         for replica in self.group:
             self.durability(replica)
@@ -225,7 +225,7 @@ class Oracle:
                 )
 
     def durability(self, replica: Replica) -> None:
-        """What the core takes for durable is, and a durable term never goes back."""
+        """Entries that the core considers durable are on disk, and a durable term never falls."""
         log = replica.raft._log
         durable = replica.disk.durable
         if replica.raft._restoring is None:

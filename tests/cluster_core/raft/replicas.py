@@ -66,7 +66,7 @@ class Write(NamedTuple):
 
 
 class Image:
-    """What is on a disk: a log behind ``base`` (index and term), and a state machine."""
+    """The contents of a disk: a log after ``base`` (index and term), and a state machine."""
 
     def __init__(self, entries: Iterable[Entry] = (), term: int = 0) -> None:
         self.base = (0, 0)
@@ -177,7 +177,7 @@ class Disk:
 
 
 class Outstanding(NamedTuple):
-    """What was written and is not durable yet, and what waits for it."""
+    """A write that is not durable yet, and the output that waits for it."""
 
     writes: int
     ready: Ready = Ready()
@@ -278,7 +278,7 @@ class Replica:
         return point
 
     def make_snapshot(self, target: int) -> Snapshot:
-        """What is applied now. Raises NotLeading."""
+        """Return a snapshot of the applied state. Raises NotLeading."""
         raft = self.raft
         state = tuple(self.applied)
         return Snapshot(raft.snapshot_offer(target), raft.applied_configuration, state)

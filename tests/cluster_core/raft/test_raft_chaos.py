@@ -84,7 +84,7 @@ def commits_entries_of_old_terms(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_twice(patch: pytest.MonkeyPatch) -> None:
-    """Votes for whoever asks (against §5.2)."""
+    """Grant every vote request, which violates §5.2."""
     original = Raft._on_vote
 
     def generous(self: Raft, message: Vote) -> None:

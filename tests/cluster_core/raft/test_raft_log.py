@@ -109,7 +109,7 @@ class TestHandingOut:
 
 
 class TestDurability:
-    """What counts as persisted while several writes are on their way."""
+    """The persisted index while several writes are in flight."""
 
     def test_a_persistence_report_advances_persisted_to_the_end_of_its_write(self) -> None:
         log, disk = log_with(1)

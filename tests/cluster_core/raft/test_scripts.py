@@ -1,6 +1,6 @@
 """Tests that the Raft core still produces the golden traces.
 
-After a change that is meant, write them anew and read the difference::
+After an intended change, regenerate them and read the diff::
 
     RAFT_SCRIPTS_REWRITE=1 pytest tests/cluster_core/raft/test_scripts.py
 """

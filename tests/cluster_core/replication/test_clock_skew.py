@@ -168,7 +168,7 @@ HOUR_MS = 60 * MINUTE_MS
 
 
 def takes(node: Node, wall_ms: int) -> bool:
-    """Whether ``node`` takes a peer's timestamp of that time."""
+    """Return True if ``node`` accepts a peer's timestamp of that time."""
     try:
         node.clock.merge(first_of_ms(wall_ms))
     except Refused:

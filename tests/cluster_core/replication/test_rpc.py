@@ -180,7 +180,7 @@ async def test_a_server_lagging_in_every_group_gets_frames_of_bounded_size() -> 
 
 
 async def test_an_undecodable_response_leaves_no_caller_waiting() -> None:
-    """Who decodes it has to have somebody to tell, since no time-out comes after it."""
+    """The decoding error must reach the caller, because no timeout follows a response."""
     a, _ = pair()
     for kind, body in ((REPLY, ["no", "bytes"]), (ERROR, "no fields"), (ERROR, {"code": [1]})):
         number, answer = a.expect("b", deadline=within(5))

@@ -66,7 +66,7 @@ def deletion_of(cluster: KotobaCluster) -> EdgeDeletion:
 
 
 def unfinished(replica: Replica) -> bool:
-    """Whether a transaction begun here is undecided, or committed and not resolved everywhere."""
+    """Return True if a transaction begun here is undecided, or not yet resolved everywhere."""
     records = [decode_transaction(value) for _, value in replica.table(keys.RECORD)]
     return any(record.state is not RecordState.ABORTED for record in records)
 

@@ -54,7 +54,7 @@ async def an_edge(node: KotobaCluster) -> tuple[Digest, Digest, Digest]:
 
 
 def lose(disk: MemoryDisk, *lost: bytes) -> None:
-    """What begins so is gone, and the cluster was recovered."""
+    """Delete the keys with these prefixes, and mark the cluster as recovered."""
     engine = MemoryEngine(disk)
     _, identity = Identity.find(engine) or pytest.fail("this is nobody's store")
     assert identity.initial_cluster is not None

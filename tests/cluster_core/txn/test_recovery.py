@@ -69,7 +69,7 @@ async def test_no_group_waits_for_another(
 
     monkeypatch.setattr(Recovery, "recover_intents", recover)
     await until(lambda: all(times > 3 for group, times in swept.items() if group != STUCK))
-    assert swept[STUCK] <= 2  # once with what was there before, once for good
+    assert swept[STUCK] <= 2  # one sweep that finishes, and one that hangs
 
 
 async def test_concurrent_recoveries_are_bounded_across_groups(

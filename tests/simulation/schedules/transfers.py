@@ -211,7 +211,7 @@ async def crash_the_receiver(stage: str, trial: Trial) -> None:
     await trial.world.until(lambda: trial.applied() is not None, 5, "it serves", every=0.000_5)
     assert (trial.applied() or 0) >= before, "neither the old replica nor the new one"
     await trial.comes_level()
-    assert trial.frozen() <= (1 if stage == "some-chunks" else 2), "it began anew"
+    assert trial.frozen() <= (1 if stage == "some-chunks" else 2), "the transfer restarted"
 
 
 async def damage_a_chunk(trial: Trial) -> None:

@@ -37,7 +37,7 @@ class Node:
         self.asked = 0
 
     def ask(self) -> int:
-        """Everybody anew; the number of the question."""
+        """Ask all servers again, and return the number of the request."""
         self.asked += 1
         self.staleness_bound.ask(self.asked)
         return self.asked

@@ -14,7 +14,7 @@ from cluster_core.graph.derived import Pair
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 
 HARD = st.sampled_from([b"\0", b"\1", b" ", b"E", b"\x80", b"\xff"])
-"""What strings of numpy take for filling, the mark, and bytes with a sign."""
+"""Awkward bytes: numpy's string padding, the marker, and those with the sign bit."""
 
 
 @st.composite

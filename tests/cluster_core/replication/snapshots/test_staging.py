@@ -66,7 +66,7 @@ class Node:
         return LogStore(self.engine, GROUP)
 
     def crash(self, seed: int) -> Node:
-        """What is not synced is lost, but for a prefix."""
+        """Lose the unsynced writes, except for a random prefix."""
         return Node(self.engine.crash(random.Random(seed)))
 
     def data(self) -> dict[bytes, bytes]:

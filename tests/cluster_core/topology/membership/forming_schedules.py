@@ -39,7 +39,7 @@ def meet_a_later_version(seed: int) -> None:
 
 
 class Disk:
-    """What a node remembers."""
+    """The persistent state of a server."""
 
     def __init__(self, store_id: str) -> None:
         self.store_id = store_id

@@ -85,7 +85,7 @@ class Nodes:
         return decision
 
     def problems(self, rounds: int = 4) -> dict[str, str | None]:
-        """What each node says after some rounds; none may have founded or proposed anything."""
+        """Return each server's error after some rounds. None may have formed a cluster."""
         found: dict[str, str | None] = {}
         for _ in range(rounds):
             for name in self.machines:

@@ -139,7 +139,7 @@ class Network:
         return {node.gossip.state(name) for node in self.nodes.values() if node.name != name}
 
     def taken_for(self, state: MemberState) -> set[str]:
-        """Who ever was, by anybody."""
+        """Return the members that any server has ever seen in ``state``."""
         changes = [change for node in self.nodes.values() for change in node.changes]
         return {change.node for change in changes if change.after == state}
 
@@ -431,7 +431,7 @@ def test_silence_counts_when_a_majority_of_the_members_confirms_it() -> None:
 
 
 def test_a_silence_report_applies_to_one_outage_only() -> None:
-    """What was said when it was away the last time says nothing of this one."""
+    """A report from a member's previous outage does not count toward the current one."""
     node = Network(3).nodes[A]
     node.gossip.step(C, Message(silent_ms={B: 100_000}), 0.0)
     node.ears.lost(B, 0.0)

@@ -88,8 +88,7 @@ class PaperCluster:
         return wishes
 
     def arrive(self) -> int:
-        """What is wanted comes about, where those who are needed for it answer. Returns how many
-        replicas were copied."""
+        """Complete the planned moves whose servers are up. Return the number of copies made."""
         copies = 0
         for group, table in self.tables.items():
             before = self.groups[group]

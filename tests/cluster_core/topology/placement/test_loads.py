@@ -19,7 +19,7 @@ def to_all(giver: NodeId, among: set[NodeId]) -> set[NodeId]:
 
 
 def only(ways: Mapping[NodeId, str]) -> object:
-    """Who can give something to whom; each name is a letter."""
+    """Return the allowed transfers between servers, whose names are single letters."""
     return lambda giver, among: among.intersection(ways.get(giver, ""))
 
 
