@@ -69,6 +69,7 @@ def test_a_saved_form_reads_like_the_clean_file(tmp_path, content, note):
         ("word,use\nname,noun\n", [{"word": "name", "use": "noun"}]),
         ("# of pets,name\n2,Ada\n", [{"# of pets": "2", "name": "Ada"}]),
         ("A b,C\nid,int\nage,int\n", [{"A b": "id", "C": "int"}, {"A b": "age", "C": "int"}]),
+        ("a,b\n,NA\nx,1\n", [{"b": "NA"}, {"a": "x", "b": "1"}]),
         ("tags\na;b\nc;d\n", [{"tags": "a;b"}, {"tags": "c;d"}]),
         ("firm,home\nTotal,Paris\n", [{"firm": "Total", "home": "Paris"}]),
         ('id,at\n1,"Main St\nEly, UK"\n', [{"id": "1", "at": "Main St\nEly, UK"}]),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kotoba_server.cli.bulk_io.read_options import ReadOptions
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io.planned import rows_of
@@ -117,3 +118,14 @@ def test_keys_beside_properties_are_kept(tmp_path):
         BadRow(2, "'id' has one value in properties, another beside", ("", "b")),
         EdgeRow(1, ("", "a"), ("", "a"), "R", {"w": 1, "v": 2}),
     ]
+
+
+def test_the_parts_of_a_table_get_the_same_inferred_types(tmp_path):
+    files = {
+        "a.csv": "zip,x,n,at\n20095,1,7,2024-01-02\n",
+        "b.csv": "zip,x,n,at\n01234,1.5,,2024-01-02 03:04\n",
+    }
+    reading = ReadOptions(infer_types=True)
+    first, _ = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"], reading=reading)
+    at = {"/": {"localdatetime": "2024-01-02T00:00"}}
+    assert repr(first.properties) == repr({"zip": "20095", "x": 1.0, "n": 7, "at": at})

@@ -361,6 +361,12 @@ def test_a_failed_row_gives_its_foreign_key_to_no_other_node(s):
     assert "staff.csv line 4: no node has the ID '7' in the ID space Staff" in s.said
 
 
+def test_a_dry_run_shows_foreign_keys(s):
+    write(staff=STAFF, lands="id:ID\nNA\nDE\n")
+    assert (s.load(f"--dry-run {TABLES}"), s.counts()) == (0, (0, 0))
+    assert "2 rows of edges (MANAGES) line 3: (1)-[:MANAGES]->(2)" in s.said
+
+
 def test_a_primary_key_may_be_a_foreign_key(s):
     write(cards="id:ID(Card)\n2\n")
     options = "--nodes Person=people.csv --nodes Card=cards.csv --foreign-key Card.id-[OF]->Person"

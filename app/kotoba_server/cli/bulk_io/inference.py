@@ -23,19 +23,24 @@ from kotoba_server.cli.bulk_io.notations import (
     formatted_date,
     number_readings,
 )
-from kotoba_server.cli.bulk_io.samples import Field, Sample, cell_batches
+from kotoba_server.cli.bulk_io.samples import Field, Sample, cell_batches, cells_of
 from kotoba_server.cli.bulk_io.sources import Source
 
-__all__ = ["with_types"]
+__all__ = ["with_shared_types", "with_types"]
 
 _NUMERIC: Final = frozenset({"int", "float"})
 _DATED: Final = frozenset({"date", "localdatetime", "datetime"})
+_WIDENED: Final[dict[frozenset[str | None], str]] = {
+    _NUMERIC: "float",
+    frozenset({"date", "localdatetime"}): "localdatetime",
+}
 _SHORT_INTS: Final = re.compile(r"(?:(?:0|-?[1-9]\d{0,14})\n)*+", re.ASCII)
 _SHORT_FLOATS: Final = re.compile(r"(?:-?(?:0|[1-9]\d{0,6})(?:\.\d{1,8})?\n)*+", re.ASCII)
 _CODE: Final = re.compile(r"\+.*|-?0\d.*|\d+[eE]\d+|.*[ .,]|.* .*|(\d+\.){3}\d+")
 """Texts that could be read as numbers, but are postal codes, phone numbers and the like."""
 _HAS_OFFSET: Final = re.compile(r"T.*[Z+\[-]")
 _FLOAT_DIGITS: Final = 17
+_EXACT_DIGITS: Final = 15
 _HINT_ROWS: Final = 200
 _TEXT_NULLS: Final = ("NULL", "\\N")
 
@@ -185,6 +190,47 @@ def with_types(source: Source, sample: Sample) -> Source:
         notes=(*source.notes, *notes),
         hints=_hints(source, sampled),
     )
+
+
+def with_shared_types(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Source]:
+    """Give the parts of one table, which have the same labels and header, the same inferred types.
+
+    Integers widen to floats and dates to timestamps. Any other mixture stays text.
+    """
+    typed = list(map(with_types, sources, samples))
+    tables: dict[object, list[int]] = {}
+    for place, (source, sample) in enumerate(zip(sources, samples, strict=True)):
+        if source.options.infer_types and sample.is_text and source.labels:
+            header = tuple(one.text for one in sample.fields)
+            tables.setdefault((source.kind, source.labels, header), []).append(place)
+    for parts in tables.values():
+        for place, one in enumerate(samples[parts[0]].fields):
+            columns = {
+                part: column_of(typed[part], one.text, one.key)
+                for part in parts
+                if column_of(sources[part], one.text, one.key).kind is None
+            }
+            kinds = {
+                column.kind
+                for part, column in columns.items()
+                if column.kind or _has_values(samples[part].fields[place])
+            }
+            kind = _WIDENED.get(frozenset(kinds))
+            ints = (typed[part] for part, column in columns.items() if column.kind == "int")
+            if kind == "float" and any(_has_long_ints(source, one.key) for source in ints):
+                kind = None
+            for part, column in columns.items() if len(kinds) > 1 else ():
+                shared = replace(column, kind=kind)
+                typed[part] = replace(typed[part], implied={**typed[part].implied, one.key: shared})
+    return typed
+
+
+def _has_long_ints(source: Source, key: str) -> bool:
+    return any(len(cell) > _EXACT_DIGITS for cell in cells_of(source, key))
+
+
+def _has_values(sampled: Field) -> bool:
+    return any(cell.strip() and cell.strip() not in NULL_MARKERS for cell in sampled.cells if cell)
 
 
 def _surveys(source: Source, sample: Sample) -> list[_Survey]:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
 from kotoba_server.cli.bulk_io.formats.content import Cells, Table
-from kotoba_server.cli.bulk_io.inference import with_types
+from kotoba_server.cli.bulk_io.inference import with_shared_types
 from kotoba_server.cli.bulk_io.mappings import split_mapping, with_mappings
 from kotoba_server.cli.bulk_io.plain_headers import with_roles
 from kotoba_server.cli.bulk_io.read_options import ReadOptions
@@ -56,7 +56,7 @@ def sources_of(options: InputOptions) -> list[Source]:
             replace(source, notes=tuple(sample.notes))
             for source, sample in zip(sources, samples, strict=True)
         ]
-        return list(map(with_types, with_roles(sources, samples), samples))
+        return with_shared_types(with_roles(sources, samples), samples)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 

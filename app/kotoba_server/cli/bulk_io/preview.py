@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from itertools import islice
+from pathlib import Path
 from typing import Any, Final
 
 import orjson
@@ -15,7 +16,10 @@ from rich.table import Table
 from rich.text import Text
 
 from kotoba_server.cli.bulk_io.columns import Column
+from kotoba_server.cli.bulk_io.derived import Derived, Input, chunks_of, file_of, title_of
+from kotoba_server.cli.bulk_io.foreign_keys import foreign_keys
 from kotoba_server.cli.bulk_io.headers import HEADER_OF, column_of
+from kotoba_server.cli.bulk_io.ledger import Ledger
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow
 from kotoba_server.cli.bulk_io.samples import sample_of
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
@@ -25,8 +29,7 @@ __all__ = ["dry_run", "print_detected", "print_hints"]
 
 _SHOWN: Final = 5
 _COLUMNS_SHOWN: Final = 12
-_CHUNK: Final = (10_000, 4 << 20)
-"""The rows and bytes that a dry run holds at a time."""
+_CHUNK_ROWS: Final = 10_000
 
 
 def print_detected(sources: Sequence[Source]) -> None:
@@ -78,16 +81,19 @@ def _spec(column: Column) -> str:
 @dataclass(slots=True)
 class _Trial:
     source: Source
+    derived: Derived | None = None
     rows: int = 0
     unreadable: int = 0
     first: list[NodeRow | EdgeRow] = field(default_factory=list)
     failures: list[BadRow] = field(default_factory=list)
 
 
-def dry_run(sources: Sequence[Source], *, as_json: bool) -> bool:
+def dry_run(sources: Sequence[Source], keys: Sequence[str], *, as_json: bool) -> bool:
     """Read every row and report, without a server. Return whether all rows are readable."""
     try:
-        trials = list(map(_trial, sources))
+        with closing(Ledger(Path(":memory:"))) as ledger:
+            inputs: list[Input] = [*sources, *foreign_keys(keys, sources, ledger)]
+            trials = list(map(_trial, inputs))
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
     if as_json:
@@ -101,10 +107,14 @@ def dry_run(sources: Sequence[Source], *, as_json: bool) -> bool:
     return not any(trial.unreadable for trial in trials)
 
 
-def _trial(source: Source) -> _Trial:
-    trial = _Trial(source)
-    with closing(source.rows()) as reading, Console(stderr=True).status("") as status:
-        for chunk in reading.chunks(*_CHUNK):
+def _trial(input: Input) -> _Trial:
+    source = file_of(input)
+    trial = _Trial(source, input if isinstance(input, Derived) else None)
+    with (
+        closing(chunks_of(input, _CHUNK_ROWS)) as chunks,
+        Console(stderr=True).status("") as status,
+    ):
+        for chunk, _ in chunks:
             for rows in chunk:
                 bad = [r for r in rows if isinstance(r, BadRow)] if isinstance(rows, list) else []
                 trial.rows += len(rows)
@@ -120,7 +130,8 @@ def _document(trial: _Trial) -> dict[str, Any]:
     source = trial.source
     return {
         "file": str(source.path),
-        "kind": source.kind,
+        "title": title_of(trial.derived or source),
+        "kind": (trial.derived or source).kind,
         "format": source.format,
         "detected": source.notes,
         "hints": source.hints,
@@ -136,13 +147,14 @@ def _document(trial: _Trial) -> dict[str, Any]:
 
 def _print(trial: _Trial) -> None:
     source, console = trial.source, Console(highlight=False)
-    counts = f"{trial.rows:,} row{'s' * (trial.rows != 1)} of {source.kind}"
+    counts = f"{trial.rows:,} row{'s' * (trial.rows != 1)} of {(trial.derived or source).kind}"
+    counts += f" ({trial.derived.what})" if trial.derived else ""
     counts += f", {trial.unreadable:,} unreadable" * bool(trial.unreadable)
     console.print(Text(_printable(f"{source.path}: {counts}"), "bold"), soft_wrap=True)
-    for note in source.notes:
+    for note in () if trial.derived else source.notes:
         print(_printable(f"  {note}"))
     table = Table("  column", "read as", box=None, header_style="bold", padding=(0, 2, 0, 0))
-    for text, spec in _columns(source):
+    for text, spec in () if trial.derived else _columns(source):
         is_text = source.format == "csv" and ":" not in spec
         table.add_row(Text(_printable(f"  {text}")), Text(_printable(spec + ":string" * is_text)))
     if table.rows:

@@ -83,7 +83,8 @@ def import_files(url: str, options: ImportOptions) -> int:
     """Run the import and return the exit code."""
     sources, keys = sources_of(options), _keys(options)
     if options.dry_run:
-        return 0 if dry_run(sources, as_json=options.as_json) else _ROWS_FAILED
+        is_readable = dry_run(sources, options.foreign_keys, as_json=options.as_json)
+        return 0 if is_readable else _ROWS_FAILED
     suffix = ".kotoba-update" if options.update else ".kotoba-state"
     state = options.state or _beside(sources[0].path, suffix)
     errors_path = options.errors_file or _beside(state, ".errors.ndjson")

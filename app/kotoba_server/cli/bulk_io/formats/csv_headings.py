@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from kotoba_server.cli.bulk_io.formats.csv_records import Record
+from kotoba_server.cli.bulk_io.notations import NULL_MARKERS
 
 __all__ = [
     "NO_UNIT",
@@ -97,7 +98,7 @@ def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:
     for place, text in enumerate(map(str.strip, fields)):
         column = [cell for row in rows if (cell := row[place].strip())]
         is_numeric = bool(column) and all(map(_NUMBER_OR_DATE.fullmatch, column))
-        if text not in NO_UNIT and (not is_numeric or _DIGITS.search(text)):
+        if text not in NO_UNIT and (not is_numeric or _DIGITS.search(text) or text in NULL_MARKERS):
             return False
     return True
 

@@ -23,6 +23,7 @@ from kotoba_server.cli.bulk_io.formats.csv_headings import NO_UNIT
 from kotoba_server.cli.bulk_io.formats.sheet_scan import column_letters
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
 from kotoba_server.cli.bulk_io.headers import column_of, position_key
+from kotoba_server.cli.bulk_io.notations import NULL_MARKERS
 
 if TYPE_CHECKING:
     from kotoba_server.cli.bulk_io.sources import Source
@@ -114,6 +115,7 @@ def _is_units_row(rows: Sequence[SheetRow]) -> bool:
     return (
         bool(units)
         and used[0][0] in NO_UNIT
+        and not any(top in NULL_MARKERS for top, _ in units)
         and all(type(top) is str and not any(map(str.isdigit, top)) for top, _ in units)
         and all(below and str not in map(type, below) for _, below in units)
     )
