@@ -13,8 +13,8 @@ A property constraint takes the same steps, but step 3 validates the entities in
 the first violation, until the entity is corrected or the constraint is dropped.
 
 A partition without writes in progress and without an entity of the label logs READY at once. One
-loop starts new indexes, many to a command, and another backfills them, oldest first. An index on an
-unused label therefore never waits for a long backfill.
+loop starts new indexes, many to a command, and lifts dropped constraints. Another backfills, oldest
+first. A long backfill therefore delays neither an index on an unused label nor a constraint's end.
 
 To drop an index, the leader logs DROPPING, which ends maintenance, waits for earlier intents,
 deletes the entries, and logs GONE. That marker stays, so that a leader with a stale catalog does
@@ -95,11 +95,12 @@ class IndexBackfill:
         table.progress.violations_here = self._violations
 
     async def run_starts(self) -> None:
-        """Start the catalog's new indexes, until cancelled."""
+        """Start the catalog's new indexes and lift its dropped constraints, until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             await self._gather(looks)
+            await self._lift_all()
             catalog = self._table.cache()
             if not catalog.by_id:
                 self._partitions.clear()
@@ -138,31 +139,28 @@ class IndexBackfill:
                 if definition is not None and definition.state < IndexState.DROPPING:
                     await self._backfill(definition)
 
-    async def _drop_all(self) -> None:
+    def _dropped(self) -> list[IndexDefinition]:
         changing = self._table.cache().changing.values()
-        dropped = [one for one in changing if one.state is IndexState.DROPPING]
-        if not dropped:
-            return
-        partitions, in_use = self._led(), set[int]()
-        if self._router.cluster_version() >= TWO_STEP_DROPS:
-            in_use = await self._retire(list(filter(has_node_keys, dropped)), partitions)
+        return [one for one in changing if one.state is IndexState.DROPPING]
 
-        async def drop(partition: PartitionIndexes) -> None:
-            await partition.drop(
-                [one for one in dropped if one.id not in in_use or not partition.enforces(one.id)]
-            )
-
-        await _each(partitions, drop, GROUPS_MAX)
-
-    async def _retire(
-        self, unique: list[IndexDefinition], partitions: list[PartitionIndexes]
-    ) -> set[int]:
-        """Retire dropped unique indexes. Return the ids of those that lookups may still use."""
-        in_use = {one.id for one in unique}
-        if enforced := [it for it in sorted(in_use) if any(one.enforces(it) for one in partitions)]:
+    async def _lift_all(self) -> None:
+        """Stop enforcing the dropped constraints that partitions have built, once that is safe."""
+        dropped = list(filter(is_constraint, self._dropped()))
+        partitions = self._led() if dropped else []
+        enforced = [it for it in dropped if any(one.enforces(it.id) for one in partitions)]
+        in_use: set[int] = set()
+        unique = list(filter(has_node_keys, enforced))
+        if unique and self._router.cluster_version() >= TWO_STEP_DROPS:
             await _each(partitions, lambda one: one.retire(unique), STARTING_MAX)
-            in_use -= await self._table.progress.retired(enforced[:ASKED_MAX])
-        return in_use
+            ids = sorted(one.id for one in unique)
+            in_use = set(ids) - await self._table.progress.retired(ids[:ASKED_MAX])
+        if unused := [one for one in enforced if one.id not in in_use]:
+            await _each(partitions, lambda one: one.lift(unused), STARTING_MAX)
+            self._started.set()
+
+    async def _drop_all(self) -> None:
+        if dropped := self._dropped():
+            await _each(self._led(), lambda one: one.drop(dropped), GROUPS_MAX)
 
     async def _backfill(self, definition: IndexDefinition) -> None:
         partitions = [one for one in self._building() if definition.id in one.cursors]

@@ -272,9 +272,12 @@ class IndexProgress:
 
     async def _serve_retired(self, peer: NodeId, body: bytes) -> bytes:
         """Report the partitions led here that refuse lookups, and hold none that they validated."""
-        ids, found = _decode_ids(body), []
+        ids, found, time_slice = _decode_ids(body), [], TimeSlice(_READS_PER_TURN)
         for group in self._router.led_here():
-            replica, _ = self._router.leading(group)
+            await time_slice.spend(len(ids))
+            replica = self._router.host.replicas.get(group)
+            if replica is None or replica.evaluation is None:
+                continue
             values = (self._engine.get(DATA, keys.index_definition(group, one)) for one in ids)
             for one in map(decode_definition, filter(None, values)):
                 is_awaited = one.still_enforced and _has_intent_before(replica, one.since)

@@ -33,6 +33,7 @@ from cluster_core.graph.indexes import (
     IndexDefinition,
     IndexState,
     entry_value,
+    has_node_keys,
     indexed_by,
     kinds_of,
 )
@@ -306,14 +307,13 @@ class PartitionIndexes:
     # Dropping.
 
     def enforces(self, index: int) -> bool:
-        """Return True if this partition has built a unique index, and its writes still obey it."""
+        """Return True if this partition has built a constraint, and its writes still obey it."""
         own = self.evaluation.definitions.get(index)
         return own is not None and (own.state is IndexState.READY or own.still_enforced)
 
     async def retire(self, definitions: Sequence[IndexDefinition]) -> None:
         """Refuse lookups by these unique indexes from now on, but keep enforcing them."""
-        ready = [one for one in definitions if self.state_of(one.id) == IndexState.READY]
-        for at in range(0, len(ready), DEFINITIONS_MAX):
+        while ready := [one for one in definitions if self.state_of(one.id) == IndexState.READY]:
             draft = self._draft()
             retired = partial(
                 msgspec.structs.replace,
@@ -321,12 +321,25 @@ class PartitionIndexes:
                 since=draft.timestamp,
                 still_enforced=True,
             )
-            draft.define(*map(retired, ready[at : at + DEFINITIONS_MAX]))
+            draft.define(*map(retired, ready[:DEFINITIONS_MAX]))
             await self._propose(draft)
 
+    async def lift(self, constraints: Sequence[IndexDefinition]) -> None:
+        """Stop enforcing those of these constraints that this partition has built."""
+        while enforced := [one for one in constraints if self.enforces(one.id)]:
+            await self.move(enforced[:DEFINITIONS_MAX], IndexState.DROPPING)
+
     async def drop(self, definitions: Sequence[IndexDefinition]) -> None:
-        """Stop maintaining these indexes, and delete their entries."""
-        left = [one for one in definitions if self.state_of(one.id) < IndexState.GONE]
+        """Stop maintaining these indexes, and delete their entries.
+
+        A built unique index of vertices is left alone until it is lifted.
+        """
+        left = [
+            one
+            for one in definitions
+            if self.state_of(one.id) < IndexState.GONE
+            and not (has_node_keys(one) and self.enforces(one.id))
+        ]
         for at in range(0, len(left), DEFINITIONS_MAX):
             some = left[at : at + DEFINITIONS_MAX]
             await self.move(some, IndexState.DROPPING)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from cluster_core.catalog import key_claims
+from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.graph import key_ownership
@@ -58,6 +61,18 @@ def overlooks_intents_on_unused_labels(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(PartitionIndexes, "_may_hide_entities", lambda _: False)
 
 
+def lifts_constraints_between_backfills(patch: pytest.MonkeyPatch) -> None:
+    """A dropped constraint is enforced until the running backfills have finished."""
+    lift, drop = IndexBackfill._lift_all, IndexBackfill._drop_all
+
+    async def both(self: IndexBackfill) -> None:
+        await lift(self)
+        await drop(self)
+
+    patch.setattr(IndexBackfill, "_lift_all", AsyncMock())
+    patch.setattr(IndexBackfill, "_drop_all", both)
+
+
 _COLLECTED = Everywhere(index_builds.claim_after_garbage_collection, config=FORGETFUL)
 
 MUTANTS = [
@@ -83,6 +98,11 @@ MUTANTS = [
             claims_keys_of_dropped_indexes,
             "a dropped index takes no claims",
             Everywhere(index_builds.claim_after_a_drop),
+        ),
+        (
+            lifts_constraints_between_backfills,
+            "lifting a constraint does not wait for a backfill",
+            Everywhere(index_builds.drop_beside_a_backfill),
         ),
         (
             overlooks_intents_on_unused_labels,

@@ -1,4 +1,4 @@
-"""Schedules for bulk key claims, and for indexes that are ready without a backfill.
+"""Schedules for bulk key claims, for indexes that are ready without a backfill, and for drops.
 
 Each schedule runs one seed and raises AssertionError if a guarantee is violated. The invariants
 compare every index with a full scan in the end.
@@ -13,17 +13,27 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cluster_core.catalog import unique_backfill
+from cluster_core.catalog.index_progress import ASKED_MAX, IndexProgress
 from cluster_core.catalog.key_claims import KeyClaims
+from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.statements.write_sets import CHANGES_MIN
-from cluster_core.errors import KotobaError, Unavailable
+from cluster_core.errors import AlreadyExists, KotobaError, RequestError, Unavailable
 from cluster_core.graph.operations import DeleteNode, UpdateNode
 from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SimNode, World
-from tests.simulation.schedules.steps import at_home, at_rest, execute, held, leading, transact
+from tests.simulation.schedules.steps import (
+    at_home,
+    at_rest,
+    execute,
+    held,
+    leading,
+    settle,
+    transact,
+)
 from tests.simulation.schedules.unique_keys import READY_S, declare, person, until_index_is
 
 __all__ = [
@@ -33,6 +43,8 @@ __all__ = [
     "claim_released_keys",
     "crash_between_claims",
     "declare_over_an_intent",
+    "drop_beside_a_backfill",
+    "drop_many_through_crashes",
 ]
 
 PEOPLE = 12
@@ -145,6 +157,55 @@ async def crash_between_claims(world: World) -> None:
         await changing
         await world.until_ready()
         await until_index_is(world.nodes[0], "ready")
+    await at_rest(world, watch, History())
+
+
+async def drop_beside_a_backfill(world: World) -> None:
+    """A constraint is dropped while another index takes long to backfill."""
+    watch, node = Watch(world), world.nodes[0]
+    await _populate(world)
+    await _cypher(node, "CREATE CONSTRAINT one FOR (p:Person) REQUIRE p.email IS NODE KEY")
+    await _cypher(node, "CREATE CONSTRAINT two FOR (p:Person) REQUIRE p.email IS :: STRING")
+    with held(PartitionIndexes, "backfill") as backfills:
+        await node.ask(lambda cluster: cluster.declare_index("Person", "name"))
+        await world.until(lambda: bool(backfills), READY_S, "a backfill has begun")
+        await _cypher(node, "DROP CONSTRAINT one")
+        await _cypher(node, "DROP CONSTRAINT two")
+        try:
+            await _cypher(node, "MATCH (p:Person) SET p.email = 0")
+        except RequestError:
+            raise AssertionError("a dropped constraint is still enforced") from None
+    await world.until(watch.indexes_are_settled, READY_S, "the constraints are gone")
+    await at_rest(world, watch, History())
+
+
+async def drop_many_through_crashes(world: World) -> None:
+    """More constraints than one request names are dropped, and one is declared again at once.
+
+    Every server crashes after the partitions have retired them, and before any is lifted.
+    """
+    watch, node = Watch(world), world.nodes[0]
+    await _populate(world, 3)
+    names = [f"p{number}" for number in range(ASKED_MAX + 1)] + ["email"]
+
+    async def for_all(method: str) -> None:
+        for name in names:
+            await node.ask(lambda it: getattr(it, method)("Person", name, unique=True))  # noqa: B023
+
+    await for_all("declare_index")
+    await world.until(watch.indexes_are_settled, READY_S, "the constraints are ready")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(IndexProgress, "retired", AsyncMock(return_value=set()))
+        await for_all("drop_index")
+        await declare(node)
+        await asyncio.sleep(0.5)
+        for one in world.nodes:
+            await one.crash()
+    await settle(world, 1.0)
+    await world.until(watch.indexes_are_settled, READY_S, "the old constraints are gone")
+    assert [one.unique for one in node.cluster.node.indexes.known()] == [("email",)]
+    with pytest.raises(AlreadyExists):
+        await execute(node, person("0"))
     await at_rest(world, watch, History())
 
 

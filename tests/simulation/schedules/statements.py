@@ -226,7 +226,7 @@ async def commit_while_a_constraint_is_dropped(world: World) -> None:
     async for stage, _ in _stages(world, [None]):
         commit = await _find_x_by_key(stage)
         with pytest.MonkeyPatch.context() as patch:
-            for step in ("retire", "drop"):
+            for step in ("retire", "lift", "drop"):
                 called = getattr(PartitionIndexes, step)
                 patch.setattr(PartitionIndexes, step, _except_in(stage.group, called))
             await _drop_constraint(stage.node)
