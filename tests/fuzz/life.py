@@ -34,6 +34,7 @@ from tests.simulation.schedules.feed import follow
 from tests.simulation.schedules.members import join
 from tests.simulation.schedules.standby import caught_up, come_to
 from tests.simulation.schedules.steps import (
+    AT_HOME_S,
     ask,
     at_home,
     create,
@@ -304,6 +305,7 @@ async def _lose_a_coordinator(world: World, vertices: Sequence[Digest]) -> None:
 
 async def _differ(world: World) -> None:
     """Corrupt a follower, so that the consistency check finds it and it is rebuilt."""
+    await settle(world, AT_HOME_S)  # or it may become the leader, which needs no verdict sent
     leader, _ = leading(world, GROUP)
     names = set(table_of(leader, GROUP).nodes) - {leader.name}
     other = next(node for node in world.nodes if node.name in names)
