@@ -8,9 +8,11 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from math import isnan
+from decimal import Decimal
+from math import isnan, nan
 from types import NoneType
 from typing import Any, Final
+from uuid import UUID
 
 from kotoba_client.temporal import Native, Temporal
 
@@ -33,8 +35,13 @@ def to_python(value: Any) -> Any:
     """Convert one of these libraries' values, and return any other value itself.
 
     An array or Series becomes a list, a data frame a list of dicts, and a missing value None. Items
-    of the result may need conversion in turn.
+    of the result may need conversion in turn. Decimals and UUIDs, which data frames from SQL and
+    Parquet hold, become numbers and strings.
     """
+    if isinstance(value, Decimal):
+        return _from_decimal(value)
+    if isinstance(value, UUID):
+        return str(value)
     if _is(value, "numpy", "ndarray", "generic"):
         return _from_numpy(value)
     pandas = sys.modules.get("pandas")
@@ -77,6 +84,8 @@ def without_nan(record: Mapping[str, Any]) -> Mapping[str, Any]:
 def _is_nan(value: Any) -> bool:
     if type(value) in _PLAIN:
         return False
+    if isinstance(value, Decimal):
+        return value.is_nan()
     return (isinstance(value, float) or _is(value, "numpy", "floating")) and isnan(value)
 
 
@@ -158,6 +167,21 @@ def _cell(value: Any) -> Any:
     if type(value) is not float and not is_float_array(value):
         value = to_python(value)
     return None if type(value) is float and isnan(value) else value
+
+
+def _from_decimal(value: Decimal) -> int | float | Decimal:
+    """Return an int if there are no decimal places, else a float with the same digits.
+
+    A value that would lose digits is returned as it is, and refused when it is encoded.
+    """
+    if value.is_nan():
+        return nan
+    exponent = value.as_tuple().exponent
+    is_integer = -(2**63) <= value < 2**63 and value == int(value)
+    has_places = isinstance(exponent, int) and exponent < 0
+    if (has_places or not is_integer) and Decimal(repr(float(value))) == value:
+        return float(value)
+    return int(value) if is_integer else value
 
 
 def _from_polars(series: Any) -> Any:

@@ -56,6 +56,10 @@ class Convertible:
         """Return a ``pyarrow.Table``. :mod:`kotoba_client.arrow` lists the types."""
         return arrow_table(_expanded(self._columns()) if expand else self._columns())
 
+    def __arrow_c_stream__(self, requested_schema: object = None) -> Any:
+        """Implement the Arrow PyCapsule interface, as for ``polars.DataFrame(result)``."""
+        return self.to_arrow().__arrow_c_stream__(requested_schema)
+
     def to_polars(self, expand: bool = False) -> Any:
         """Return a ``polars.DataFrame`` with the types of :meth:`to_arrow`."""
         return require("polars", "polars").from_arrow(self.to_arrow(expand))

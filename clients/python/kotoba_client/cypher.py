@@ -11,7 +11,7 @@ from typing import Any, overload
 import msgspec
 from msgspec.structs import force_setattr
 
-from kotoba_client.array_values import is_float_array, to_python, without_nan
+from kotoba_client.array_values import is_float_array, to_python
 from kotoba_client.conversions import Columns, Convertible
 from kotoba_client.errors import Truncated
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
@@ -130,10 +130,7 @@ def _from_json(value: Any) -> Any:
 
 
 def parameter_to_json(value: Any) -> Any:
-    """Encode Cypher-only values (maps, non-finite floats). Others are encoded like properties.
-
-    In a list of maps, such as ``DataFrame.to_dict("records")``, NaN stands for a missing value.
-    """
+    """Encode Cypher-only values (maps, non-finite floats). Others are encoded like properties."""
     if value is None or type(value) in (str, int, bool):
         return value
     if isinstance(value, float) and not isfinite(value):
@@ -141,7 +138,7 @@ def parameter_to_json(value: Any) -> Any:
     if isinstance(value, list | tuple):
         if {float}.issuperset(map(type, value)) and all(map(isfinite, value)):
             return list(value)
-        return [parameter_to_json(without_nan(v) if type(v) is dict else v) for v in value]
+        return [parameter_to_json(item) for item in value]
     if isinstance(value, Mapping):
         entries = {key: parameter_to_json(item) for key, item in value.items()}
         return {"/": {"map": entries}} if entries.keys() == {"/"} else entries

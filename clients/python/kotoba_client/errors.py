@@ -95,7 +95,8 @@ class Truncated(KotobaError):
     """
 
     def __init__(self, bound: str | None) -> None:
-        super().__init__(f"the result was truncated by this limit: {bound}")
+        advice = "; return less, or stream Cypher rows with cypher_rows()" * (bound == "bytes")
+        super().__init__(f"the result was truncated by this limit: {bound}{advice}")
         self.bound = bound
 
 

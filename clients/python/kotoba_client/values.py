@@ -115,8 +115,12 @@ def _spelled(value: object) -> object:
         return {"/": {temporal.kind: temporal.text}}
     if isinstance(value, Point):
         return {"/": {"point": value.to_dict()}}
+    if (converted := to_python(value)) is not value:
+        return converted
     raise _impossible(value)
 
 
 def _impossible(value: object) -> TypeError:
+    if isinstance(value, decimal.Decimal):
+        return TypeError(f"{value!r:.80} would lose digits; convert it with float() or str()")
     return TypeError(f"a property cannot be a {type(value).__name__}: {value!r:.80}")

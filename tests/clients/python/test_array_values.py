@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 from datetime import date, timedelta
+from decimal import Decimal
+from uuid import UUID
 
 import numpy as np
 import pandas as pd
@@ -101,10 +103,10 @@ def test_several_float_arrays_keep_their_places() -> None:
     assert sent == {"a": matrix.tolist(), "b": "text", "c": matrix[::-1].tolist()}
 
 
-def test_nan_is_missing_in_properties_and_records_but_not_as_a_number() -> None:
+def test_nan_is_missing_in_properties_and_frames_but_not_as_a_number() -> None:
     frame = pd.DataFrame({"name": ["a", None], "size": [NAN, 1.5]})
     rows = [{"name": "a", "size": None}, {"name": None, "size": 1.5}]
-    assert as_parameter(frame) == as_parameter(frame.to_dict("records")) == rows
+    assert as_parameter(frame) == rows
     assert as_parameter(frame.to_records(index=False))[0]["name"] == "a"
     assert CreateNode("A", frame.iloc[0]).properties == rows[0]
     assert stored(NAN) is stored(np.float32(NAN)) is None
@@ -138,3 +140,32 @@ def test_a_named_index_is_a_column() -> None:
 def test_columns_with_one_name_are_refused() -> None:
     with pytest.raises(ValueError, match="2 columns are named 'a'"):
         Frame(pd.DataFrame([[1, 2]], columns=["a", "a"]))
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        (Decimal("19.99"), 19.99),
+        (Decimal("20.00"), 20.0),
+        (Decimal(20), 20),
+        (Decimal("9007199254740993.00"), 2**53 + 1),
+        (Decimal("1E+30"), 1e30),
+        (UUID(int=1), "00000000-0000-0000-0000-000000000001"),
+    ],
+)
+def test_decimals_and_uuids_keep_their_digits(value, expected):
+    assert repr(stored(value)) == repr(parameter_to_json(value)) == repr(expected)
+    assert repr(Frame(pd.DataFrame({"x": [value]})).column("x")) == repr([expected])
+
+
+@pytest.mark.parametrize("library", [pd.DataFrame, pl.DataFrame, pa.table])
+def test_a_decimal_that_would_lose_digits_fails_only_its_row(library):
+    prices = [Decimal("0.10"), None, Decimal("1234567890123456789.01")]
+    exact, missing, inexact = Frame(library({"x": prices})).column("x")
+    assert (stored(exact), missing, stored(Decimal("NaN"))) == (0.1, None, None)
+    with pytest.raises(TypeError, match="would lose digits"):
+        stored(inexact)
+
+
+def test_nan_in_a_list_of_maps_stays_nan():
+    assert parameter_to_json([{"x": NAN}]) == [{"x": {"/": {"float": "NaN"}}}]

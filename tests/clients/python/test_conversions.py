@@ -220,3 +220,10 @@ def test_importing_the_client_imports_no_optional_library() -> None:
     program = "import sys, kotoba_client; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert {"numpy", "pandas", "polars", "pyarrow", "networkx"}.isdisjoint(loaded)
+
+
+def test_constructors_take_a_result():
+    result, columns = table(a=[1, 2], b=["x", "y"]), {"a": [1, 2], "b": ["x", "y"]}
+    assert pl.DataFrame(result).to_dict(as_series=False) == columns
+    assert pa.table(result).to_pydict() == columns
+    assert pd.DataFrame(result).to_dict("list") == columns

@@ -31,7 +31,7 @@ def test_bytes_and_links_are_written_as_dag_json() -> None:
     assert to_json([b"\x00\xff", Link("bafy")]) == b'[{"/":{"bytes":"AP8"}},{"/":"bafy"}]'
 
 
-@pytest.mark.parametrize("value", [float("nan"), float("inf"), Decimal(1), object()])
+@pytest.mark.parametrize("value", [float("nan"), float("inf"), Decimal(2**64 + 1), object()])
 def test_an_unsupported_property_value_is_refused_before_it_is_sent(value: object) -> None:
     with pytest.raises((ValueError, TypeError)):
         to_json({"value": value})
