@@ -19,14 +19,14 @@ def test_the_first_key_enables_authentication_and_views_follow_the_role(
 ) -> None:
     url = f"{cluster.urls[0]}/#cluster"
     admin = visitor.open(url)
-    expect(admin.get_by_text("None: everybody who reaches this cluster")).to_be_visible()
+    expect(admin.get_by_text("Authentication is off")).to_be_visible()
     make_key(admin, "Ada", "admin")
     # The page must keep showing the new key, although the cluster now requires one.
     admin.wait_for_timeout(2_500)
-    admin.get_by_role("button", name="I have kept it").click()
+    admin.get_by_role("button", name="I have saved it").click()
     expect(keys(admin)).to_contain_text("Ada")
     secret = make_key(admin, "shop", "reader")
-    admin.get_by_role("button", name="I have kept it").click()
+    admin.get_by_role("button", name="I have saved it").click()
 
     reader = visitor.open(url)
     sign_in(reader, "kotoba_nonsense")
@@ -48,8 +48,8 @@ def test_the_first_key_enables_authentication_and_views_follow_the_role(
     admin.get_by_role("button", name="Revoke", exact=True).click()
     expect(keys(admin)).not_to_contain_text("shop")
     expect(reader.get_by_role("alert")).to_contain_text("was revoked")
-    admin.get_by_role("button", name="Forget the key").click()
-    expect(admin.get_by_role("heading", name="Enter a key")).to_be_visible()
+    admin.get_by_role("button", name="Sign out").click()
+    expect(admin.get_by_role("heading", name="Enter an API key")).to_be_visible()
 
 
 def keys(page: Any) -> Any:
@@ -60,9 +60,9 @@ def make_key(page: Any, name: str, role: str) -> str:
     """Create an API key and return its secret, which is shown only once."""
     section = keys(page)
     section.get_by_label("Name of the new key").fill(name)
-    section.get_by_label("Its role").select_option(role)
-    section.get_by_role("button", name="Make a key").click()
-    expect(section.get_by_role("status")).to_contain_text(f"The key of {name}")
+    section.get_by_label("Role of the new key").select_option(role)
+    section.get_by_role("button", name="Create key").click()
+    expect(section.get_by_role("status")).to_contain_text(f"Copy the key for {name}")
     secret: str = section.locator(".command pre").inner_text()
     return secret
 

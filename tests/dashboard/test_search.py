@@ -57,3 +57,7 @@ def test_values_are_found_in_any_case_and_equal_captions_are_told_apart(visitor,
     expect(options).to_have_text(["Newport Halt · code: NWE"])
     box.fill("mcadam")
     expect(options).to_have_text(["McAdam Halt"])
+
+    db.cypher("CREATE (:Halt {name: 'Mcadam Road'})")
+    box.fill("mcada")
+    expect(options).to_have_text(["McAdam Halt", "Mcadam Road Halt"])

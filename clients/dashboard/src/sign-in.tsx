@@ -11,11 +11,11 @@ export function SignIn() {
   return (
     <main class="sign-in">
       <form onSubmit={submit}>
-        <h1>Enter a key</h1>
+        <h1>Enter an API key</h1>
         <p>Any role can read. Writing needs a writer key, and changing the cluster an admin key.</p>
         {apiKey !== undefined && (
           <p class="wrong" role="alert">
-            The key that this tab had is unknown, was revoked, or has expired.
+            This key is unknown, was revoked, or has expired.
           </p>
         )}
         <input
@@ -42,7 +42,7 @@ export function SignOut() {
   if (apiKey === undefined) return null;
   return (
     <button type="button" class="link" onClick={forgetKey}>
-      Forget the key
+      Sign out
     </button>
   );
 }

@@ -16,8 +16,8 @@ export function IssuesPanel() {
       title="What to do"
       text={
         found.length
-          ? `${count(found.length, "thing")}, the worst first`
-          : "Nothing is wrong any more."
+          ? `${count(found.length, "issue")}, most severe first`
+          : "All issues are resolved."
       }
       onClose={() => (shown.value = undefined)}
     >

@@ -36,8 +36,8 @@ export function Keys() {
       <h2>API keys</h2>
       {keys.value.length === 0 && (
         <p class="quiet">
-          None: everybody who reaches this cluster may do everything. The first key is an admin's,
-          and closes it.
+          Authentication is off, so every client has full access. Creating the first key, which has
+          the admin role, turns it on.
         </p>
       )}
       <ul class="rows">
@@ -53,7 +53,7 @@ export function Keys() {
       </ul>
       {revoking.value && (
         <Confirm
-          title={`Revoke the key of ${revoking.value.name}?`}
+          title={`Revoke the key ${revoking.value.name}?`}
           text="Every server refuses it within a second. This cannot be undone."
           action="Revoke"
           onConfirm={async () => {
@@ -105,12 +105,12 @@ function NewKey({
         aria-label="Name of the new key"
         autocomplete="off"
       />
-      <select name="role" aria-label="Its role">
+      <select name="role" aria-label="Role of the new key">
         {(isFirst ? ROLES.slice(-1) : ROLES).map((role) => (
           <option key={role}>{role}</option>
         ))}
       </select>
-      <button type="submit">Make a key</button>
+      <button type="submit">Create key</button>
     </form>
   );
 }
@@ -122,11 +122,11 @@ function Made({ made: { key, name } }: { made: CreatedKey }) {
   };
   return (
     <div role="status">
-      <p>The key of {name}, shown this once:</p>
+      <p>Copy the key for {name} now. It is not shown again.</p>
       <Command>{key}</Command>
       <div class="buttons">
         <button type="button" onClick={done}>
-          I have kept it
+          I have saved it
         </button>
       </div>
     </div>

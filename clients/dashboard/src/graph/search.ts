@@ -11,6 +11,8 @@ const FOUND_MAX = 10;
 const CANDIDATES_MAX = 100;
 const PROPERTIES_MAX = 12;
 const TEXT_HITS_MAX = 50;
+/** The longest that the scan for other spellings delays the matches that were already found. */
+const MORE_TIMEOUT_MS = 2000;
 
 export interface Match {
   readonly node: Node;
@@ -24,6 +26,7 @@ export async function findByValue(client: Client, text: string): Promise<Match[]
   if (nodes.length === CANDIDATES_MAX)
     nodes = [...(await findSpellings(client, text, "=")), ...nodes];
   if (!nodes.length) nodes = await findAnywhere(client, text);
+  else if (nodes.length < CANDIDATES_MAX) nodes = [...nodes, ...(await findMore(client, text))];
   const best = [...new Map(nodes.map((node) => [node.cid, node])).values()]
     .map((node) => ({ node, ...bestMatch(node, text.toLowerCase()) }))
     .sort((a, b) => a.rank - b.rank || nameOf(a.node).localeCompare(nameOf(b.node)))
@@ -52,6 +55,11 @@ async function findSpellings(client: Client, text: string, operator: string): Pr
 function findAnywhere(client: Client, text: string): Promise<Node[]> {
   const test = "any(key IN keys(n) WHERE toLower(toStringOrNull(n[key])) CONTAINS toLower($text))";
   return findWhere(client, test, { text });
+}
+
+/** Finds mixed-case values, such as McAdam, unless the graph is too large for a quick scan. */
+function findMore(client: Client, text: string): Promise<Node[]> {
+  return findAnywhere(client.using({ timeoutMs: MORE_TIMEOUT_MS }), text).catch(() => []);
 }
 
 async function findWhere(
