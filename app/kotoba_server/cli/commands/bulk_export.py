@@ -81,7 +81,9 @@ def _targets(
     if (last := targets.get("edges")) is not None:
         is_shared = last == targets.get("nodes")
         if is_shared and last.format != "graphml":
-            raise Misused("two exports into one file; only GraphML holds both nodes and edges")
+            raise Misused(
+                "two exports into one file; give --nodes and --edges a file each, or use GraphML"
+            )
         if last.format == "graphml" and not is_shared:
             raise Misused("GraphML holds edges with their nodes: kotoba export graph.graphml")
     return targets
