@@ -300,12 +300,8 @@ class IndexTable:
         (status,) = await self.progress.statuses([definition])
         return status
 
-    async def statuses(self, deadline: float) -> list[IndexStatus]:
-        """Return the status of all but the search indexes, sorted by label and property."""
-        return [status for one, status in await self.declared(deadline) if one.search is None]
-
     async def declared(self, deadline: float) -> list[tuple[IndexDefinition, IndexStatus]]:
-        """Return every definition with its status, in the order of :meth:`statuses`."""
+        """Return every definition with its status, sorted by label and property."""
         found = sorted(await self.newest(deadline), key=lambda it: (it.label, it.property, it.id))
         return list(zip(found, await self.progress.statuses(found), strict=True))
 

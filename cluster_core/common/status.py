@@ -423,8 +423,10 @@ class IndexStatus(msgspec.Struct, kw_only=True):
     """The estimated progress of the backfill. It is 100 only when the index is ready."""
     name: str = ""
     kind: str = "range"
-    """range, text, point, lookup (with an empty label and property), exists, type or key."""
+    """range, text, point, vector, fulltext, lookup (no label or property), exists, type or key."""
     for_relationships: bool = False
     property_type: str | None = None
     violation: str | None = None
-    """Describes one entity that violates an existence, type or key constraint being built."""
+    """Describes one entity that violates an existence, type or key constraint being built,
+    or why a search index cannot be built.
+    """

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from cluster_core.common.status import (
     IndexStatus,
 )
 from cluster_core.facade.base import FacadeBase
+from cluster_core.graph.indexes import IndexDefinition, IndexState
 
 __all__ = ["IndexApi"]
 
@@ -35,5 +38,23 @@ class IndexApi(FacadeBase):
         return await self.node.indexes.drop(label, names, self._deadline(timeout_ms), unique=unique)
 
     async def indexes(self, *, timeout_ms: int | None = None) -> list[IndexStatus]:
-        """Return the declared indexes and their progress."""
-        return await self.node.indexes.statuses(self._deadline(timeout_ms))
+        """Return the declared indexes and their progress, sorted by label and property."""
+        declared = await self.node.indexes.declared(self._deadline(timeout_ms))
+        return [
+            self._search_status(one, status) if one.search else status for one, status in declared
+        ]
+
+    def _search_status(self, definition: IndexDefinition, status: IndexStatus) -> IndexStatus:
+        """Each server builds its own copy of a search index, so report this server's progress."""
+        if definition.state >= IndexState.DROPPING:
+            return status
+        state, percent, failure = self.node.searches.population(definition)
+        is_ready = state == "ready"
+        return replace(
+            status,
+            state="ready" if is_ready else "building",
+            partitions_done=status.partition_count if is_ready else 0,
+            since=status.since if is_ready else None,
+            population_percent=percent,
+            violation=failure or None,
+        )

@@ -78,3 +78,18 @@ async def test_a_bad_search_is_refused_with_its_reason(server):
         with pytest.raises(InvalidRequest) as raised:
             await db.search("notes", query="(moon")
         assert [it.where for it in raised.value.problem.errors] == ["query"]
+
+
+async def test_search_indexes_are_listed_with_the_progress_of_this_server(server, monkeypatch):
+    cluster, address = server
+    async with AsyncClient(address, api_key=READER) as db:
+        listed = {one.name: (one.kind, one.properties, one.state) for one in await db.indexes()}
+        assert listed == {
+            "notes": ("fulltext", ["text"], "ready"),
+            "citations": ("fulltext", ["text"], "ready"),
+            "near": ("vector", ["v"], "ready"),
+            "along": ("vector", ["v"], "ready"),
+        }
+        monkeypatch.setattr(cluster.node.searches, "population", lambda _: ("building", 40.0, ""))
+        progress = {(one.state, one.population_percent) for one in await db.indexes()}
+        assert progress == {("building", 40.0)}

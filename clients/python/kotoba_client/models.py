@@ -427,14 +427,16 @@ class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str | None = None
     """The name in Cypher, as for ``DROP INDEX``."""
     kind: str | None = None
-    """``range``, or for an index created in Cypher also ``text``, ``point`` or ``lookup``, and for
-    a constraint ``exists``, ``type`` or ``key``. A lookup index has no label and no properties."""
+    """``range``, or for an index created in Cypher also ``text``, ``point``, ``vector``,
+    ``fulltext`` or ``lookup``, and for a constraint ``exists``, ``type`` or ``key``. A lookup index
+    has no label and no properties."""
     for_relationships: bool | None = None
     """It was created in Cypher for a relationship type."""
     property_type: str | None = None
     """The types that a ``type`` constraint allows."""
     violation: str | None = None
-    """An entity that blocks an existence, type or key constraint."""
+    """An entity that blocks an existence, type or key constraint, or why a vector or full-text
+    index cannot be built."""
 
 
 class Leader(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -2518,7 +2518,7 @@ export interface components {
             name?: string;
             /**
              * Kind
-             * @description `range`, or for an index created in Cypher also `text`, `point` or `lookup`, and for a constraint `exists`, `type` or `key`. A lookup index has no label and no properties.
+             * @description `range`, or for an index created in Cypher also `text`, `point`, `vector`, `fulltext` or `lookup`, and for a constraint `exists`, `type` or `key`. A lookup index has no label and no properties.
              * @default range
              */
             kind?: string;
@@ -2535,7 +2535,7 @@ export interface components {
             property_type?: string | null;
             /**
              * Violation
-             * @description An entity that blocks an existence, type or key constraint.
+             * @description An entity that blocks an existence, type or key constraint, or why a vector or full-text index cannot be built.
              */
             violation?: string | null;
         };

@@ -127,7 +127,7 @@ async def test_search_indexes_wait_for_the_cluster_version(server, monkeypatch):
 
 
 async def test_a_search_index_is_no_property_index(node):
-    assert await node.indexes() == []
+    assert {index.kind for index in await node.indexes()} == {"fulltext", "vector"}
     assert node.node.indexes.cache().maintained() == ({}, {})
     assert await value_of(node, "MATCH (n:Doc {text: 'fox w2'}) RETURN n.k") == 2
 

@@ -94,9 +94,9 @@ class Index(ResponseModel):
     kind: Annotated[
         str,
         Field(
-            description="`range`, or for an index created in Cypher also `text`, `point` or "
-            "`lookup`, and for a constraint `exists`, `type` or `key`. A lookup index has no label "
-            "and no properties."
+            description="`range`, or for an index created in Cypher also `text`, `point`, "
+            "`vector`, `fulltext` or `lookup`, and for a constraint `exists`, `type` or `key`. A "
+            "lookup index has no label and no properties."
         ),
     ] = "range"
     for_relationships: Annotated[
@@ -106,7 +106,11 @@ class Index(ResponseModel):
         str | None, Field(description="The types that a `type` constraint allows.")
     ] = None
     violation: Annotated[
-        str | None, Field(description="An entity that blocks an existence, type or key constraint.")
+        str | None,
+        Field(
+            description="An entity that blocks an existence, type or key constraint, or why a "
+            "vector or full-text index cannot be built."
+        ),
     ] = None
 
 
