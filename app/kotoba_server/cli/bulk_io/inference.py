@@ -188,7 +188,7 @@ def with_types(source: Source, sample: Sample) -> Source:
         source,
         implied={**source.implied, **changed},
         notes=(*source.notes, *notes),
-        hints=_hints(source, sampled),
+        hints=(*_hints(source, sampled), *_text_cell_hints(source, sample)),
     )
 
 
@@ -315,6 +315,21 @@ def _notes(columns: Iterable[Column]) -> list[str]:
         for chosen in {column.notation.decimal, column.notation.date_order} & meanings.keys():
             names.setdefault(str(chosen), []).append(str(column.name))
     return [meanings[chosen].format(", ".join(own)) for chosen, own in names.items()]
+
+
+def _text_cell_hints(source: Source, sample: Sample) -> list[str]:
+    """Point out the columns of a workbook whose numbers or dates are stored as text."""
+    hints = []
+    for one in sample.fields if source.format == "spreadsheet" else ():
+        column = column_of(source, one.text, one.key)
+        is_text = all(cell is None or isinstance(cell, str) for cell in one.cells)
+        if is_text and column.role == "property" and column.kind is None:
+            survey = _Survey(one, column, infers=True)
+            survey.add(one.cells, sample.lines, source.list_delimiter)
+            if survey.kind is not None:
+                spec = f"{one.text}={column.name}:{survey.kind}"
+                hints.append(f"{column.name} is stored as text; --map '{spec}' converts it")
+    return hints
 
 
 def _hints(source: Source, surveys: Sequence[_Survey]) -> tuple[str, ...]:

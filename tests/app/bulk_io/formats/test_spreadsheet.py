@@ -123,6 +123,14 @@ def test_unclear_totals_are_refused_and_subtotals_fail(xlsx):
     assert ("totals" in failed, row) == (True, {"a": "x", "b": "y", "n": 2})
 
 
+def test_dates_in_text_cells_are_pointed_out(xlsx):
+    path = xlsx(A=[["zip", "born"], [None, "-"], ["01234", "14.03.1985"]])
+    (source,) = sources_of(InputOptions(nodes=[str(path)], edges=[]))
+    assert source.hints == ("born is stored as text; --map 'born=born:date' converts it",)
+    found = properties(path, columns=["born=born:date"])
+    assert found == [{"zip": "01234", "born": tagged("date", "1985-03-14")}]
+
+
 def test_a_missing_header_must_be_given(xlsx):
     path = xlsx(A=[["Ada", 1985]])
     assert "--node-header" in refusal(path)

@@ -113,8 +113,7 @@ def _is_units_row(rows: Sequence[SheetRow]) -> bool:
     used = [(top, below) for top, below in used if below or top != ""]
     units = [(top, below) for top, below in used if top not in NO_UNIT]
     return (
-        bool(units)
-        and used[0][0] in NO_UNIT
+        used[0][0] in NO_UNIT
         and not any(top in NULL_MARKERS for top, _ in units)
         and all(type(top) is str and not any(map(str.isdigit, top)) for top, _ in units)
         and all(below and str not in map(type, below) for _, below in units)
