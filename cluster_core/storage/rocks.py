@@ -14,6 +14,11 @@ Every write discards it, so it is always current. Other reads need their own ite
 bound, because an iterator steps over all tombstones before the next live key, and there may be many
 past the end of a range. The cursor has no bound, so it gives up after ``_SKIPPED_MAX`` tombstones,
 and the read falls back to a bounded iterator.
+
+That limit does not cover range tombstones: a cursor that finds no key steps over all later ones in
+the family, at 50 ns each. Dropped indexes and garbage collection leave thousands until the next
+compaction. RocksDB does not count them cheaply, so the engine times such a miss once a second, and
+uses only bounded iterators while it is slow.
 """
 
 from __future__ import annotations
@@ -23,7 +28,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, suppress
 from functools import partial
-from time import monotonic
+from time import monotonic, thread_time
 from typing import Final
 from weakref import WeakSet
 
@@ -63,6 +68,9 @@ _SKIPPED_MAX: Final = 500
 """Tombstones that the cursor skips before it gives up, in about 0.2 ms. A vertex may have any
 number of deleted edges.
 """
+_MISS_S_MAX: Final = 40e-6
+"""The cursor is not used while its slowest miss takes longer. A bounded iterator takes 6 us."""
+_PROBE_INTERVAL_S: Final = 1.0
 _STEPS_PER_SEEK: Final = 12
 """A seek takes as long as stepping over this many keys."""
 _STEPPED_MIN: Final = 8
@@ -157,6 +165,8 @@ class RocksEngine:
         self._families: list[Rdict] = []
         self._handles: list[ColumnFamily] = []
         self._cursor: RdictIter | None = None
+        self._is_cursor_slow = False
+        self._probed_at = -_PROBE_INTERVAL_S
         self._seeking_calls = 0
         self._block_cache_bytes = block_cache_bytes
         self._total_order, self._within_prefix = _read_options()
@@ -270,7 +280,7 @@ class RocksEngine:
         With 120,000 cached keys in five files and a memtable it takes 3.0 us, or 1.8 us for a miss.
         A new iterator per call would add 2 us, and omitting prefix filters another 4.
         """
-        if family != DATA or begin[:PREFIX_BYTES] != end[:PREFIX_BYTES]:
+        if family != DATA or self._is_cursor_slow or begin[:PREFIX_BYTES] != end[:PREFIX_BYTES]:
             return next(self.scan(family, begin, end), None)
         try:
             cursor = self._cursor or self._open_cursor()
@@ -287,6 +297,8 @@ class RocksEngine:
         pairs: list[_Pair] = []
         try:
             done = self._step_to(prefixes, low, pairs) if len(prefixes) >= _STEPPED_MIN else 0
+            if self._is_cursor_slow:
+                return pairs + self._firsts_singly(prefixes[done:], low)
             cursor = self._cursor or self._open_cursor()
             seek, current, value_of = cursor.seek, cursor.key, cursor.value
             for prefix in prefixes[done:]:
@@ -296,10 +308,11 @@ class RocksEngine:
                 elif key.startswith(prefix):
                     pairs.append((key, value_of()))
         except Exception:  # the cursor gave up; a real failure recurs in a scan
-            return [
-                pair for it in prefixes if (pair := self.first(DATA, it + low, it + ALL_VERSIONS))
-            ]
+            return self._firsts_singly(prefixes, low)
         return pairs
+
+    def _firsts_singly(self, prefixes: list[bytes], low: bytes) -> list[_Pair]:
+        return [pair for it in prefixes if (pair := self.first(DATA, it + low, it + ALL_VERSIONS))]
 
     def _step_to(self, prefixes: list[bytes], low: bytes, pairs: list[_Pair]) -> int:
         """Serve :meth:`firsts` without seeks while the keys are near each other, and ascend.
@@ -375,6 +388,9 @@ class RocksEngine:
         except StorageDamaged as error:
             self._note_damage(error.detail)
             return
+        if now - self._probed_at >= _PROBE_INTERVAL_S:
+            self._probed_at, self._is_cursor_slow = now, self._miss_s() > _MISS_S_MAX
+            self._cursor = None  # an old one still sees the tombstones that a compaction removed
         if compaction.is_ingestion_expected and self.state == "ok":
             compaction.prepare_ingestion(self._compaction_room())
         if now - self._looked_at >= LOOK_EVERY_S:
@@ -383,6 +399,15 @@ class RocksEngine:
                 compaction.look(now, _log_bytes(self._path), self._compaction_room())
             if free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
                 compaction.drop_spent()
+
+    def _miss_s(self) -> float:
+        """Return the CPU time that a new cursor takes to miss a prefix below all keys."""
+        cursor, times = self._families[DATA].iter(self._within_prefix), []
+        for _ in range(3):  # the first seek also loads filters
+            began = thread_time()
+            cursor.seek(bytes(PREFIX_BYTES))
+            times.append(thread_time() - began)
+        return min(times)
 
     def _compaction_room(self) -> int:
         return free_bytes(self._path) - self.reserve_bytes
@@ -429,6 +454,8 @@ class RocksEngine:
     def _scan(self, family: int, begin: bytes, end: bytes) -> _Scan:
         if family != DATA or not _in_one_prefix(begin, end):
             return self._scan_on([], family, begin, end, within_prefix=False)
+        if self._is_cursor_slow:
+            return self._scan_on([], family, begin, end, within_prefix=True)
         try:
             cursor = self._cursor or self._open_cursor()
             cursor.seek(begin)

@@ -383,3 +383,34 @@ def test_a_read_does_not_scan_tombstones_past_its_end(
     with pytest.raises(StorageFailed):
         list(engine.scan(family, prefix + b"a", prefix + b"c"))
     engine.close()
+
+
+def test_reads_avoid_the_cursor_until_many_range_tombstones_are_compacted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rocks, "_PROBE_INTERVAL_S", 0.0)
+    monkeypatch.setattr(rocks, "_MISS_S_MAX", 200e-6)
+    engine = RocksEngine(tmp_path / "store")
+    prefixes = [b"entity %04d" % number for number in range(3)]
+    pairs = [(prefix + b"v", b"value") for prefix in prefixes[:2]]
+    batch = engine.batch()
+    for key, value in pairs:
+        batch.put(DATA, key, value)
+    batch.delete_range(DATA, prefixes[1], prefixes[2])
+    for number in range(30_000):
+        batch.delete_range(DATA, b"index %05da" % number, b"index %05db" % number)
+    engine.write(batch)
+
+    def reads_use_the_cursor() -> bool:
+        engine.tidy()
+        assert engine.firsts(prefixes, b"") == pairs[:1]
+        for prefix, found in zip(prefixes, (pairs[0], None, None), strict=True):
+            assert engine.first(DATA, prefix, prefix + b"z") == found
+            assert list(engine.scan(DATA, prefix, prefix + b"z")) == [found] * bool(found)
+        return engine._cursor is not None
+
+    monkeypatch.setattr(engine._compaction, "look", lambda *_: None)
+    assert not reads_use_the_cursor()
+    engine._compaction._flush_and_compact({DATA: [(b"a", b"z")]})
+    assert reads_use_the_cursor()
+    engine.close()
