@@ -12,6 +12,7 @@ the caller can yield to the event loop.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
 from cluster_core.common.ports import DATA
@@ -43,6 +44,8 @@ COLLECT_MAX: Final = 50_000
 enough of them without the property index.
 """
 
+_SEEK_WORK: Final = 3
+"""Opening a range takes as long as reading this many records."""
 _SUFFIX: Final = ID_BYTES + 8
 """Length of the id and timestamp that follow the value in an entry's key."""
 _ID: Final = slice(-_SUFFIX, -8)
@@ -95,16 +98,16 @@ def _entry_ranges(access: Access, kind: int, partition: int) -> Iterator[tuple[b
 def _entries(
     access: Access, begin: bytes, end: bytes, partition: int, work: TaskContext
 ) -> Iterator[list[bytes]]:
-    is_checked = not access.index
-    for read, visible in work.batches(begin, end):
-        if not is_checked:
-            _require_usable(access, partition, work)
-            is_checked = True
+    """Yield at least one batch, so that the caller can pause between many empty ranges."""
+    batches = work.batches(begin, end)
+    first = next(batches, (0, []))
+    if access.index:
+        _require_usable(access, partition, work)
+    work.time_slice.work += _SEEK_WORK
+    for read, visible in chain([first], batches):
         work.note(read)
         entries = [key for key, _ in visible]
         yield _with_substring(entries, access.substring) if access.substring else entries
-    if not is_checked:
-        _require_usable(access, partition, work)
 
 
 def _with_substring(entries: list[bytes], substring: bytes) -> list[bytes]:
@@ -266,6 +269,7 @@ def _values_backwards(
             _require_usable(access, partition, work)
             work.note(1)
             if last is None:
+                yield b"", []
                 break
             value = last[0][len(prefix) : -_SUFFIX]
             whole: list[EntityId] = []

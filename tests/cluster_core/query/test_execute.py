@@ -13,6 +13,7 @@ from cluster_core.errors import (
 from cluster_core.scan.plan import (
     Comparison,
     FindNodes,
+    OrderBy,
     Traverse,
 )
 from cluster_core.scan.results import (
@@ -59,6 +60,28 @@ async def test_a_long_scan_yields_the_event_loop_and_can_be_cancelled() -> None:
     with pytest.raises(asyncio.CancelledError):
         await scan
     other.cancel()
+
+
+@pytest.mark.parametrize("order_by", [(), (OrderBy("n"),), (OrderBy("n", descending=True),)])
+async def test_index_lookups_that_find_nothing_yield_the_event_loop(order_by) -> None:
+    cluster = TwoNodes(nodes=1)
+    cluster.finish_index(cluster.begin_index("Host", "n"))
+    absent = Comparison("n", "in", list(range(0, 500, 2)))
+    query = FindNodes(labels=("Host",), where=absent, order_by=order_by)
+    turns = 0
+
+    async def count_turns() -> None:
+        nonlocal turns
+        while True:
+            await asyncio.sleep(0)
+            turns += 1
+
+    other = asyncio.create_task(count_turns())
+    await cluster.ask(FindNodes(labels=("Host",), where=Comparison("n", "eq", 0)))
+    baseline, turns = turns, 0
+    assert not (await cluster.ask(query)).rows
+    other.cancel()
+    assert turns >= baseline + 250 * PARTITIONS // PAUSE_AFTER - 1
 
 
 async def test_statistics_say_what_was_read_where(cluster: TwoNodes) -> None:
