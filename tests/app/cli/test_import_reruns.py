@@ -314,6 +314,15 @@ def test_missing_nodes_have_numeric_ids_on_request(s, end, option, ids):
     assert s.rows("MATCH (n) RETURN n.id") == [(one,) for one in ids]
 
 
+@pytest.mark.parametrize("rows", ["1,2.0\n2,1.0\n", "2.0,1\n1.0,2\n"])
+def test_missing_nodes_are_not_created_for_integers_saved_as_floats(s, rows):
+    write(links=f"source,target\n{rows}")
+    options = "--edges L=links.csv --create-missing-nodes"
+    assert (s.load(options), s.counts()) == (2, (0, 0))
+    assert "'2.0'" in s.said
+    assert (s.load(f"{options} --id-type string"), s.counts()) == (0, (4, 2))
+
+
 def test_failed_edges_are_retried_with_missing_nodes(s):
     write(knows=KNOWS + "3,9,2022\n")
     assert (s.load(FILES), s.counts()) == (3, (3, 2))

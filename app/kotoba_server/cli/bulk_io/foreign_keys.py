@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from kotoba_server.cli.bulk_io.derived import Derived, FileNumbers, first_rows
 from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.bulk_io.notations import WHOLE_FLOAT
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row, Rows
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
@@ -25,8 +26,6 @@ _PATTERN: Final = re.compile(
 _EXAMPLE: Final = "'Order.customerID-[PLACED_BY]->Customer'"
 _NULLS: Final = frozenset({"", "null", "\\n", "na", "n/a", "#n/a", "<na>", "nan", "none", "nil"})
 """Null markers, in lower case."""
-_WHOLE_FLOAT: Final = re.compile(r"(-?[0-9]+)\.0+")
-"""How data frames write the integers of a column with missing values."""
 
 
 class ForeignKey(Derived):
@@ -86,7 +85,7 @@ class ForeignKey(Derived):
         if value is None:
             return None
         text = str(value)
-        is_null, whole = text.strip().lower() in _NULLS, _WHOLE_FLOAT.fullmatch(text)
+        is_null, whole = text.strip().lower() in _NULLS, WHOLE_FLOAT.fullmatch(text)
         if not (is_null or whole) or self._ledger.is_claimed((self._space, text)):
             return text
         return whole[1] if whole else None

@@ -17,6 +17,7 @@ from kotoba_server.cli.bulk_io.derived import (
     title_of,
 )
 from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.bulk_io.notations import WHOLE_FLOAT
 from kotoba_server.cli.bulk_io.rows import ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
 from kotoba_server.cli.bulk_io.sources import BadSource
 
@@ -76,8 +77,24 @@ def _has_numeric_ids(edges: Input) -> bool:
 def missing_nodes(
     inputs: Sequence[Input], labels: Sequence[str], ledger: Ledger
 ) -> list[MissingNodes]:
-    edges = (one for one in inputs if one.kind == "edges")
+    """Return the inputs that create the ends of all edges. Raises BadSource."""
+    edges = [one for one in inputs if one.kind == "edges"]
+    for one in edges:
+        _refuse_floats_as_ids(one)
     return [MissingNodes(one, end, labels, ledger) for one in edges for end in (0, 1)]
+
+
+def _refuse_floats_as_ids(edges: Input) -> None:
+    """A column of IDs such as ``1.0`` would create a second node beside each node ``1``."""
+    if file_of(edges).options.id_type == "string":
+        return
+    rows = [row for row in first_rows(edges) if isinstance(row, EdgeRow)]
+    for names in ([row.source[1] for row in rows], [row.target[1] for row in rows]):
+        if names and all(map(WHOLE_FLOAT.fullmatch, names)):
+            raise BadSource(
+                f"{title_of(edges)}: IDs such as {names[0]!r} look like integers that were saved "
+                "as floats. Save them as integers, or add --id-type string to take them as written"
+            )
 
 
 def require_ends(inputs: Sequence[Input], is_known: Callable[[str], bool]) -> None:

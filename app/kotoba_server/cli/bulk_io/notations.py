@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 __all__ = [
     "BOOLEANS",
     "NULL_MARKERS",
+    "WHOLE_FLOAT",
     "Notation",
     "date_readings",
     "formatted_date",
@@ -20,6 +21,8 @@ __all__ = [
     "number_readings",
 ]
 
+WHOLE_FLOAT: Final = re.compile(r"(-?[0-9]+)\.0+")
+"""How data frames write the integers of a column with missing values."""
 NULL_MARKERS: Final = frozenset(
     spelled
     for marker in ("NULL", "NA", "N/A", "#N/A", "<NA>", "NaN", "NaT", "None", "nil", "\\N", "-", "")
