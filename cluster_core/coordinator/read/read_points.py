@@ -327,7 +327,7 @@ class Reads:
             raise NoLeader(f"standby partition {partition} has not reached that time; try again")
         if timestamp < replica.kept_since:
             raise HistoryCollected(
-                f"{format_timestamp(timestamp)} is older than what is kept",
+                f"{format_timestamp(timestamp)} is older than the retained history",
                 kept_since=format_timestamp(replica.kept_since),
             )
         return replica

@@ -121,7 +121,7 @@ class QueryNode:
     def require_history(self, partition: int, timestamp: Timestamp) -> ReplicaId:
         assert self.serving_node(partition) == self.node_id
         if timestamp < self.kept_since:
-            raise HistoryCollected("it is older than what is kept")
+            raise HistoryCollected("it is older than the retained history")
         return self.replica
 
     def horizon(self, partition: int) -> Timestamp:
