@@ -167,6 +167,8 @@ def _change_key(part: ChangeKey, view: View) -> Outcome:
     if owner and not is_given:
         if is_edge_owner(owner):  # the entry may be stale, which only that edge's leader can tell
             raise Conflict("another edge owns the unique key; try again")
+        if index is not None and index.still_enforced:  # the owner's partition may have lifted it
+            raise Conflict("the uniqueness constraint on this key is being dropped; try again")
         raise key_taken(owner, index)
     return Outcome(writes=[(entry, part.taker)])
 

@@ -217,7 +217,7 @@ async def _try_to_create(stage: _Stage, email: str) -> Timestamp | None:
     create = CreateNode(("Person",), {"email": email})
     try:
         return (await transact(stage.node, UpdateNode(stage.y, {"m": 1}), create)).timestamp
-    except AlreadyExists:
+    except (AlreadyExists, Conflict):  # Conflict once the key's partition has retired it
         return None
 
 
