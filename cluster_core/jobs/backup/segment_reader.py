@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import Digest, NodeId, Partition, group_of, name_of
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
@@ -71,6 +72,10 @@ class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
     position: _Position = b""
     until: _Position | None = None
     by_time: bool = False
+
+    def __post_init__(self) -> None:
+        if not all(0 <= one < TIMESTAMP_MAX for one in (self.span.after or 0, self.span.upto)):
+            raise ValueError("the timestamps are out of range")
 
 
 class SegmentResult(msgspec.Struct, array_like=True, frozen=True):
