@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from typing import Final
 
 import msgspec
 
@@ -43,6 +44,10 @@ from cluster_core.scan.results import QueryResult, ServedConsistency, Statistics
 
 __all__ = ["Queries"]
 
+SPECULATIVE_AGE_MS_MAX: Final = 1_000
+SPECULATIVE_REUSE_S: Final = 0.05
+"""Finding the newest closed timestamp visits every partition, and it changes only once a tick."""
+
 
 class Queries:
     """Runs the JSON queries that this server receives, with admission control."""
@@ -74,6 +79,8 @@ class Queries:
         self._mode = mode
         self._gather_of = gather_of
         self._inflight = 0
+        self._speculative: Snapshot | None = None
+        self._speculative_until = 0.0
 
     async def run(
         self,
@@ -196,6 +203,16 @@ class Queries:
         elif freshness.oldest(self._staleness_bound) == 0 and self._has_snapshot():
             freshness = self._in_pages(freshness)
         return await self._snapshot(freshness, as_of, deadline)
+
+    def speculative(self) -> Snapshot | None:
+        """A recent closed snapshot, if there is one. It takes no message."""
+        now = asyncio.get_running_loop().time()
+        if now >= self._speculative_until:
+            oldest = self._now() - first_of_ms(SPECULATIVE_AGE_MS_MAX)
+            point = self._follower_reads.newest(oldest, range(self._reads.partition_count))
+            self._speculative = None if point is None else Snapshot(point, is_speculative=True)
+            self._speculative_until = now + SPECULATIVE_REUSE_S
+        return self._speculative if self._mode().name == "open" else None
 
     async def _snapshot(
         self, freshness: Freshness, pinned: Timestamp | None, deadline: float

@@ -142,7 +142,7 @@ class Reads:
     async def stands(self, snapshot: Snapshot, deadline: float) -> bool:
         """True if results read from ``snapshot`` may be returned; otherwise take a new one."""
         if snapshot.verified is None:
-            return True
+            return not snapshot.is_speculative
         stands = await self._expiry.watch_shared(snapshot.verified, deadline)
         if not stands:
             self.rounds.too_slow()

@@ -149,6 +149,8 @@ class Snapshot(NamedTuple):
 
     point: ReadPoint
     verified: asyncio.Future[bool] | None = None
+    is_speculative: bool = False
+    """True if it may be stale. Only a commit that validates the reads may then be based on it."""
 
 
 class _Round:

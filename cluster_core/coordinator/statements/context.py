@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from weakref import WeakSet
 
 from cluster_core.catalog.indexes import IndexTable
@@ -21,6 +22,7 @@ from cluster_core.coordinator.statements.cid_assignment import Origin
 from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
 from cluster_core.coordinator.statements.column_cache import ColumnCache
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.speculation import SCANNED_MAX
 from cluster_core.coordinator.statements.statistics import Sampler
 from cluster_core.coordinator.statements.write_memory import MemoryAccount
 from cluster_core.coordinator.write.writes import Writes
@@ -32,7 +34,7 @@ from cluster_core.scan.results import ServedConsistency
 __all__ = ["StatementContext"]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class StatementContext:
     reads: Reads
     queries: Queries
@@ -71,6 +73,23 @@ class StatementContext:
         return SnapshotReader(
             self.reads, self.indexes, self.limits, take, track_reads=track_reads, lasting=lasting
         )
+
+    def speculative_reader(self) -> SnapshotReader | None:
+        """Create a reader for a small write on a closed snapshot, if there is a recent one."""
+        if (snapshot := self.queries.speculative()) is None:
+            return None
+
+        async def take(_deadline: float) -> tuple[Snapshot, ServedConsistency]:
+            return snapshot, "strong"
+
+        return SnapshotReader(
+            self.reads, self.indexes, self._speculative_limits, take, track_reads=True
+        )
+
+    @cached_property
+    def _speculative_limits(self) -> LimitConfig:
+        most = min(self.limits.query_scanned_max, SCANNED_MAX)
+        return replace(self.limits, query_scanned_max=most)
 
     def origin(self, partition: int | None = None) -> Origin:
         """Return a new origin. The default partition is one that this server leads, if any."""

@@ -191,7 +191,11 @@ class RetryLoop:
                         continue
                     try:
                         return await end(store, *done)
-                    except (Outdated, NameTaken) as error:
+                    except RequestError as error:
+                        if _may_be_stale(error, store):
+                            continue
+                        if not isinstance(error, Outdated | NameTaken):
+                            raise
                         await self.pause(error)
         except RetryError as error:
             raise self.client_error(error) from None
@@ -288,6 +292,11 @@ class RetryLoop:
                     raise
 
 
+def _may_be_stale(error: RequestError, store: SnapshotStore) -> bool:
+    """A commit can be refused before its read set is validated, as for two equal unique keys."""
+    return store.snapshot_reader.is_speculative and not isinstance(error, Terminated)
+
+
 def _under_key(item: TransactionItem | None, keyed: TransactionItem | None) -> TransactionItem:
     if item is not None and keyed is not None:
         return replace(
@@ -298,10 +307,13 @@ def _under_key(item: TransactionItem | None, keyed: TransactionItem | None) -> T
     return either
 
 
-def writable(context: StatementContext, partition: int | None = None) -> SnapshotStore:
+def writable(
+    context: StatementContext, partition: int | None = None, *, speculative: bool = False
+) -> SnapshotStore:
+    reader = context.speculative_reader() if speculative else None
     return SnapshotStore(
         context,
-        context.snapshot_reader(track_reads=True),
+        reader or context.snapshot_reader(track_reads=True),
         cache(partial(context.origin, partition)),
     )
 

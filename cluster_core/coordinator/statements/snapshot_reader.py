@@ -148,6 +148,11 @@ class SnapshotReader:
         return 0 if self.snapshot is None else self.snapshot.point.timestamp
 
     @property
+    def is_speculative(self) -> bool:
+        """True if something was read from a snapshot that may be stale (``speculation.py``)."""
+        return self.snapshot is not None and self.snapshot.is_speculative
+
+    @property
     def scanned(self) -> int:
         if (gather := self._gather) is None:
             return 0

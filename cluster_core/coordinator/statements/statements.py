@@ -37,6 +37,7 @@ from cluster_core.coordinator.statements.retry import (
     writable,
 )
 from cluster_core.coordinator.statements.size_advice import advising
+from cluster_core.coordinator.statements.speculation import Speculation
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.coordinator.statements.streaming import SuspendedStatement, run_streaming
 from cluster_core.coordinator.statements.transactions import OpenTransaction
@@ -68,6 +69,7 @@ class Statements:
         self._context = context
         self._admission = Admission(context.limits)
         self._notifier = Notifier(context)
+        self._speculation = Speculation()
         self.columns = context.columns
 
     async def prepare(
@@ -186,10 +188,30 @@ class Statements:
             if is_batched:
                 batches = Batches(self._context, left_ms(attempts.deadline), attempts.activity)
                 return await batches.run(statement)
-            home = None if keyed is None else keyed.partition
-            make_store = partial(writable, self._context, home)
-            work = partial(run_once, self._context, statement)
-            return await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
+            return await self._write_atomically(statement, keyed, attempts)
+
+    async def _write_atomically(
+        self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
+    ) -> CypherResult:
+        speculation, text = self._speculation, statement.text
+        home = None if keyed is None else keyed.partition
+        store: SnapshotStore | None = None
+
+        def make_store() -> SnapshotStore:
+            nonlocal store
+            if store is not None and store.snapshot_reader.is_speculative:
+                speculation.note_attempt(text, has_committed=False)
+            speculative = store is None and speculation.should_try(text)
+            store = writable(self._context, home, speculative=speculative)
+            return store
+
+        work = partial(run_once, self._context, statement)
+        result = await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
+        assert store is not None
+        if store.snapshot_reader.is_speculative:
+            speculation.note_attempt(text, has_committed=True)
+        speculation.note_size(text, result.scanned, len(store.changes.touched))
+        return result
 
     async def _write_once(
         self, statement: Statement, key: str, principal: str, attempts: RetryLoop
