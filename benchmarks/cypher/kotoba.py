@@ -20,7 +20,9 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 __all__ = ["Kotoba"]
 
 _WAIT_S: Final = 600.0
-_POLL_S: Final = 0.1
+_POLL_S: Final = 0.2
+_POLLS_PER_STATEMENT: Final = 10
+"""A small graph is cached only when a statement needs it. More of them would slow down a build."""
 _TYPES: Final = {int: "int", float: "float", str: "string"}
 
 
@@ -126,12 +128,13 @@ def _cache_metrics(server: Http) -> dict[str, float]:
 
 def _wait_for_cache(server: Http) -> bool:
     """Return True once the cache is built, or False if the graph does not fit."""
-    for _ in _polls("the column cache"):
+    for poll, _ in enumerate(_polls("the column cache")):
         metrics = _cache_metrics(server)
         if metrics["builds_total"] or metrics["too_small"]:
             break
-        with suppress(Refused):  # A small graph is cached only when a statement needs it.
-            _execute(server, "MATCH (k:Category) RETURN max(k.id)", {})
+        if poll % _POLLS_PER_STATEMENT == 0:
+            with suppress(Refused):
+                _execute(server, "MATCH (k:Category) RETURN max(k.id)", {})
     return not metrics["too_small"]
 
 

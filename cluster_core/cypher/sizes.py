@@ -27,6 +27,7 @@ __all__ = [
     "limiting_values",
     "property_text_bytes",
     "require_room",
+    "scalars_weight",
     "text_bytes",
     "weight",
 ]
@@ -144,6 +145,15 @@ def weight(value: Datum) -> int:
         total += _INNER_BYTES * len(level)
     detail = f"lists and maps may be nested at most {DEPTH_MAX} deep: flatten the value"
     raise TooLarge(detail, limit=DEPTH_MAX)
+
+
+def scalars_weight(values: list[Datum]) -> int | None:
+    """Return the total :func:`weight` of scalars with ASCII text; None if there is any other."""
+    kinds = set(map(type, values))
+    texts: list[str] = list(filter(str.__instancecheck__, values)) if str in kinds else []
+    if bytes in kinds or not kinds.isdisjoint(_NESTING) or not all(map(str.isascii, texts)):
+        return None
+    return ITEM_BYTES * len(values) + sum(map(len, texts))
 
 
 def _flat_weight(entries: dict[str, Datum]) -> int:

@@ -27,7 +27,7 @@ Ranges = tuple[tuple[bytes, bytes], ...]
 """Ranges of index value keys: disjoint, ascending, ``begin <= key < end``."""
 
 _ADJACENCY: Final = keys.OUT + keys.IN
-_ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, 3 + 4 + 32))
+_ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, keys.UNIQUE_KEY_BYTES))
 """The table and key length of each kind of entry."""
 
 _key_of: Final = itemgetter(0)

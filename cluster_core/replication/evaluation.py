@@ -121,13 +121,12 @@ class Evaluation:
 
     def newest_each(self, user_keys: list[bytes]) -> dict[bytes, tuple[Timestamp, bytes]]:
         """The result of :meth:`newest` for each key that has one, in one call to the engine."""
-        found: dict[bytes, tuple[Timestamp, bytes]] = {}
-        if not user_keys:
-            return found
-        for key, value in self._engine.firsts(user_keys, b""):
-            user_key, timestamp = keys.split_version(key)
-            if value or timestamp > self.horizon:
-                found[user_key] = (timestamp, value)
+        found = mvcc.newest_each(self._engine, user_keys)
+        if deleted := [key for key, (_, value) in found.items() if not value]:
+            horizon = self.horizon
+            for key in deleted:
+                if found[key][0] <= horizon:
+                    del found[key]
         if versions := self._versions:
             found.update((key, versions[key][:2]) for key in user_keys if key in versions)
         return found

@@ -29,7 +29,7 @@ from cluster_core.scan.tasks import (
     as_weight,
 )
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import values_at, versions
+from cluster_core.storage.mvcc import versions
 
 __all__ = ["history", "load", "locate", "owners"]
 
@@ -112,19 +112,19 @@ def _add_wanted(task: LoadTask, result: LoadResult, stored: Stored | None) -> in
 
 async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
     """Look up key owners, None for an unused key. Raises Unavailable if the index is dropped."""
-    await work.settle_each(task.partitions, [lock_of(key) for key in task.keys])
-    result = LoadResult(0)
+    if work.unsettled:
+        await work.settle_each(task.partitions, list(map(lock_of, task.keys)))
+    result, groups = LoadResult(0), list(map(group_of, task.partitions))
     for begin in range(0, len(task.keys), PAUSE_AFTER):
-        groups = list(map(group_of, task.partitions[begin : begin + PAUSE_AFTER]))
-        wanted = task.keys[begin : begin + PAUSE_AFTER]
-        for group, index in dict.fromkeys(zip(groups, map(index_of, wanted), strict=True)):
-            stored = work.engine.get(DATA, keys.index_definition(group, index))
-            if stored is not None and decode_definition(stored).state >= IndexState.DROPPING:
-                raise Unavailable(DROPPED)
-        user_keys = list(map(keys.unique, groups, wanted))
-        found = values_at(work.engine, user_keys, work.timestamp)
-        result.digests += [found.get(key) or None for key in user_keys]
-        await work.spend(len(wanted))
+        some = slice(begin, begin + PAUSE_AFTER)
+        found = work.host.record_cache.owners(groups[some], task.keys[some], work.timestamp)
+        result.digests += [owner or None for owner in found]
+        await work.spend(len(found))
+    # A state only moves forward, so an index that is still maintained now was so all along.
+    for group, index in dict.fromkeys(zip(groups, map(index_of, task.keys), strict=True)):
+        stored = work.engine.get(DATA, keys.index_definition(group, index))
+        if stored is not None and decode_definition(stored).state >= IndexState.DROPPING:
+            raise Unavailable(DROPPED)
     result.scanned = work.scanned
     return result
 

@@ -15,11 +15,11 @@ import msgspec
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of
+from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of, partitions_of
 from cluster_core.errors import InternalError
 from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.records import EDGE, decode_record, decode_records
-from cluster_core.graph.unique import UniqueKey, partition_of_key
+from cluster_core.graph.unique import UniqueKey, lock_of
 from cluster_core.graph.values import Value
 from cluster_core.scan.host import QueryHost, ReadAgain, ReadPoint
 from cluster_core.scan.local import run_task
@@ -159,8 +159,7 @@ class ScatterGather:
         return partition_of(name, self.host.partition_count)
 
     def homes(self, names: Iterable[Name]) -> list[int]:
-        count = self.host.partition_count
-        return [partition_of(name, count) for name in names]
+        return partitions_of(names, self.host.partition_count)
 
     def by_node(self, partitions: Iterable[int]) -> dict[NodeId, list[int]]:
         """Group ``partitions`` by the server that serves them."""
@@ -171,10 +170,18 @@ class ScatterGather:
 
     def vertices_by_server(self, vertices: list[EntityId]) -> dict[NodeId, list[EntityId]]:
         """Group ``vertices`` by the server that serves them."""
+        places = self.homes(vertices)
+        if (server := self._only_server(places)) is not None:
+            return {server: vertices}
         nodes: dict[NodeId, list[EntityId]] = {}
-        for vertex, partition in zip(vertices, self.homes(vertices), strict=True):
+        for vertex, partition in zip(vertices, places, strict=True):
             nodes.setdefault(self.node_of(partition), []).append(vertex)
         return nodes
+
+    def _only_server(self, partitions: Iterable[int]) -> NodeId | None:
+        """Return the server that serves all ``partitions``, if one does."""
+        servers = set(map(self.node_of, dict.fromkeys(partitions)))
+        return servers.pop() if len(servers) == 1 else None
 
     def every_partition(self) -> dict[NodeId, list[int]]:
         return self.by_node(range(self.host.partition_count))
@@ -291,9 +298,9 @@ class ScatterGather:
         self, names: list[Name], places: list[int], task: LoadTask, bytes_left: int
     ) -> tuple[list[Any], bool]:
         """Return one column for ``names``, and True if a server's budget truncated it."""
-        if len(servers := set(map(self.node_of, dict.fromkeys(places)))) == 1:
+        if (server := self._only_server(places)) is not None:
             task = msgspec.structs.replace(task, names=names, partitions=places)
-            found = getattr(await self.ask(servers.pop(), task, LoadResult, bytes_left), task.want)
+            found = getattr(await self.ask(server, task, LoadResult, bytes_left), task.want)
             return found, len(found) < len(names)
         indexes: dict[NodeId, list[int]] = {}
         for index, partition in enumerate(places):
@@ -319,7 +326,9 @@ class ScatterGather:
 
     async def owners(self, wanted: Sequence[UniqueKey]) -> list[Digest | None]:
         """Return the owner of each unique key."""
-        places = [partition_of_key(key, self.host.partition_count) for key in wanted]
+        places = self.homes(map(lock_of, wanted))
+        if (server := self._only_server(places)) is not None:
+            return (await self.ask(server, OwnersTask(places, list(wanted)), LoadResult)).digests
         mine: dict[NodeId, list[int]] = {}
         for index, partition in enumerate(places):
             mine.setdefault(self.node_of(partition), []).append(index)

@@ -1,4 +1,4 @@
-"""Record cache: an LRU cache of the newest entity records and adjacency lists.
+"""Record cache: an LRU cache of the newest entity records, key owners and adjacency lists.
 
 The cache replaces only the engine lookup. A reader must still wait for the log and for intents
 before, and check the GC threshold afterwards. Four rules keep it coherent with the engine:
@@ -25,7 +25,7 @@ from typing import Final
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, Name, Timestamp
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import newest, read_at
+from cluster_core.storage.mvcc import newest, newest_each, read_at
 
 __all__ = ["EVERY_LABEL", "Labels", "RecordCache", "Run", "span_of"]
 
@@ -42,7 +42,11 @@ _RUN_BYTES: Final = 200
 _LABEL_BYTES: Final = 56
 """CPython's overhead for an entry, a run and a label. A test checks these estimates."""
 
-_TABLES: Final = frozenset(keys.ENTITY + keys.IN + keys.OUT)
+_PLACE_ENDS: Final = {
+    **dict.fromkeys(keys.ENTITY + keys.IN + keys.OUT, keys.ADJACENCY_PREFIX),
+    keys.UNIQUE[0]: keys.UNIQUE_KEY_BYTES,
+}
+"""For each cached table, the length of the key prefix that one entry covers."""
 _NEVER: Final = keys.TIMESTAMP_MAX + 1
 
 Labels = tuple[bytes, ...]
@@ -56,7 +60,7 @@ That takes 16 bytes per edge, where objects would take 112.
 
 
 class _CacheEntry:
-    """A cached record, or the edges with ``labels``, valid for reads at or above ``since``."""
+    """A record, an owner, or the edges with ``labels``, valid for reads at or above ``since``."""
 
     __slots__ = ("labels", "record", "runs", "since", "size")
 
@@ -88,7 +92,7 @@ class RecordCache:
         self._engine = engine
         self._bytes_max = bytes_max
         self._kept: OrderedDict[bytes, _CacheEntry] = OrderedDict()
-        """Keyed by generation, table and id."""
+        """Keyed by generation, table, and id or unique key."""
         self._lives: dict[GroupId, bytes] = {}
         self._last_generation = 0
 
@@ -104,12 +108,10 @@ class RecordCache:
         """Invalidate keys, with or without timestamps, that are written in this event-loop turn."""
         if not self._kept:
             return
-        life = self._lives[group]
-        for key in written:
-            if key[2] in _TABLES:
-                place = life + key[2 : keys.ADJACENCY_PREFIX]
-                if place in self._kept:
-                    self.size -= self._kept.pop(place).size
+        life, ends, kept = self._lives[group], _PLACE_ENDS, self._kept
+        places = [life + key[2 : ends[key[2]]] for key in written if key[2] in ends]
+        for place in filter(kept.__contains__, places):
+            self.size -= kept.pop(place).size
 
     def record(
         self, group: GroupId, name: Name, timestamp: Timestamp = keys.TIMESTAMP_MAX
@@ -130,6 +132,32 @@ class RecordCache:
             if found is None or found[0] <= timestamp:
                 return found
         return read_at(self._engine, key, timestamp)
+
+    def owners(
+        self, groups: list[GroupId], unique_keys: list[bytes], timestamp: Timestamp
+    ) -> list[bytes]:
+        """The owner of each unique key in its group at ``timestamp``; empty for an unused key."""
+        owners = [b""] * len(groups)
+        missing: list[tuple[bytes, bytes, int]] = []
+        for at, (group, key) in enumerate(zip(groups, unique_keys, strict=True)):
+            kept = self._kept.get(place := self._lives[group] + keys.UNIQUE + key)
+            if kept is not None and _serves(kept, timestamp):
+                self._kept.move_to_end(place)
+                owners[at] = kept.record
+            else:
+                missing.append((keys.unique(group, key), place, at))
+        self.hits += len(owners) - len(missing)
+        self.misses += len(missing)
+        missing.sort()  # ascending seeks are a quarter faster
+        found = newest_each(self._engine, [user_key for user_key, _, _ in missing])
+        for user_key, place, at in missing if found else ():
+            since, owner = found.get(user_key, (0, b""))
+            if owner and self._bytes_max:
+                self._keep(place, _CacheEntry(since, owner))
+            if since > timestamp:
+                _, owner = read_at(self._engine, user_key, timestamp) or (0, b"")
+            owners[at] = owner
+        return owners
 
     def edges(
         self, group: GroupId, table: bytes, vertex: EntityId, labels: Labels, timestamp: Timestamp

@@ -152,6 +152,10 @@ ADJACENCY_PREFIX: Final = 3 + ID_BYTES
 """The length of the prefix (group, table, id) that a vertex's OUT keys, or IN keys, share."""
 
 
+UNIQUE_KEY_BYTES: Final = 3 + 4 + 32
+"""The length of a UNIQUE key (group, table, index id, hash) without its timestamp."""
+
+
 def out_prefix(group: GroupId, source: Name, label: str | None = None) -> bytes:
     """All out-edges of ``source``, or those with ``label``."""
     prefix = _GROUP(group) + OUT + source[:ID_BYTES]

@@ -30,10 +30,10 @@ from cluster_core.storage.keys import ALL_VERSIONS, TIMESTAMP_MAX
 __all__ = [
     "last_value",
     "newest",
+    "newest_each",
     "read_at",
     "scan_at",
     "scan_newest",
-    "values_at",
     "versions",
     "visible_batches",
 ]
@@ -64,10 +64,10 @@ def read_at(
     return TIMESTAMP_MAX - _unpack_from(pair[0], len(user_key))[0], pair[1]
 
 
-def values_at(engine: Engine, user_keys: list[bytes], timestamp: Timestamp) -> dict[bytes, bytes]:
-    """The value of :func:`read_at` for each key that has one, in one call to the engine."""
-    pairs = engine.firsts(user_keys, _pack(TIMESTAMP_MAX - timestamp))
-    return {key[:-8]: value for key, value in pairs}
+def newest_each(engine: Engine, user_keys: list[bytes]) -> dict[bytes, tuple[Timestamp, bytes]]:
+    """The result of :func:`newest` for each key that has one, in one call to the engine."""
+    pairs = engine.firsts(user_keys, b"") if user_keys else ()
+    return {key[:-8]: (TIMESTAMP_MAX - _unpack_from(key, -8)[0], value) for key, value in pairs}
 
 
 def last_value(engine: Engine, user_key: bytes, timestamp: Timestamp = TIMESTAMP_MAX) -> bytes:

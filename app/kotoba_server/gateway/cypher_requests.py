@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from itertools import islice
+from itertools import chain, islice, repeat
+from operator import contains
 from typing import Any, Final
 
 import msgspec
@@ -92,10 +93,21 @@ async def _list(items: list[Any], where: str, depth: int, time_slice: TimeSlice)
     for start in range(0, len(items), _ITEMS_AT_ONCE):
         some = items[start : start + _ITEMS_AT_ONCE]
         await time_slice.spend(len(some) // _ITEMS_PER_WORK)
-        if not are_plain(some):
+        if (values := _values_of_rows(some, depth + 1)) is not None and are_plain(values):
+            await time_slice.spend(len(values) // _ITEMS_PER_WORK)
+        elif not are_plain(some):
             for at, item in enumerate(some, start):
                 items[at] = await _value(item, f"{where}.{at}", depth + 1, time_slice)
     return items
+
+
+def _values_of_rows(items: list[Any], depth: int) -> list[Any] | None:
+    """Return the values of ``items`` if all are short maps, none of which is a typed value."""
+    if depth >= DEPTH_MAX or set(map(type, items)) != {dict}:
+        return None
+    if max(map(len, items)) > _ITEMS_PER_WORK or any(map(contains, items, repeat("/"))):
+        return None
+    return list(chain.from_iterable(map(dict.values, items)))
 
 
 async def _map(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from itertools import chain
 from typing import Final, Literal, cast
 
 from cluster_core.common.config import LimitConfig
@@ -27,7 +28,7 @@ from cluster_core.graph.validation import values_in
 from cluster_core.graph.values import Value
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
-__all__ = ["Elements", "identity_of", "is_new", "weight_of", "weight_of_short"]
+__all__ = ["Elements", "identity_of", "is_new", "weight_of", "weight_of_all", "weight_of_short"]
 
 _DEFAULT_HELD_MAX: Final = LimitConfig().query_held_max
 """``query_held_max`` applies to write transactions only if it is configured."""
@@ -50,6 +51,19 @@ def weight_of(properties: dict[str, Value] | None) -> int:
 def weight_of_short(properties: dict[str, Value]) -> int:
     """Like :func:`weight_of`, but by the number of properties alone."""
     return _WEIGHT_OF_WORK * (len(properties) // 10)
+
+
+def weight_of_all(maps: list[dict[str, Value]]) -> int:
+    """Return the total :func:`weight_of` of ``maps``."""
+    weight = _short_weight_of_all(maps)
+    return sum(map(weight_of, maps)) if weight is None else weight
+
+
+def _short_weight_of_all(maps: list[dict[str, Value]]) -> int | None:
+    """Like :func:`weight_of_all`, but None unless all values are short."""
+    if not are_short(chain.from_iterable(map(dict.values, maps))):
+        return None
+    return _WEIGHT_OF_WORK * sum([size // 10 for size in map(len, maps)])
 
 
 def is_new(element: Element) -> bool:
@@ -143,13 +157,26 @@ class Elements:
         return element
 
     def of_page(self, entities: list[Entity]) -> list[Element]:
-        """Like :meth:`of` for entities of one kind; faster for nodes that need no identity."""
-        if self.keeps or self._nodes or not (entities and isinstance(entities[0], Vertex)):
+        """Like :meth:`of` for entities of one kind; faster for nodes."""
+        if not (entities and isinstance(entities[0], Vertex)):
             return list(map(self.of, entities))
         nodes: list[Element] = []
+        known, new = self._nodes, list[dict[str, Value]]()
         for vertex in cast("list[Vertex]", entities):
-            nodes.append(node := Node(vertex.digest[:ID_BYTES], vertex.labels, vertex.properties))
+            if (name := vertex.digest[:ID_BYTES]) in known:
+                nodes.append(self.of(vertex))
+                continue
+            nodes.append(node := Node(name, vertex.labels, vertex.properties))
             node.record = vertex
+            if self.keeps:
+                known[name] = node
+                new.append(vertex.properties)
+        if (weight := _short_weight_of_all(new)) is not None:
+            self.weigh(len(new) + weight)
+            return nodes
+        for properties in new:
+            self.weigh(1)
+            self.weigh_properties(properties)
         return nodes
 
     def _read(self, element: Element, entity: Entity | None) -> None:

@@ -101,7 +101,7 @@ class ReadTracker:
         The owner's checks the index instead, which it does for any key of it in the read set.
         """
         prefixes, key = _prefixes(keys.UNIQUE, self._partition_count), unused_key(index)
-        self._enter(VERTEX, [prefixes[home] + key for home in homes])
+        self._enter(VERTEX, [prefixes[home] + key for home in dict.fromkeys(homes)])
 
     def _enter(self, kind: int, user_keys: list[bytes]) -> None:
         if not self._covers_all(kind):

@@ -21,7 +21,12 @@ from typing import Final, NamedTuple, cast
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.change_index import labels_of
-from cluster_core.coordinator.statements.elements import Elements, identity_of, is_new, weight_of
+from cluster_core.coordinator.statements.elements import (
+    Elements,
+    identity_of,
+    is_new,
+    weight_of_all,
+)
 from cluster_core.coordinator.statements.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer
@@ -299,11 +304,16 @@ class WriteOverlay:
         )
         for some in map(dict, in_chunks(wanted.items(), size)):
             async for page in self._candidates(labels, names, list(some.values()), unique):
-                for vertex in page:
-                    key = values_key(vertex.properties, names)
-                    if key in some and required.issubset(vertex.labels):
-                        found[key].append(cast("Node", self._elements.of(vertex)))
-                        held += 1 + weight_of(vertex.properties)
+                matches = [
+                    (key, vertex)
+                    for vertex in page
+                    if (key := values_key(vertex.properties, names)) in some
+                    and required.issubset(vertex.labels)
+                ]
+                nodes = self._elements.of_page([vertex for _, vertex in matches])
+                for (key, _), node in zip(matches, cast("list[Node]", nodes), strict=True):
+                    found[key].append(node)
+                held += len(matches) + weight_of_all([vertex.properties for _, vertex in matches])
                 if held > (most := self._limits.query_held_max):
                     detail = (
                         f"a join by values may find {most} nodes at a time, or fewer large ones"

@@ -7,7 +7,7 @@ flight (*passing*).
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain, islice
@@ -19,7 +19,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
-from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.sizes import ITEM_BYTES, scalars_weight, weight
 from cluster_core.cypher.statements import Program
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
@@ -46,6 +46,7 @@ BULKY: Final = frozenset((list, dict, str, bytes, Path))
 _BYTES_PER_WORK: Final = 512
 _BYTES_PER_EXAMINATION: Final = 48
 _ELEMENT_BYTES: Final = 250
+_SMALL_PROPERTIES_MAX: Final = 32
 _BYTES_PER_BATCH_ROW: Final = 1_024
 """A batch has at most one row for so much of a statement's memory, as many are in flight."""
 _PARAMETER_ROWS_MAX: Final = 50_000
@@ -248,6 +249,19 @@ class ExecutionContext:
         # Extrapolate for a longer list: its producer has registered each element already.
         times = 1 if len(sample) < BATCH else size // (ITEM_BYTES * BATCH)
         return size + times * sum(map(size_of, sample))
+
+    def held_small(self, elements: Collection[Element]) -> int:
+        """Like :meth:`held` for each. Return 0, and do nothing, unless all are small."""
+        maps = [it.properties for it in elements if it.properties]
+        if sum(map(len, maps)) > _SMALL_PROPERTIES_MAX * len(maps):
+            return 0
+        values = list(chain.from_iterable(map(dict.values, maps)))
+        if (size := scalars_weight(values)) is None:
+            return 0
+        for element in elements:
+            element.is_retained = True
+        self.work += len(elements) + len(values) // 8
+        return size + (ITEM_BYTES + _ELEMENT_BYTES) * len(elements)
 
 
 def size_of(element: Element) -> int:

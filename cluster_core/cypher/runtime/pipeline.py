@@ -46,7 +46,7 @@ from cluster_core.cypher.runtime.vectors import (
     objects_in,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES
-from cluster_core.cypher.values import Datum
+from cluster_core.cypher.values import Datum, Element, Node, Relationship
 
 Batches: TypeAlias = AsyncGenerator[Batch | Rows, None]
 T = TypeVar("T")
@@ -58,6 +58,7 @@ _VECTOR_ROW_BYTES: Final = 16
 _VECTOR_VALUE_BYTES: Final = 9
 """An array element or a reference, and a null flag."""
 _SMALL: Final = frozenset((type(None), bool, int, float))
+_ELEMENTS: Final = frozenset((Node, Relationship))
 FREED_AT_ONCE_BYTES: Final = 8 << 20
 """Freeing Python objects of this size takes about 5 ms."""
 _ADDRESS_BITS: Final = 20
@@ -163,8 +164,13 @@ class BlockingStage(Stage):
         run, size = self.run, len(rows) and len(rows) * row_bytes(rows[0])
         for values in zip(*rows, strict=True):
             run.work += 1 + len(values) // 16
-            if _SMALL.issuperset(map(type, values)):
+            kinds = set(map(type, values))
+            if kinds <= _SMALL:
                 size += ITEM_BYTES * (len(values) - values.count(None))
+            elif (
+                kinds <= _ELEMENTS and not run.holders and (all_bytes := self._size_of_all(values))
+            ):
+                size += all_bytes
             elif not run.parameter_row_ids.issuperset(map(id, values)):
                 for value in values:
                     size += self._size_of(value)
@@ -205,6 +211,19 @@ class BlockingStage(Stage):
             yield
         finally:
             self.run.holders.pop()
+
+    def _size_of_all(self, elements: Sequence[Element]) -> int:
+        """Like :meth:`_size_of` for each. Return 0, and count none, unless all are small."""
+        counted = self._counted
+        new = {
+            address: element
+            for address, element in zip(map(id, elements), elements, strict=True)
+            if address not in counted.get(address >> _ADDRESS_BITS, ())
+        }
+        if size := self.run.held_small(new.values()):
+            for address in new:
+                counted[address >> _ADDRESS_BITS].add(address)
+        return size
 
     def _size_of(self, value: Datum) -> int:
         run, address = self.run, id(value)

@@ -56,6 +56,10 @@ async def test_results_are_returned_as_ndjson_on_request(client: httpx.AsyncClie
         ('{"/": {"node": {}}}', "cannot be a parameter"),
         ('{"b": 1, "b": 2}', "appears twice"),
         ("[" * (DEPTH_MAX + 1) + "]" * (DEPTH_MAX + 1), "nested"),
+        (f'[{{"b": 1}}, {{"b": {1 << 63}}}]', "parameters.a.1.b"),
+        ('[{"b": 1.5}, {"b": NaN}]', "not finite"),
+        ('[{"b": 1}, {"/": "no CID"}]', "parameters.a.1"),
+        ("[" * (DEPTH_MAX - 1) + '{"b": 1}' + "]" * (DEPTH_MAX - 1), "nested"),
     ],
 )
 async def test_invalid_parameters_are_refused(

@@ -13,6 +13,13 @@ from tests.cluster_core.single_node import single_node
 EMOJI = "\U0001f600"
 
 
+def test_scalars_weigh_the_same_together_and_other_values_are_left_to_be_weighed_singly():
+    scalars = [1, 2.5, True, None, "", "x" * 1_000]
+    assert sizes.scalars_weight(scalars) == sum(map(sizes.weight, scalars))
+    for other in (EMOJI, b"x", [1], {"a": 1}):
+        assert sizes.scalars_weight([*scalars, other]) is None
+
+
 @pytest.mark.parametrize(("last", "width"), [("x", 1), ("é", 1), ("語", 2), (EMOJI, 4)])
 def test_a_string_is_accounted_by_its_memory_size_everywhere(last, width):
     text = "x" * 9_999 + last

@@ -79,6 +79,23 @@ def test_the_cache_agrees_with_the_engine_for_any_timestamp_order(bytes_max: int
     assert (store.record_cache.hits > 500) == bool(bytes_max)
 
 
+@pytest.mark.parametrize("bytes_max", [0, 1_000, 1 << 20])
+def test_cached_owners_agree_with_the_engine(bytes_max: int) -> None:
+    """The keys differ only in their last byte, and some are asked for twice in one call."""
+    store, draw = Store(bytes_max), random.Random(bytes_max)
+    unique_keys = [bytes(35) + bytes([last]) for last in range(5)]
+    for now in range(100, 1_500):
+        if draw.random() < 0.3:
+            written = keys.unique(GROUP, draw.choice(unique_keys))
+            store.write(written, now - draw.randrange(30), draw.choice([b"", named(now)]))
+        asked, at = draw.choices(unique_keys, k=4), now - draw.randrange(30)
+        stored = [read_at(store.engine, keys.unique(GROUP, key), at) for key in asked]
+        owners = store.record_cache.owners([GROUP] * 4, asked, at)
+        assert owners == [b"" if found is None else found[1] for found in stored]
+        assert store.record_cache.size <= bytes_max
+    assert (store.record_cache.hits > 200) == bool(bytes_max)
+
+
 def test_the_least_recently_read_entry_is_evicted() -> None:
     store = Store(1_000)
     for vertex in (1, 2, 1, 3, 1, 2):

@@ -11,6 +11,7 @@ from cluster_core.storage import cache, keys
 from cluster_core.storage.cache import RecordCache
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.cache import IN_CHUNKS, change_what_was_read, replace_what_was_read
+from tests.simulation.schedules.statements import commit_after_a_key_changes_hands
 
 __all__ = ["MUTANTS"]
 
@@ -37,7 +38,12 @@ def skips_invalidation_on_resolve(patch: pytest.MonkeyPatch) -> None:
 
 def keeps_incoming_edges(patch: pytest.MonkeyPatch) -> None:
     """An edge write invalidates only its source's adjacency list."""
-    patch.setattr(cache, "_TABLES", keys.ENTITY + keys.OUT)
+    patch.delitem(cache._PLACE_ENDS, keys.IN[0])
+
+
+def keeps_former_key_owners(patch: pytest.MonkeyPatch) -> None:
+    """A write of a unique key does not invalidate its cached owner."""
+    patch.delitem(cache._PLACE_ENDS, keys.UNIQUE[0])
 
 
 def serves_any_timestamp_from_cache(patch: pytest.MonkeyPatch) -> None:
@@ -82,6 +88,13 @@ MUTANTS = [
         area=AREA,
         rule="an edge write invalidates both adjacency lists",
         scenario=CHANGES,
+        within=3,
+    ),
+    Mutant(
+        broken=keeps_former_key_owners,
+        area=AREA,
+        rule="a write of a unique key invalidates its cached owner",
+        scenario=Everywhere(commit_after_a_key_changes_hands),
         within=3,
     ),
     Mutant(

@@ -40,7 +40,7 @@ def _check(view: ReplicaView) -> None:
 
 
 def _is_stored(view: ReplicaView, prefix: bytes, kept: _CacheEntry) -> bool:
-    if keys.is_entity(prefix):
+    if prefix[2:3] in (keys.ENTITY, keys.UNIQUE):
         return newest(view.engine, prefix) == (kept.since, kept.record)
     stored = [
         version
