@@ -1,7 +1,8 @@
 """PageRank and components on the Cypher benchmark's graph, beside scipy on a ready matrix.
 
 The graph does not change, so Kotoba reuses the arrays of its first call, which is not timed.
-scipy's matrices are built and normalized beforehand.
+scipy's matrices are built and normalized beforehand. The timed statement sums the value of every
+node, so it has no rows to send.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from scipy.sparse import csr_array, diags_array
 from scipy.sparse.csgraph import connected_components
 
 from benchmarks.cypher.shop import Table, generate
-from benchmarks.search.bench import Bench, Measurement
+from benchmarks.search.bench import Bench, Measurement, Operation
 from cluster_core.columns.arrays import Array
 
 __all__ = ["adjacency_matrix", "measure", "run"]
@@ -26,9 +27,10 @@ _ITERATIONS: Final = 20
 _TOLERANCE: Final = 1e-7
 _TOP: Final = 10
 
-_BEST: Final = f"RETURN node.id, score ORDER BY score DESC LIMIT {_TOP}"
-_LARGEST: Final = f"""WITH componentId, count(*) AS size
-    RETURN componentId, size ORDER BY size DESC LIMIT {_TOP}"""
+_RANKED: Final = {
+    "score": "RETURN score ORDER BY score",
+    "componentId": "WITH componentId, count(*) AS size RETURN size ORDER BY size",
+}
 
 
 def run(bench: Bench) -> Iterator[Measurement]:
@@ -60,21 +62,21 @@ def measure(bench: Bench, matrix: Any, label: str) -> Iterator[Measurement]:
         return labels
 
     cases: list[tuple[str, str, Callable[[], Array], Callable[[Array], Array]]] = [
-        ("pageRank", f"node, score {_BEST}", partial(_pagerank, transitions), np.asarray),
-        ("wcc", f"componentId {_LARGEST}", partial(components, "weak"), np.bincount),
-        ("scc", f"componentId {_LARGEST}", partial(components, "strong"), np.bincount),
+        ("pageRank", "score", partial(_pagerank, transitions), np.asarray),
+        ("wcc", "componentId", partial(components, "weak"), np.bincount),
+        ("scc", "componentId", partial(components, "strong"), np.bincount),
     ]
-    point_read_ms = bench.point_read_ms(label, _TOP)
-    for name, rest, library, ranked in cases:
-        ours = partial(bench.database.execute, f"CALL algo.{name}() YIELD {rest}", {})
-        expected = np.sort(ranked(library()))[::-1][:_TOP]
-        np.testing.assert_allclose([value for _, value in ours()], expected)
-        times = _median_ms(bench, ours), _median_ms(bench, library)
-        yield Measurement(f"algo.{name}, top 10", matrix.nnz, *times, point_read_ms)
+    for name, column, library, ranked in cases:
+        call = f"CALL algo.{name}() YIELD {column}"
+        best = bench.database.execute(f"{call} {_RANKED[column]} DESC LIMIT {_TOP}", {})
+        np.testing.assert_allclose(np.ravel(best), np.sort(ranked(library()))[::-1][:_TOP])
+        ours = partial(bench.database.execute, f"{call} RETURN sum({column})", {})
+        times = bench.compare(_repeated(ours), _repeated(library), label, _TOP)
+        yield Measurement(f"algo.{name}", matrix.nnz, *times)
 
 
-def _median_ms(bench: Bench, operation: Callable[[], object]) -> float:
-    return bench.median_ms(lambda _: operation())
+def _repeated(operation: Callable[[], object]) -> Operation:
+    return lambda _run: operation()
 
 
 def _pagerank(transitions: Any) -> Array:

@@ -14,7 +14,10 @@ from typing import Final
 
 from benchmarks.cypher.kotoba import Kotoba
 
-__all__ = ["Bench", "Measurement"]
+__all__ = ["Bench", "Measurement", "Operation"]
+
+Operation = Callable[[int], object]
+"""Takes the number of the run."""
 
 _RUNS_MIN: Final = 3
 _WAIT_S: Final = 1_800.0
@@ -29,9 +32,9 @@ class Measurement:
     name: str
     size: int
     ours_ms: float
+    point_read_ms: float
+    """The time that any statement takes."""
     library_ms: float
-    overhead_ms: float
-    """The time that any such statement takes: a point read, or returning as many rows."""
     note: str = ""
 
 
@@ -69,17 +72,31 @@ class Bench:
                 return
         raise TimeoutError(f"the indexes were not built within {_WAIT_S:.0f} s")
 
-    def median_ms(self, operation: Callable[[int], object]) -> float:
-        """Time ``operation``, which takes the number of the run, after one uncounted run."""
-        operation(0)
-        times: list[float] = []
-        deadline = time.perf_counter() + self.seconds
-        while (began := time.perf_counter()) < deadline or len(times) < _RUNS_MIN:
-            operation(1 + len(times))
-            times.append(time.perf_counter() - began)
-        return 1_000 * median(times)
+    def compare(
+        self, ours: Operation, library: Operation, label: str, count: int
+    ) -> tuple[float, float, float]:
+        """Return the times of ``ours``, of a point read and of ``library``.
 
-    def point_read_ms(self, label: str, count: int) -> float:
-        """Time a lookup among nodes whose ``id`` is constrained, and ranges up to ``count``."""
+        The first two alternate, so that noise affects both. The point read looks up a node with
+        ``label``, whose ``id`` is constrained and ranges up to ``count``.
+        """
         statement = f"MATCH (n:{label} {{id: $id}}) RETURN n.id"
-        return self.median_ms(lambda run: self.database.execute(statement, {"id": run % count}))
+
+        def point_read(run: int) -> object:
+            return self.database.execute(statement, {"id": run % count})
+
+        ours_ms, point_read_ms = self._medians_ms(ours, point_read)
+        return ours_ms, point_read_ms, self._medians_ms(library)[0]
+
+    def _medians_ms(self, *operations: Operation) -> list[float]:
+        """Time ``operations`` in turn, after one uncounted run."""
+        for operation in operations:
+            operation(0)
+        times: list[list[float]] = [[] for _ in operations]
+        deadline = time.perf_counter() + self.seconds
+        while time.perf_counter() < deadline or len(times[0]) < _RUNS_MIN:
+            for operation, own in zip(operations, times, strict=True):
+                began = time.perf_counter()
+                operation(1 + len(own))
+                own.append(time.perf_counter() - began)
+        return [1_000 * median(own) for own in times]

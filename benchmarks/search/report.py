@@ -11,8 +11,8 @@ __all__ = ["report"]
 
 def report(measurements: Sequence[Measurement]) -> Iterator[str]:
     """Yield a table of median times. *Growth* compares with the same operation's first size."""
-    titles = ["operation", "size", "Kotoba, ms", "library, ms", "overhead, ms"]
-    titles += ["(Kotoba - overhead) ÷ library", "growth", "note"]
+    titles = ["operation", "size", "Kotoba, ms", "point read, ms", "library, ms"]
+    titles += ["(Kotoba - point read) ÷ library", "growth", "note"]
     yield _row(*titles)
     yield _row(*["---"] * len(titles))
     firsts: dict[str, Measurement] = {}
@@ -21,12 +21,11 @@ def report(measurements: Sequence[Measurement]) -> Iterator[str]:
         yield _row(
             one.name,
             f"{one.size:,}",
-            *(f"{ms:,.2f}" for ms in (one.ours_ms, one.library_ms, one.overhead_ms)),
-            f"{(one.ours_ms - one.overhead_ms) / one.library_ms:.2f}",
+            *(f"{ms:,.2f}" for ms in (one.ours_ms, one.point_read_ms, one.library_ms)),
+            f"{(one.ours_ms - one.point_read_ms) / one.library_ms:.2f}",
             "" if first is one else f"{one.ours_ms / first.ours_ms:.2f}",
             one.note,
         )
-    yield "\nThe overhead is a point read for a search, and returning the rows for an algorithm."
 
 
 def _row(*cells: str) -> str:

@@ -56,10 +56,10 @@ def run(bench: Bench) -> Iterator[Measurement]:
         database.execute(_INDEX, {})
         bench.wait_for_indexes()
         bench.say(f"Indexed {size:,} texts in {time.monotonic() - began:.1f} s")
-        library, point_read_ms = _library(texts[:size]), bench.point_read_ms("Note", size)
+        library = _library(texts[:size])
         for name, form in _FORMS.items():
-            times = _times(bench, library, form)
-            yield Measurement(f"full text, {name}, top 10", size, *times, point_read_ms)
+            times = _times(bench, library, form, size)
+            yield Measurement(f"full text, {name}, top 10", size, *times)
 
 
 def _library(texts: Sequence[str]) -> tantivy.Index:
@@ -72,7 +72,9 @@ def _library(texts: Sequence[str]) -> tantivy.Index:
     return index
 
 
-def _times(bench: Bench, library: tantivy.Index, form: str) -> tuple[float, float]:
+def _times(
+    bench: Bench, library: tantivy.Index, form: str, size: int
+) -> tuple[float, float, float]:
     triples = sentences(_QUERIES, range(3, 4), seed=2, skipped=_STOP_WORDS)
     queries, searcher = [form.format(*words.split()) for words in triples], library.searcher()
 
@@ -87,4 +89,4 @@ def _times(bench: Bench, library: tantivy.Index, form: str) -> tuple[float, floa
     for run in range(0, _QUERIES, 10):
         if len(ours(run)) != len(bare(run)):
             raise RuntimeError(f"tantivy finds another number of hits for {queries[run]!r}")
-    return bench.median_ms(ours), bench.median_ms(bare)
+    return bench.compare(ours, bare, "Note", size)

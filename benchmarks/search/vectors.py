@@ -83,10 +83,9 @@ def _measure(bench: Bench, vectors: Array, library: Index) -> Iterator[Measureme
 
     nearest = list(map(exact, range(_QUERIES)))
     note = f"recall {recall(ours(_SEARCH)):.3f}; usearch's {recall(approximate):.3f}"
-    point_read_ms = bench.point_read_ms("Chunk", len(vectors))
     for name, statement, bare, remark in (
         ("vector index, top 10", _SEARCH, approximate, note),
         ("ORDER BY similarity, top 10", _SCAN, exact, "exact; beside numpy"),
     ):
-        times = bench.median_ms(ours(statement)), bench.median_ms(bare)
-        yield Measurement(name, len(vectors), *times, point_read_ms, remark)
+        times = bench.compare(ours(statement), bare, "Chunk", len(vectors))
+        yield Measurement(name, len(vectors), *times, remark)

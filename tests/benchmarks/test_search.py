@@ -10,11 +10,11 @@ from benchmarks.search.bench import Bench, Measurement
 from benchmarks.search.report import report
 
 
-def test_the_report_subtracts_the_overhead_and_compares_with_the_first_size():
-    small, large = Measurement("top", 100, 3.0, 1.0, 1.0), Measurement("top", 1_000, 6.0, 2.0, 1.0)
+def test_the_report_subtracts_a_point_read_and_compares_with_the_first_size():
+    small, large = Measurement("top", 100, 3.0, 1.0, 1.0), Measurement("top", 1_000, 6.0, 1.0, 2.0)
     assert list(report([small, large]))[2:4] == [
         "| top | 100 | 3.00 | 1.00 | 1.00 | 2.00 |  |  |",
-        "| top | 1,000 | 6.00 | 2.00 | 1.00 | 2.50 | 2.00 |  |",
+        "| top | 1,000 | 6.00 | 1.00 | 2.00 | 2.50 | 2.00 |  |",
     ]
 
 
