@@ -17,14 +17,14 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp
 from cluster_core.common.versions import PAIR_LOOKUPS
-from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.cached_reads import track_log
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
-from cluster_core.errors import TooLarge
+from cluster_core.errors import HistoryCollected, NoLeader, OutcomeUnknown, TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.point_gate import are_points_allowed, check_points
@@ -98,6 +98,25 @@ class _StatementGather(ScatterGather):
                     raise
 
 
+class _SpeculativeGather(_StatementGather):
+    """Scatter-gather on a closed snapshot. It restarts the statement if a replica cannot serve it.
+
+    No round has confirmed that the other servers are alive, so it waits for them only briefly.
+    """
+
+    async def ask(
+        self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
+    ) -> R:
+        asking = super().ask(node, task, kind, bytes_left, scanned_max)
+        try:
+            if node == self.host.node_id:
+                return await asking
+            async with asyncio.timeout(ELSEWHERE_S):
+                return await asking
+        except (TimeoutError, OutcomeUnknown, NoLeader, HistoryCollected):
+            raise ReadAgain(self.point.timestamp) from None
+
+
 class SnapshotReader:
     """Reads records and ids from one snapshot.
 
@@ -160,7 +179,15 @@ class SnapshotReader:
         return gather.scanned_earlier + gather.scanned + cached
 
     async def point(self) -> ReadPoint:
-        return (await self._reading()).point
+        """Return the read point for the column cache or a search index.
+
+        A speculative attempt gets ReadAgain: the scan limit does not bound its work there, and a
+        search index that starts after its snapshot would be built a second time.
+        """
+        point = (await self._reading()).point
+        if self.is_speculative:
+            raise ReadAgain(point.timestamp)
+        return point
 
     def read_through(self, view: GraphView) -> None:
         """Count the reads of ``view`` as those of the current statement."""
@@ -206,7 +233,8 @@ class SnapshotReader:
                     snapshot, self.consistency = await self._take(self.deadline)
                     if not self._lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
-            gather = _StatementGather(self._reads, self.snapshot.point, self._limits, self.deadline)
+            make = _SpeculativeGather if self.snapshot.is_speculative else _StatementGather
+            gather = make(self._reads, self.snapshot.point, self._limits, self.deadline)
             gather.is_lasting = self._lasting
             self._gather = self._gather or gather
         self._require_whole(self._gather)
