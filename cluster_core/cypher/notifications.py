@@ -103,7 +103,8 @@ def unknown_name(name: Name, text: str, start: int) -> Notification:
     of, spelling = name
     kind = _UNKNOWN[of]
     description = f"{_ABSENCE[of]} `{spelling}`. Check its spelling."
-    marks = ".{," if of == "key" else ":|&!"
+    is_string = text.startswith(("'", '"'), start)
+    marks = "'\"" if is_string else ".{," if of == "key" else ":|&!"
     written = re.compile(rf"[{marks}][\s(]*+(`?{re.escape(spelling)})(?!\w)").search(text, start)
     position = _position(text, written.start(1) if written else start)
     return Notification(kind.code, kind.title, description, "WARNING", "UNRECOGNIZED", position)

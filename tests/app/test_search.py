@@ -75,6 +75,8 @@ async def test_a_bad_search_is_refused_with_its_reason(server):
     async with AsyncClient(address, api_key=READER) as db:
         with pytest.raises(NotFound):
             await db.search("missing", vector=[1, 0])
+        with pytest.raises(ValueError, match="query vector must not contain NaN"):
+            await db.search("near", vector=[1, float("nan")])
         with pytest.raises(InvalidRequest) as raised:
             await db.search("notes", query="(moon")
         assert [it.where for it in raised.value.problem.errors] == ["query"]

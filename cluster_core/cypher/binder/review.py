@@ -30,6 +30,7 @@ from cluster_core.cypher.parser.expressions import (
     Expression,
     HasLabels,
     Labels,
+    ListOf,
     MapOf,
     NodePattern,
     Property,
@@ -46,6 +47,11 @@ PRODUCTS_MAX: Final = 8
 
 _ELEMENT: Final = Kind.NODE | Kind.RELATIONSHIP
 _LABELS_OF: Final[dict[Kind | None, NameKind]] = {Kind.NODE: "label", Kind.RELATIONSHIP: "type"}
+_NAMING_OPTIONS: Final[dict[str, NameKind]] = {
+    "nodeLabels": "label",
+    "relationshipTypes": "type",
+    "relationshipWeightProperty": "key",
+}
 
 
 def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
@@ -87,7 +93,7 @@ class _Names:
 
     RELEVANT: Final = (
         *(ElementPattern, HasLabels, Property, clauses.Create, clauses.Merge),
-        *(clauses.SetLabels, clauses.SetProperty, clauses.SetProperties),
+        *(clauses.SetLabels, clauses.SetProperty, clauses.SetProperties, clauses.CallProcedure),
     )
 
     def __init__(self, info: StatementInfo) -> None:
@@ -128,6 +134,8 @@ class _Names:
                 self._created.add(("key", str(key.value) if isinstance(key, Constant) else None))
             case clauses.SetProperties():
                 self._created.update(("key", it) for it in _keys_in(part.value))
+            case clauses.CallProcedure(name, [MapOf() as config]) if name.startswith("algo."):
+                self._read += _names_in_options(config)
 
     def _note(self, names: Iterable[tuple[NameKind, str | None]], start: int) -> None:
         self._read += [(start, of, name) for of, name in names if name is not None]
@@ -144,6 +152,15 @@ def _names_in(element: ElementPattern) -> Iterator[tuple[NameKind, str | None]]:
         yield from ((of, name) for name in _labels_in(element.labels))
     if element.properties is not None:
         yield from (("key", name) for name in _keys_in(element.properties))
+
+
+def _names_in_options(config: MapOf) -> Iterator[tuple[int, NameKind, str]]:
+    """Yield the literal names by which an algorithm selects its graph, with their offsets."""
+    for option, value in zip(config.keys, config.values, strict=True):
+        if (of := _NAMING_OPTIONS.get(option)) is not None:
+            for item in value.items if isinstance(value, ListOf) else [value]:
+                if isinstance(item, Constant) and type(item.value) is str and item.value != "*":
+                    yield item.start, of, item.value
 
 
 def _labels_in(labels: Labels | str) -> Iterator[str | None]:

@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, M
 from copy import copy
 from dataclasses import replace
 from datetime import datetime
+from math import isfinite
 from types import TracebackType
 from typing import Any, Final, Literal, TypeAlias, TypeVar
 from urllib.parse import quote
@@ -226,6 +227,8 @@ class AsyncClient:
         is no such index, and Truncated if the hits exceed the size limit of a result.
         """
         numbers = None if vector is None else list(map(float, vector))
+        if not all(map(isfinite, numbers or ())):
+            raise ValueError("the query vector must not contain NaN or an infinity")
         sought = {"text": text, "query": query, "vector": numbers}
         given = {name: value for name, value in sought.items() if value is not None}
         body = {"index": index, **given, "limit": limit, **self._reading}
