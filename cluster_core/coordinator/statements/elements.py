@@ -55,15 +55,11 @@ def weight_of_short(properties: dict[str, Value]) -> int:
 
 def weight_of_all(maps: list[dict[str, Value]]) -> int:
     """Return the total :func:`weight_of` of ``maps``."""
-    weight = _short_weight_of_all(maps)
-    return sum(map(weight_of, maps)) if weight is None else weight
+    return sum(map(weight_of_short if _have_short_values(maps) else weight_of, maps))
 
 
-def _short_weight_of_all(maps: list[dict[str, Value]]) -> int | None:
-    """Like :func:`weight_of_all`, but None unless all values are short."""
-    if not are_short(chain.from_iterable(map(dict.values, maps))):
-        return None
-    return _WEIGHT_OF_WORK * sum([size // 10 for size in map(len, maps)])
+def _have_short_values(maps: list[dict[str, Value]]) -> bool:
+    return are_short(chain.from_iterable(map(dict.values, maps)))
 
 
 def is_new(element: Element) -> bool:
@@ -171,13 +167,18 @@ class Elements:
             if self.keeps:
                 known[name] = node
                 new.append(vertex.properties)
-        if (weight := _short_weight_of_all(new)) is not None:
-            self.weigh(len(new) + weight)
-            return nodes
-        for properties in new:
+        if new:
+            self._weigh_loaded(new)
+        return nodes
+
+    def _weigh_loaded(self, maps: list[dict[str, Value]]) -> None:
+        """Account for one kept element with each of these properties."""
+        if _have_short_values(maps):
+            self.weigh(len(maps) + sum(map(weight_of_short, maps)))
+            return
+        for properties in maps:
             self.weigh(1)
             self.weigh_properties(properties)
-        return nodes
 
     def _read(self, element: Element, entity: Entity | None) -> None:
         if entity is None:

@@ -250,8 +250,11 @@ class ExecutionContext:
         times = 1 if len(sample) < BATCH else size // (ITEM_BYTES * BATCH)
         return size + times * sum(map(size_of, sample))
 
-    def held_small(self, elements: Collection[Element]) -> int:
-        """Like :meth:`held` for each. Return 0, and do nothing, unless all are small."""
+    def held_all(self, elements: Collection[Element]) -> int:
+        """Like :meth:`held` for each, if they have few properties and only scalar ones.
+
+        Otherwise return 0, and do nothing.
+        """
         maps = [it.properties for it in elements if it.properties]
         if sum(map(len, maps)) > _SMALL_PROPERTIES_MAX * len(maps):
             return 0

@@ -220,7 +220,7 @@ class BlockingStage(Stage):
             for address, element in zip(map(id, elements), elements, strict=True)
             if address not in counted.get(address >> _ADDRESS_BITS, ())
         }
-        if size := self.run.held_small(new.values()):
+        if size := self.run.held_all(new.values()):
             for address in new:
                 counted[address >> _ADDRESS_BITS].add(address)
         return size
