@@ -22,6 +22,8 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
+import msgspec
+
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, Name, Timestamp
 from cluster_core.storage import keys
@@ -59,23 +61,14 @@ That takes 16 bytes per edge, where objects would take 112.
 """
 
 
-class _CacheEntry:
+class _CacheEntry(msgspec.Struct, gc=False):
     """A record, an owner, or the edges with ``labels``, valid for reads at or above ``since``."""
 
-    __slots__ = ("labels", "record", "runs", "since", "size")
-
-    def __init__(
-        self, since: Timestamp, record: bytes, labels: Labels = (), runs: tuple[Run, ...] = ()
-    ) -> None:
-        self.since = since
-        self.record = record
-        self.labels = labels
-        self.runs = runs
-        self.size = _ENTRY_BYTES + len(record)
-        for label in labels:
-            self.size += _LABEL_BYTES + len(label)
-        for label, fars, edges in runs:
-            self.size += _RUN_BYTES + len(label) + len(fars) + len(edges)
+    since: Timestamp
+    record: bytes
+    size: int
+    labels: Labels = ()
+    runs: tuple[Run, ...] = ()
 
 
 class RecordCache:
@@ -128,7 +121,7 @@ class RecordCache:
         if kept is None and self._bytes_max:
             found = newest(self._engine, key)
             if found is not None and 0 < len(found[1]) <= RECORD_BYTES_MAX:
-                self._keep(place, _CacheEntry(found[0], found[1]))
+                self._keep(place, _CacheEntry(*found, _ENTRY_BYTES + len(found[1])))
             if found is None or found[0] <= timestamp:
                 return found
         return read_at(self._engine, key, timestamp)
@@ -153,7 +146,7 @@ class RecordCache:
         for user_key, place, at in missing if found else ():
             since, owner = found.get(user_key, (0, b""))
             if owner and self._bytes_max:
-                self._keep(place, _CacheEntry(since, owner))
+                self._keep(place, _CacheEntry(since, owner, _ENTRY_BYTES + len(owner)))
             if since > timestamp:
                 _, owner = read_at(self._engine, user_key, timestamp) or (0, b"")
             owners[at] = owner
@@ -196,8 +189,8 @@ class RecordCache:
                 self.pairs_read += len(fetched)
                 pairs += fetched
                 if len(pairs) > PAIRS_MAX:
-                    return _CacheEntry(_NEVER, b"", labels)
-        return _CacheEntry(_last_written(pairs), b"", labels, _newest_runs(pairs))
+                    return _edges_entry(_NEVER, labels, ())
+        return _edges_entry(_last_written(pairs), labels, _newest_runs(pairs))
 
     def _keep(self, place: bytes, kept: _CacheEntry) -> None:
         if place in self._kept:
@@ -212,6 +205,15 @@ def span_of(prefix: bytes, label: bytes) -> tuple[bytes, bytes]:
     """The key range of one of :data:`Labels` under ``prefix`` (group, table and vertex)."""
     begin = prefix + label
     return begin, begin[:-1] + b"\1" if label else begin + b"\xff"  # no label has this byte
+
+
+def _edges_entry(since: Timestamp, labels: Labels, runs: tuple[Run, ...]) -> _CacheEntry:
+    size = _ENTRY_BYTES
+    for label in labels:
+        size += _LABEL_BYTES + len(label)
+    for label, fars, edges in runs:
+        size += _RUN_BYTES + len(label) + len(fars) + len(edges)
+    return _CacheEntry(since, b"", size, labels, runs)
 
 
 def _serves(kept: _CacheEntry, timestamp: Timestamp) -> bool:

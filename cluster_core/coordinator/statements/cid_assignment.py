@@ -208,6 +208,13 @@ class CidAssigner:
             if end.properties is None and is_new(one)
         ]
 
+    def unread_deletions(self) -> Iterator[Element]:
+        """Yield the unloaded deleted relationships, whose CIDs :meth:`operations` needs."""
+        detached = self._changes.detached
+        for identity, one in self._changes.touched.items():
+            if one.properties is None and identity not in detached:
+                yield one
+
     async def operations(self) -> list[PlacedOperation]:
         """Return the operations for the net effect of all changes. Raises TooLarge."""
         placed: list[PlacedOperation] = []

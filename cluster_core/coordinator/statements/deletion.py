@@ -50,7 +50,7 @@ class Deletion:
 
     async def delete(self, elements: Iterable[Element], *, detach: bool) -> None:
         given, touched = list(elements), self._changes.touched
-        await self._elements.load(one for one in given if not one.deleted)
+        await self._elements.load(filter(self._needs_record, given))
         nodes: dict[EntityId, None] = {}
         for some in in_chunks(given, PAUSE_AFTER):
             for element in some:
@@ -64,6 +64,11 @@ class Deletion:
         for some_nodes in in_chunks(nodes, PAGE_MAX):
             while (hub := await self._detach(some_nodes)) is not None:
                 await self._detach_hub(hub)
+
+    def _needs_record(self, element: Element) -> bool:
+        """A relationship's leader reads its record, so it is loaded only to see that it exists."""
+        may_be_gone = self._elements.has_adopted_relationships
+        return not element.deleted and (type(element) is Node or may_be_gone)
 
     async def finish(self) -> int:
         """End a statement, and return how many relationships it deleted besides those in the write

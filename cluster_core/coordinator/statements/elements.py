@@ -28,7 +28,7 @@ from cluster_core.graph.validation import values_in
 from cluster_core.graph.values import Value
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
-__all__ = ["Elements", "identity_of", "is_new", "weight_of", "weight_of_all", "weight_of_short"]
+__all__ = ["Elements", "identity_of", "is_new", "weight_of_all", "weight_of_short"]
 
 _DEFAULT_HELD_MAX: Final = LimitConfig().query_held_max
 """``query_held_max`` applies to write transactions only if it is configured."""
@@ -89,6 +89,8 @@ class Elements:
         self.account: Final = account
         self.deleted_hubs: Final[set[EntityId]] = set()
         """Deleted nodes whose relationships count as deleted too (``deletion.py``)."""
+        self.has_adopted_relationships = False
+        """True if some come from another snapshot, and may not exist in this one."""
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
         self._weight = 0

@@ -311,6 +311,7 @@ class SnapshotStore:
         stored = element.id if element.record is None else id_of(element.record.digest)
         if not isinstance(element, Relationship):
             return self.node(stored)
+        self._elements.has_adopted_relationships = True
         source, target = self.adopt([element.source, element.target])
         return self.relationship(stored, element.type, source, target)
 

@@ -64,6 +64,7 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
 
 async def as_operations(store: SnapshotStore) -> TransactionItem | None:
     """The item cannot be sent if ``store.cids.is_large`` is True afterwards."""
+    await store.load(store.cids.unread_deletions())
     operations = await store.cids.operations()
     store.account.owns(operations)
     return TransactionItem(operations[0].partition, operations, answer=b"") if operations else None

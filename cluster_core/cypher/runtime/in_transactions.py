@@ -108,7 +108,10 @@ class InTransactions(BlockingStage):
     async def _apply(self, rows: Rows, store: Store) -> Rows:
         with closing(self.run.fork(store)) as run:
             stage = ApplyWrites(self.application, run=run, seed=self.seed)
-            return await stage.applied(await adopted(run, rows))
+            results = await stage.applied(await adopted(run, rows))
+            if self.application.returns:
+                await _load_deleted(run, results)
+            return results
 
     async def _end_oldest(self) -> Rows:
         """Wait for the oldest batch, and return its output unless that is held back."""
@@ -149,6 +152,12 @@ def _status_of(outcome: BatchOutcome) -> Datum:
         "transactionId": outcome.id,
         "errorMessage": None if outcome.error is None else outcome.error.detail,
     }
+
+
+async def _load_deleted(run: ExecutionContext, rows: Rows) -> None:
+    """Load the deleted elements of a batch's output, which no later snapshot has."""
+    values = {id(it): it for row in rows for it in row if id(it) not in run.parameter_ids}
+    await run.store.load(it for it in elements_in(list(values.values())) if it.deleted)
 
 
 async def adopted(run: ExecutionContext, rows: Rows) -> Rows:

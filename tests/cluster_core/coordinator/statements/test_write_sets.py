@@ -10,12 +10,14 @@ import pytest
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.statements import retry, write_sets
+from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.cypher.store import Search
 from cluster_core.errors import AlreadyExists, TooLarge
 from cluster_core.graph import write_set_builder
 from cluster_core.graph.decompose_transaction import decompose_transaction, show, wanted
 from cluster_core.graph.evaluate_transaction import evaluate_transaction, locks_of_parts
 from cluster_core.graph.parts import guards_of
+from cluster_core.graph.records import EDGE
 from tests.cluster_core.coordinator.statements.programs import found, perform
 from tests.cluster_core.single_node import single_node
 
@@ -141,3 +143,76 @@ async def test_write_sets_wait_for_the_cluster_version(version, is_packed, monke
             await cluster.execute_cypher(BATCH, idempotency_key="once")
         assert (await cluster.execute_cypher("MATCH (a) RETURN count(a)")).rows == [[20]]
     assert {bool(item.write_sets) for item in sent if item} == {is_packed}
+
+
+LINKED = "UNWIND range(1, $count) AS n CREATE (:A {n: n})-[:T {v: n}]->(:B)"
+
+
+@pytest.fixture
+def loaded_edges(monkeypatch):
+    """The ids of the edges whose records statements have read by id."""
+    loaded, entities = [], SnapshotReader.entities
+
+    async def recording(self, kind, names, sources):
+        loaded.extend(names if kind == EDGE else ())
+        return await entities(self, kind, names, sources)
+
+    monkeypatch.setattr(SnapshotReader, "entities", recording)
+    return loaded
+
+
+@pytest.mark.parametrize(("count", "loads"), [(3, 3), (20, 0)])
+async def test_only_operations_need_the_records_of_deleted_edges(count, loads, loaded_edges):
+    async with single_node(CONFIG) as cluster:
+        await cluster.execute_cypher(UNIQUE)
+        await cluster.execute_cypher("CREATE INDEX FOR ()-[t:T]-() ON (t.v)")
+        await cluster.execute_cypher("CALL db.awaitIndexes()")
+        await cluster.execute_cypher(LINKED, {"count": count})
+        deletion = "UNWIND range(1, $count) AS n MATCH (:A {n: n})-[t]->() DELETE t"
+        result = await cluster.execute_cypher(deletion, {"count": count})
+        assert (result.effects.relationships_deleted, len(loaded_edges)) == (count, loads)
+        for left in ("MATCH ()-[t]->() RETURN t", "MATCH ()-[t:T {v: 2}]->() RETURN t"):
+            assert (await cluster.execute_cypher(left)).rows == []
+
+
+@pytest.mark.parametrize(
+    "deletion",
+    [
+        "MATCH (a:A)-[t]->() DELETE t",
+        "MATCH (a:A) CALL (a) { MATCH (a)-[t]->() DELETE t RETURN t } IN TRANSACTIONS",
+        "MATCH (a:A) CALL (a) { MATCH (a)-[t]->() DETACH DELETE a RETURN t } IN TRANSACTIONS",
+    ],
+)
+async def test_a_deleted_edge_keeps_its_element_id(deletion):
+    async with single_node(CONFIG) as cluster:
+        await cluster.execute_cypher(LINKED, {"count": 20})
+        ids = " RETURN elementId(t) AS id ORDER BY id"
+        before = await cluster.execute_cypher("MATCH ()-[t]->()" + ids)
+        assert (await cluster.execute_cypher(deletion + ids)).rows == before.rows
+
+
+async def test_a_batch_skips_edges_that_an_earlier_batch_has_deleted():
+    async with single_node(CONFIG) as cluster:
+        await cluster.execute_cypher(LINKED, {"count": 20})
+        twice = "MATCH ()-[t]-() CALL (t) { DELETE t } IN TRANSACTIONS OF 10 ROWS"
+        assert (await cluster.execute_cypher(twice)).effects.relationships_deleted == 20
+
+
+@pytest.mark.parametrize(("deletion", "attempts"), [("", 1), ("WITH a MATCH (a)-[t]->() DELETE t", 2)])
+async def test_a_batch_commits_when_a_leader_has_other_indexes(deletion, attempts, monkeypatch):
+    """It is sent again as operations, or runs again if those would need another read."""
+    items = []
+
+    async def assuming_an_index(context, store):
+        items.append(item := await write_sets.commit_item(context, store))
+        for _, write_set in item.write_sets if len(items) == 1 else ():
+            write_set.indexes["A"] = [99]
+        return item
+
+    async with single_node(CONFIG) as cluster:
+        await cluster.execute_cypher(LINKED, {"count": 20})
+        with monkeypatch.context() as patch:
+            patch.setattr(retry, "commit_item", assuming_an_index)
+            await cluster.execute_cypher(f"MATCH (a:A) SET a.v = 1 {deletion}")
+        left = await cluster.execute_cypher("MATCH (a:A) RETURN sum(a.v), sum(COUNT { (a)--() })")
+    assert (len(items), left.rows) == (attempts, [[20, 0 if deletion else 20]])
