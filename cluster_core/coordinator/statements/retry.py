@@ -285,8 +285,8 @@ class RetryLoop:
                     name_duplicate(error, store.changes.touched.values())
                 has_long_lists = error.extra.get("wide", False)
                 if error.extra.get("other_indexes"):
-                    if any(store.cids.unread_deletions()):
-                        raise  # only an attempt may read
+                    if not store.snapshot_reader.is_lasting and any(store.cids.unread_deletions()):
+                        raise  # loading them could restart the statement, so run it again
                     item = await as_operations(store)
                     if store.cids.is_large:
                         raise

@@ -137,6 +137,7 @@ class SnapshotReader:
         self.read_tracker: Final = ReadTracker(reads.partition_count) if track_reads else None
         self.snapshot: Snapshot | None = None
         self.consistency: ServedConsistency = "strong"
+        self.is_lasting = lasting
         self.deadline = 0.0
         self.loaded_bytes = 0
         """The total size of the records that were loaded by id."""
@@ -144,7 +145,6 @@ class SnapshotReader:
         self._indexes = indexes
         self._limits = limits
         self._take = take
-        self._lasting = lasting
         self._taking = asyncio.Lock()
         self._gather: _StatementGather | None = None
         self._read_log: ReadLog | None = None
@@ -210,7 +210,7 @@ class SnapshotReader:
         gather = await self._reading()
         if not await self.stands():
             raise ReadAgain(self.timestamp)
-        self._lasting = gather.is_lasting = True
+        self.is_lasting = gather.is_lasting = True
 
     def suspend(self) -> Callable[[float], None]:
         """Return a function that continues the current statement with a new deadline.
@@ -231,11 +231,11 @@ class SnapshotReader:
             async with self._taking:
                 while self.snapshot is None:
                     snapshot, self.consistency = await self._take(self.deadline)
-                    if not self._lasting or await self._reads.stands(snapshot, self.deadline):
+                    if not self.is_lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
             make = _SpeculativeGather if self.snapshot.is_speculative else _StatementGather
             gather = make(self._reads, self.snapshot.point, self._limits, self.deadline)
-            gather.is_lasting = self._lasting
+            gather.is_lasting = self.is_lasting
             self._gather = self._gather or gather
         self._require_whole(self._gather)
         return self._gather

@@ -21,7 +21,7 @@ from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.exports.targets import replacing
+from kotoba_server.cli.exports.atomic_files import replacing
 from tests.app.bulk_io.fake_node import FakeNode
 
 ALICE = first_node_block(["Person"], {"name": "Alice"}, b"a" * 16)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import csv
+import errno
 import json
+import os
 
 import httpx
 import networkx as nx
@@ -36,7 +38,19 @@ VALUES = [
     Temporal("datetime", "2020-01-02T03:04+01:00[Europe/Berlin]"),
     Temporal("duration", "P1M2DT3S"),
 ]
-NAMES = ["=x", " a ", "a:int", ":ID", '"', "a\nb", "~id", "id", "Größe (m)"]
+NAMES = [
+    "=x",
+    " a ",
+    "a:int",
+    ":ID",
+    '"',
+    "a\nb",
+    "~id",
+    "id",
+    "Größe (m)",
+    "/",
+    "__index_level_0__",
+]
 PROPERTIES = {f"p{n}": value for n, value in enumerate(VALUES)} | dict.fromkeys(NAMES, 1)
 VARYING = """UNWIND range(1, 5000) AS n RETURN n, CASE n WHEN 5000 THEN 0.5 ELSE 1 END AS wider,
     CASE n WHEN 5000 THEN 'x' ELSE 1 END AS mixed, CASE n WHEN 5000 THEN {a: [1]} END AS late"""
@@ -82,6 +96,42 @@ async def test_export_and_import_round_trip(address, tmp_path, suffix):
     async with serving(keys=False) as (_, other):
         assert await kotoba(other, "import", *files) == 0
         assert await content(other) == await content(address)
+
+
+@pytest.mark.parametrize("suffix", ["csv", "parquet", "ndjson", "graphml"])
+@pytest.mark.parametrize("pattern", ["(:` A`)-[:R]->()", "(:A)-[:`R `]->()"])
+async def test_a_label_with_outer_spaces_is_kept_or_refused(tmp_path, capsys, suffix, pattern):
+    stems = dict.fromkeys(("nodes", "edges"), "graph") if suffix == "graphml" else {}
+    files = [f"--{it}={tmp_path / stems.get(it, it)}.{suffix}" for it in ("nodes", "edges")]
+    async with serving(keys=False) as (_, address), AsyncClient(address) as db:
+        await db.cypher(f"CREATE {pattern}")
+        status, expected = await kotoba(address, "export", *files), await content(address)
+    if suffix in ("csv", "parquet"):
+        assert status
+        assert "cannot hold the label" in capsys.readouterr().err
+        assert not list(tmp_path.iterdir())
+        return
+    async with serving(keys=False) as (_, other):
+        assert await kotoba(other, "import", *files) == 0
+        assert await content(other) == expected
+
+
+@pytest.mark.parametrize("failing", ["nodes", "edges"])
+async def test_a_failed_export_replaces_no_file(address, tmp_path, capsys, monkeypatch, failing):
+    paths, fsync = [tmp_path / "edges", tmp_path / "nodes"], os.fsync
+
+    def full_disk(descriptor):
+        parts = tmp_path.glob(f"{failing}.*.part")
+        if any(os.path.samestat(it.stat(), os.fstat(descriptor)) for it in parts):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        fsync(descriptor)
+
+    for path in paths:
+        path.write_text("old")
+    monkeypatch.setattr(os, "fsync", full_disk)
+    assert await kotoba(address, "export", *(f"--{path.name}={path}" for path in paths))
+    assert f"cannot write {tmp_path / failing}: no space" in capsys.readouterr().err
+    assert {path: path.read_text() for path in tmp_path.iterdir()} == dict.fromkeys(paths, "old")
 
 
 async def test_pandas_and_networkx_read_an_export(address, tmp_path):

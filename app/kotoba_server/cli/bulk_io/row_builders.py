@@ -185,7 +185,9 @@ def flat_fields(document: Any) -> dict[str, Any]:
 
 
 def _is_entity(document: dict[str, Any]) -> bool:
-    return isinstance(document.get("properties"), dict) and "/" not in document["properties"]
+    """A field ``properties`` with the key ``/`` is a typed value, except in an export."""
+    properties = document.get("properties")
+    return isinstance(properties, dict) and ("/" not in properties or "cid" in document)
 
 
 _KNOWN_MAX: Final = 10_000

@@ -15,8 +15,9 @@ from cluster_core.graph.car import BadBlock
 from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.exports.atomic_files import renaming, replacing
 from kotoba_server.cli.exports.graph_files import GraphFile
-from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, replacing, target_of
+from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import write_privately
 
@@ -48,14 +49,14 @@ def export_files(
     write_privately()
     began = time.monotonic()
     try:
-        with ExitStack() as stack:
+        with renaming() as renames, ExitStack() as stack:
             opened: dict[Target, GraphFile] = {}
             for what, target in targets.items():
                 if target not in opened:
-                    file = GraphFile(target, stack.enter_context(target.open()), what)
+                    file = GraphFile(target, stack.enter_context(target.open(renames)), what)
                     opened[target] = stack.enter_context(closing(file))
             files = {what: opened[target] for what, target in targets.items()}
-            archive = None if car is None else stack.enter_context(replacing(car))
+            archive = None if car is None else stack.enter_context(replacing(car, renames))
             done = asyncio.run(_read(url, files, archive, as_of, connections, patience_s, as_json))
             with metered(quiet=as_json) as meter:
                 for file in opened.values():
@@ -63,7 +64,8 @@ def export_files(
     except BadBlock as error:
         raise CommandFailed(str(error)) from None
     except KeyboardInterrupt:
-        raise CommandFailed("interrupted; nothing was written", exit_code=130) from None
+        left = "the output is incomplete" if STDOUT in names else "nothing was written"
+        raise CommandFailed(f"interrupted; {left}", exit_code=130) from None
     _tell(done, time.monotonic() - began, with_car=car is not None, as_json=as_json)
     for target in opened:
         if target.note and not as_json:

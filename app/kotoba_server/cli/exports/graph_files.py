@@ -8,6 +8,7 @@ from typing import Any, BinaryIO
 import orjson
 
 from kotoba_server.cli.bulk_io.progress import Meter
+from kotoba_server.cli.exports.atomic_files import write_errors
 from kotoba_server.cli.exports.delimited import DELIMITERS
 from kotoba_server.cli.exports.graph_tables import DelimitedTable, ParquetTable
 from kotoba_server.cli.exports.graphml import GraphMl
@@ -21,20 +22,23 @@ class GraphFile:
     """Writes NDJSON at once. Other formats are spooled until :meth:`finish`."""
 
     def __init__(self, target: Target, stream: BinaryIO, what: str) -> None:
+        self._name = target.name
         self._stream = stream
         self._writer = _writer(target.format, what)
         self._spool = Spool(target.spool_folder)
 
     def add(self, entities: Sequence[dict[str, Any]]) -> None:
-        if self._writer is None:
-            self._stream.write(b"".join(orjson.dumps(one) + b"\n" for one in entities))
-        else:
-            self._writer.observe(entities)
-            self._spool.add(entities)
+        with write_errors(self._name):
+            if self._writer is None:
+                self._stream.write(b"".join(orjson.dumps(one) + b"\n" for one in entities))
+            else:
+                self._writer.observe(entities)
+                self._spool.add(entities)
 
     def finish(self, meter: Meter) -> None:
         if self._writer is not None:
-            self._writer.write(self._stream, self._spool.batches(meter, "writing"))
+            with write_errors(self._name):
+                self._writer.write(self._stream, self._spool.batches(meter, "writing"))
 
     def close(self) -> None:
         self._spool.close()

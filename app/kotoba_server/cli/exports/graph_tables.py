@@ -25,6 +25,8 @@ _LEADING: Final = {
 }
 _LIST_DELIMITER: Final = ";"
 _PLAIN_NAME: Final = re.compile(r"\w([\w .()/%#-]*[\w.)%#])?")
+_PANDAS_INDEX: Final = re.compile(r"__index_level_\d+__")
+"""An import takes such a Parquet column for row numbers, unless its header declares a type."""
 _NULL_LIKE: Final = re.compile(r"(?i)\s*(n/?a|#n/a|null|none|nan|\\n)\s*")
 """Text that readers take for a missing value."""
 
@@ -50,6 +52,10 @@ class _Table:
         return {name: _common_kind(name, self._kinds[name]) for name in sorted(self._kinds)}
 
 
+def _labels_of(entities: Sequence[Entity]) -> set[str]:
+    return {one for entity in entities for one in entity.get("labels", [entity.get("label")])}
+
+
 def _common_kind(name: str, kinds: set[str]) -> str:
     if kinds == {"string", "escaped"}:
         kinds = {"escaped"}
@@ -69,10 +75,9 @@ class DelimitedTable(_Table):
 
     def observe(self, entities: Sequence[Entity]) -> None:
         super().observe(entities)
-        labels = {one for entity in entities for one in entity.get("labels", [entity.get("label")])}
-        for label in labels:
+        for label in _labels_of(entities):
             if not _is_plain_item(label) or is_formula(label):
-                raise CommandFailed(f"CSV cannot hold the label {label!r}; use Parquet or NDJSON")
+                raise CommandFailed(f"CSV cannot hold the label {label!r}; export as NDJSON")
 
     def _kind_of(self, value: Any) -> str:
         kind = kind_of(value)
@@ -124,10 +129,13 @@ class ParquetTable(_Table):
 
     def observe(self, entities: Sequence[Entity]) -> None:
         super().observe(entities)
+        for label in _labels_of(entities):
+            if label != label.strip():  # an import would trim it
+                raise CommandFailed(f"Parquet cannot hold the label {label!r}; export as NDJSON")
         for entity in entities:
             for name, value in entity["properties"].items():
                 self._samples.setdefault(name, value)
-                if not _is_native(value):
+                if not _is_native(value) or _PANDAS_INDEX.fullmatch(name):
                     self._as_text.add(name)
 
     def _kind_of(self, value: Any) -> str:

@@ -86,4 +86,4 @@ def _data(key: str, text: str) -> str:
 
 
 def _unwritable(what: str) -> CommandFailed:
-    return CommandFailed(f"GraphML cannot hold {what}; use Parquet or NDJSON")
+    return CommandFailed(f"GraphML cannot hold {what}; export as NDJSON")

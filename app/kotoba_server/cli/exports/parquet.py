@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import io
+from collections.abc import Iterable, Iterator
 from typing import Any, BinaryIO, Final
 
 import pyarrow as pa
@@ -13,15 +14,42 @@ __all__ = ["write_parquet"]
 _ROW_GROUP_BYTES: Final = 16 << 20
 
 
+class _Valve(io.RawIOBase):
+    """Passes writes on to a stream until it is shut."""
+
+    def __init__(self, stream: BinaryIO) -> None:
+        self.is_shut = False
+        self._stream = stream
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, data: Any) -> int:
+        return len(data) if self.is_shut else self._stream.write(data)
+
+
 def write_parquet(stream: BinaryIO, schema: Any, batches: Iterable[Any]) -> None:
-    """Write the batches. The stream need not be seekable."""
-    with pq.ParquetWriter(stream, schema, compression="zstd") as writer:
-        group, size = [], 0
-        for batch in batches:
-            group.append(batch)
-            size += batch.get_total_buffer_size()
-            if size >= _ROW_GROUP_BYTES:
+    """Write the batches. The stream need not be seekable.
+
+    After an error it gets no footer, so that no reader takes a part for the whole.
+    """
+    valve = _Valve(stream)
+    with pq.ParquetWriter(valve, schema, compression="zstd") as writer:
+        try:
+            for group in _row_groups(batches):
                 writer.write_table(pa.Table.from_batches(group, schema))
-                group, size = [], 0
-        if group:
-            writer.write_table(pa.Table.from_batches(group, schema))
+        except BaseException:
+            valve.is_shut = True
+            raise
+
+
+def _row_groups(batches: Iterable[Any]) -> Iterator[list[Any]]:
+    group, size = [], 0
+    for batch in batches:
+        group.append(batch)
+        size += batch.get_total_buffer_size()
+        if size >= _ROW_GROUP_BYTES:
+            yield group
+            group, size = [], 0
+    if group:
+        yield group

@@ -1,21 +1,19 @@
-"""Output targets: the format that a file name selects, and atomic, optionally gzipped writing."""
+"""Output targets: the format that a file name selects, and optional gzip compression."""
 
 from __future__ import annotations
 
 import gzip
-import os
-import secrets
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple, cast
 
-from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.cli.exports.atomic_files import STDOUT, Renames, is_special, replacing
+from kotoba_server.command_errors import Misused
 
-__all__ = ["GRAPH_FORMATS", "STDOUT", "TABLE_FORMATS", "Target", "replacing", "target_of"]
+__all__ = ["GRAPH_FORMATS", "STDOUT", "TABLE_FORMATS", "Target", "target_of"]
 
-STDOUT: Final = "-"
 TABLE_FORMATS: Final = ("csv", "tsv", "parquet", "ndjson")
 GRAPH_FORMATS: Final = (*TABLE_FORMATS, "graphml")
 
@@ -35,12 +33,12 @@ class Target(NamedTuple):
     def spool_folder(self) -> Path | None:
         """The file's folder, since the temporary one may be in memory. None for a pipe."""
         path = Path(self.name)
-        return None if self.name == STDOUT or _is_special(path) else path.resolve().parent
+        return None if self.name == STDOUT or is_special(path) else path.resolve().parent
 
     @contextmanager
-    def open(self) -> Iterator[BinaryIO]:
+    def open(self, renames: Renames | None = None) -> Iterator[BinaryIO]:
         """Like :func:`replacing`, and compress if the name ends in ``.gz``."""
-        with replacing(self.name) as stream:
+        with replacing(self.name, renames) as stream:
             if not self.name.lower().endswith(".gz"):
                 yield stream
                 return
@@ -64,40 +62,3 @@ def target_of(name: str, format: str | None, allowed: Sequence[str]) -> Target:
     if chosen == "parquet" and name == STDOUT and sys.stdout.isatty():
         raise Misused("Parquet is binary; name a file, or redirect stdout")
     return Target(name, chosen)
-
-
-@contextmanager
-def replacing(name: str) -> Iterator[BinaryIO]:
-    """Yield a stream whose content replaces the file only if the block succeeds."""
-    path = Path(name)
-    try:
-        if name == STDOUT:
-            yield sys.stdout.buffer
-            sys.stdout.buffer.flush()
-        elif _is_special(path):  # a device or pipe must not be replaced by a file
-            with path.open("wb") as stream:
-                yield stream
-        else:
-            yield from _replace(path.resolve())
-    except OSError as error:
-        if name == STDOUT and isinstance(error, BrokenPipeError):
-            raise
-        why = (error.strerror or str(error)).lower()
-        raise CommandFailed(f"cannot write {'stdout' if name == STDOUT else name}: {why}") from None
-
-
-def _is_special(path: Path) -> bool:
-    return path.exists() and not path.is_file()
-
-
-def _replace(path: Path) -> Iterator[BinaryIO]:
-    part = path.with_name(f"{path.name}.{secrets.token_hex(4)}.part")
-    try:
-        # Create exclusively: in a shared folder, an existing name may be a link.
-        with part.open("xb") as stream:
-            yield stream
-            stream.flush()
-            os.fsync(stream.fileno())
-        part.replace(path)
-    finally:
-        part.unlink(missing_ok=True)

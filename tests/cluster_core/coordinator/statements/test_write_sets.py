@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.statements import retry, write_sets
+from cluster_core.coordinator.statements import retry, transactions, write_sets
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.cypher.store import Search
 from cluster_core.errors import AlreadyExists, TooLarge
@@ -198,9 +198,13 @@ async def test_a_batch_skips_edges_that_an_earlier_batch_has_deleted():
         assert (await cluster.execute_cypher(twice)).effects.relationships_deleted == 20
 
 
-@pytest.mark.parametrize(("deletion", "attempts"), [("", 1), ("WITH a MATCH (a)-[t]->() DELETE t", 2)])
-async def test_a_batch_commits_when_a_leader_has_other_indexes(deletion, attempts, monkeypatch):
-    """It is sent again as operations, or runs again if those would need another read."""
+@pytest.mark.parametrize(
+    ("deletes", "is_explicit", "attempts"), [(False, False, 1), (True, False, 2), (True, True, 1)]
+)
+async def test_a_batch_commits_when_a_leader_has_other_indexes(
+    deletes, is_explicit, attempts, monkeypatch
+):
+    """It is sent again as operations, or runs again if loading their CIDs could restart it."""
     items = []
 
     async def assuming_an_index(context, store):
@@ -209,10 +213,17 @@ async def test_a_batch_commits_when_a_leader_has_other_indexes(deletion, attempt
             write_set.indexes["A"] = [99]
         return item
 
+    statement = "MATCH (a:A) SET a.v = 1" + " WITH a MATCH (a)-[t]->() DELETE t" * deletes
     async with single_node(CONFIG) as cluster:
         await cluster.execute_cypher(LINKED, {"count": 20})
-        with monkeypatch.context() as patch:
-            patch.setattr(retry, "commit_item", assuming_an_index)
-            await cluster.execute_cypher(f"MATCH (a:A) SET a.v = 1 {deletion}")
+        for module in (retry, transactions):
+            monkeypatch.setattr(module, "commit_item", assuming_an_index)
+        if is_explicit:
+            transaction = cluster.begin_cypher()
+            await transaction.run(statement)
+            await transaction.commit()
+        else:
+            await cluster.execute_cypher(statement)
+        assert len(items) == attempts
         left = await cluster.execute_cypher("MATCH (a:A) RETURN sum(a.v), sum(COUNT { (a)--() })")
-    assert (len(items), left.rows) == (attempts, [[20, 0 if deletion else 20]])
+        assert left.rows == [[20, 0 if deletes else 20]]

@@ -1,0 +1,93 @@
+"""Atomic output files: each is written under a temporary name, synced, and then renamed."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import signal
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["STDOUT", "Renames", "is_special", "renaming", "replacing", "write_errors"]
+
+STDOUT: Final = "-"
+
+Renames = dict[Path, Path]
+"""The final path of each temporary file."""
+
+
+@contextmanager
+def renaming() -> Iterator[Renames]:
+    """Rename a group of temporary files if the block succeeds, and delete them otherwise."""
+    renames: Renames = {}
+    with _exiting_on_sigterm():
+        try:
+            yield renames
+            for part, path in renames.items():
+                with write_errors(str(path)):
+                    part.replace(path)
+        finally:
+            for part in renames:
+                part.unlink(missing_ok=True)
+
+
+@contextmanager
+def replacing(name: str, renames: Renames | None = None) -> Iterator[BinaryIO]:
+    """Yield a stream whose content replaces the file only if the block succeeds.
+
+    With ``renames`` from :func:`renaming`, it does so together with the other files of that group.
+    """
+    path = Path(name)
+    with renaming() if renames is None else nullcontext(renames) as group, write_errors(name):
+        if name == STDOUT:
+            yield sys.stdout.buffer
+            sys.stdout.buffer.flush()
+        elif is_special(path):
+            with path.open("wb") as stream:
+                yield stream
+        else:
+            path = path.resolve()
+            part = path.with_name(f"{path.name}.{secrets.token_hex(4)}.part")
+            # Create exclusively: in a shared folder, an existing name may be a link.
+            with part.open("xb") as stream:
+                group[part] = path
+                yield stream
+                stream.flush()
+                os.fsync(stream.fileno())
+
+
+@contextmanager
+def write_errors(name: str) -> Iterator[None]:
+    """Raise an OSError as CommandFailed, naming the file. A closed stdout is left to the caller."""
+    try:
+        yield
+    except OSError as error:
+        if isinstance(error, BrokenPipeError) and not is_special(Path(name)):
+            raise
+        why = (error.strerror or str(error)).lower()
+        raise CommandFailed(f"cannot write {'stdout' if name == STDOUT else name}: {why}") from None
+
+
+def is_special(path: Path) -> bool:
+    """Return True for a device or a pipe, which must not be replaced by a file."""
+    return path.exists() and not path.is_file()
+
+
+@contextmanager
+def _exiting_on_sigterm() -> Iterator[None]:
+    """Raise SystemExit on SIGTERM, whose default action would skip the cleanup."""
+    is_main = threading.current_thread() is threading.main_thread()
+    if not is_main or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        yield
+        return
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
