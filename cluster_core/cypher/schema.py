@@ -71,7 +71,7 @@ def _arguments(command: CreateIndex | DropIndex) -> Query | None:
 
 
 async def _drop(command: DropIndex, name: str, store: Store) -> None:
-    named = [index for index in await store.indexes() if index.name == name]
+    named = await store.indexes_named(name)
     for index in named:
         if index.is_constraint == command.is_constraint and await store.drop_index(index):
             return

@@ -391,6 +391,10 @@ class Store(Protocol):
         """Return all declared indexes."""
         ...
 
+    async def indexes_named(self, name: str) -> list[Index]:
+        """Return the declared indexes with this name. Their states are not filled in."""
+        ...
+
     async def create_index(self, index: Index) -> Index | None:
         """Returns None if it was created, else the existing one whose name or schema conflicts.
         Waits until a constraint holds, and creates none if existing data violates it."""

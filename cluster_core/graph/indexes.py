@@ -211,10 +211,12 @@ def is_plain(index: IndexDefinition) -> bool:
 
 
 def name_of(index: IndexDefinition) -> str:
+    if index.name:
+        return index.name
     kind = "unique" if index.unique and index.kind == "range" else index.kind
     names = properties_of(index)
     label = index.label if index.search is None else "_".join(index.search.labels)
-    return index.name or default_name(kind, label, names, index.for_relationships)
+    return default_name(kind, label, names, index.for_relationships)
 
 
 def default_name(kind: str, label: str, properties: Sequence[str], for_relationships: bool) -> str:

@@ -60,6 +60,11 @@ class Schema:
             await time_slice.spend(1)
         return indexes
 
+    async def named(self, name: str, deadline: float) -> list[Index]:
+        """Like :meth:`declared` for one name, without asking the partitions for their progress."""
+        named = (one for one in await self._table.newest(deadline) if name_of(one) == name)
+        return [_as_index(one) for one in named if one.state < IndexState.DROPPING]
+
     async def create(self, index: Index, deadline: float, activity: Activity) -> Index | None:
         """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
         if len(index.name) > NAME_MAX:

@@ -346,6 +346,9 @@ class SnapshotStore:
         self._report(build_progress(declared))  # db.awaitIndexes polls this
         return declared
 
+    async def indexes_named(self, name: str) -> list[Index]:
+        return await self._schema.named(name, self.snapshot_reader.deadline)
+
     def _report(self, details: str) -> None:
         if self.activity is not None:
             self.activity.details = details
