@@ -354,12 +354,6 @@ class PartitionIndexes:
         return prefix, keys.after(prefix)
 
     async def _clear(self, ranges: list[tuple[bytes, bytes]]) -> None:
-        """Delete the ranges that are not empty: each range tombstone slows down RocksDB's reads.
-
-        In a range that is empty here, a follower has only versions that its own GC will collect.
-        """
-        self.require_leading()
-        ranges = [one for one in ranges if self._engine.first(DATA, *one) is not None]
         while ranges:
             draft, room = self._draft(), CLEAR_MAX
             while ranges and room:

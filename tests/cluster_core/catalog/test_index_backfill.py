@@ -22,7 +22,6 @@ from cluster_core.graph.operations import (
     Operation,
     UpdateNode,
 )
-from cluster_core.replication.evaluation import Draft
 from cluster_core.scan.plan import Comparison, Count, FindNodes, OrderBy
 from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys
@@ -133,17 +132,6 @@ async def test_a_dropped_index_leaves_nothing_and_may_be_declared_again(
     await until_ready(cluster)
     assert await count(cluster, 3) == (10, "Person.age")
     assert len(entries(cluster)) == 100
-
-
-async def test_a_drop_deletes_ranges_only_where_the_index_has_entries(cluster, monkeypatch):
-    await execute(cluster, [CreateNode(("Person",), {"age": 1})])
-    await cluster.execute_cypher("CREATE INDEX ages FOR (p:Person) ON (p.age)")
-    await until_ready(cluster)
-    cleared, clear = [], Draft.clear
-    monkeypatch.setattr(Draft, "clear", lambda *given: cleared.append(clear(*given)))
-    await cluster.execute_cypher("DROP INDEX ages")
-    await until_gone(cluster)
-    assert (len(cleared), entries(cluster)) == (1, [])
 
 
 def entries(cluster: KotobaCluster) -> list[bytes]:
