@@ -187,7 +187,9 @@ def flat_fields(document: Any) -> dict[str, Any]:
 def _is_entity(document: dict[str, Any]) -> bool:
     """A field ``properties`` with the key ``/`` is a typed value, except in an export."""
     properties = document.get("properties")
-    return isinstance(properties, dict) and ("/" not in properties or "cid" in document)
+    if not isinstance(properties, dict):
+        return False
+    return "/" not in properties or document.keys() >= _NODE_KEYS or document.keys() >= _EDGE_KEYS
 
 
 _KNOWN_MAX: Final = 10_000
