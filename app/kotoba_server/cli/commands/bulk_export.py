@@ -15,7 +15,7 @@ from cluster_core.graph.car import BadBlock
 from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.exports.atomic_files import renaming, replacing
+from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing
 from kotoba_server.cli.exports.graph_files import GraphFile
 from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -64,7 +64,8 @@ def export_files(
     except BadBlock as error:
         raise CommandFailed(str(error)) from None
     except KeyboardInterrupt:
-        left = "the output is incomplete" if STDOUT in names else "nothing was written"
+        is_streamed = any(name == STDOUT or is_special(Path(str(name))) for name in names)
+        left = "the output is incomplete" if is_streamed else "nothing was written"
         raise CommandFailed(f"interrupted; {left}", exit_code=130) from None
     _tell(done, time.monotonic() - began, with_car=car is not None, as_json=as_json)
     for target in opened:

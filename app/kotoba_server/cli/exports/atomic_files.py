@@ -8,7 +8,7 @@ import signal
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -34,7 +34,8 @@ def renaming() -> Iterator[Renames]:
                     part.replace(path)
         finally:
             for part in renames:
-                part.unlink(missing_ok=True)
+                with suppress(OSError):  # the error of the write says more
+                    part.unlink()
 
 
 @contextmanager
