@@ -40,6 +40,7 @@ from kotoba_server.cli.connection.json_input import BadJson, read_json
 
 __all__ = [
     "EMPTY_STRING",
+    "PANDAS_INDEX",
     "BadColumn",
     "BadValue",
     "Column",
@@ -52,6 +53,9 @@ __all__ = [
 
 Role = Literal["property", "id", "label", "start", "end", "type", "ignore", "blank"]
 """A blank column has no name, and must have no values."""
+
+PANDAS_INDEX: Final = re.compile(r"__index_level_(\d+)__")
+"""The name, in Parquet and Arrow, of an unnamed pandas index. A typed header is not one."""
 
 _ROLES: Final[dict[str, Role]] = {
     "ID": "id",

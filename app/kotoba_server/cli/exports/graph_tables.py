@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, BinaryIO, Final
 
 from kotoba_client.values import value_from_json
+from kotoba_server.cli.bulk_io.columns import PANDAS_INDEX
 from kotoba_server.cli.exports.delimited import is_formula, line_of
 from kotoba_server.cli.exports.properties import JSON, json_header, json_text, kind_of, plain_text
 from kotoba_server.command_errors import CommandFailed
@@ -25,8 +26,6 @@ _LEADING: Final = {
 }
 _LIST_DELIMITER: Final = ";"
 _PLAIN_NAME: Final = re.compile(r"\w([\w .()/%#-]*[\w.)%#])?")
-_PANDAS_INDEX: Final = re.compile(r"__index_level_\d+__")
-"""An import takes such a Parquet column for row numbers, unless its header declares a type."""
 _NULL_LIKE: Final = re.compile(r"(?i)\s*(n/?a|#n/a|null|none|nan|\\n)\s*")
 """Text that readers take for a missing value."""
 
@@ -135,7 +134,7 @@ class ParquetTable(_Table):
         for entity in entities:
             for name, value in entity["properties"].items():
                 self._samples.setdefault(name, value)
-                if not _is_native(value) or _PANDAS_INDEX.fullmatch(name):
+                if not _is_native(value):
                     self._as_text.add(name)
 
     def _kind_of(self, value: Any) -> str:
@@ -146,6 +145,7 @@ class ParquetTable(_Table):
         from kotoba_server.cli.exports.parquet import write_parquet
 
         columns = self._columns()
+        self._as_text.update(filter(PANDAS_INDEX.fullmatch, columns))
 
         def cells(properties: dict[str, Any]) -> list[Any]:
             return [self._cell(properties.get(name), name, kind) for name, kind in columns.items()]

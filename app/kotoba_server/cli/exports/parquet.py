@@ -14,18 +14,18 @@ __all__ = ["write_parquet"]
 _ROW_GROUP_BYTES: Final = 16 << 20
 
 
-class _Valve(io.RawIOBase):
-    """Passes writes on to a stream until it is shut."""
+class _DiscardingStream(io.RawIOBase):
+    """Passes writes on to a stream until ``discards`` is set."""
 
     def __init__(self, stream: BinaryIO) -> None:
-        self.is_shut = False
+        self.discards = False
         self._stream = stream
 
     def writable(self) -> bool:
         return True
 
     def write(self, data: Any) -> int:
-        return len(data) if self.is_shut else self._stream.write(data)
+        return len(data) if self.discards else self._stream.write(data)
 
 
 def write_parquet(stream: BinaryIO, schema: Any, batches: Iterable[Any]) -> None:
@@ -33,13 +33,13 @@ def write_parquet(stream: BinaryIO, schema: Any, batches: Iterable[Any]) -> None
 
     After an error it gets no footer, so that no reader takes a part for the whole.
     """
-    valve = _Valve(stream)
-    with pq.ParquetWriter(valve, schema, compression="zstd") as writer:
+    sink = _DiscardingStream(stream)
+    with pq.ParquetWriter(sink, schema, compression="zstd") as writer:
         try:
             for group in _row_groups(batches):
                 writer.write_table(pa.Table.from_batches(group, schema))
         except BaseException:
-            valve.is_shut = True
+            sink.discards = True
             raise
 
 

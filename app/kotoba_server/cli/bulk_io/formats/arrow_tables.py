@@ -5,7 +5,6 @@ The line of a row is its number, counted from 1.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import pyarrow as pa
 
 from cluster_core.csv_input.errors import Unreadable
-from kotoba_server.cli.bulk_io.columns import BadValue, Column
+from kotoba_server.cli.bulk_io.columns import PANDAS_INDEX, BadValue, Column
 from kotoba_server.cli.bulk_io.formats.arrow_values import Converter, converter, expanded_bytes
 from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
@@ -28,7 +27,6 @@ BATCH_ROWS: Final = 2_048
 _RATIO_MAX: Final = 1_000
 """Columnar encodings compress far better than gzip does."""
 _ANY_RATIO_BYTES: Final = 256 << 20
-_UNNAMED_INDEX: Final = re.compile(r"__index_level_(\d+)__")
 
 
 class _Field(NamedTuple):
@@ -68,7 +66,7 @@ def table_of(source: Source, schema: Any, batches: Iterator[Any], rows: Callable
     ]
     for place, stored in enumerate(schema):
         name = stored.name
-        if (level := _UNNAMED_INDEX.fullmatch(name)) and name not in source.columns:
+        if (level := PANDAS_INDEX.fullmatch(name)) and name not in source.columns:
             if pa.types.is_integer(stored.type):
                 notes.append(f"skipped the unnamed pandas index {name}")
                 continue
