@@ -161,3 +161,22 @@ def test_a_statement_on_another_server_is_listed_and_stopped(page, cluster):
         expect(page.get_by_text("No statement is running")).to_be_visible()
         with pytest.raises(KotobaError, match="terminated"):
             outcome.result()
+
+
+def test_leaving_a_picture_just_after_a_resize_raises_no_error(page):
+    """Cytoscape reports a resize 100 ms late, also when it has been destroyed meanwhile."""
+    errors = []
+    page.on("pageerror", lambda error: errors.append(error.message))
+    page.wait_for_function(
+        """() => [...document.querySelectorAll("div")].some(it => it._cyreg?.cy.nodes().length)"""
+    )
+    page.get_by_role("link", name="Activity").evaluate(
+        """link => {
+            const { cy } = [...document.querySelectorAll("div")].find(it => it._cyreg)._cyreg;
+            cy.one("destroy", () => cy.nodes().dirtyBoundingBoxCache()); // as before a first paint
+            dispatchEvent(new Event("resize"));
+            link.click();
+            return new Promise(resolve => setTimeout(resolve, 500));
+        }"""
+    )
+    assert errors == []

@@ -54,6 +54,7 @@ export class View {
   destroy(): void {
     this.#worker.terminate();
     clearTimeout(this.#settling);
+    this.#core.removeAllListeners(); // a debounced resize may still follow
     this.#core.destroy();
   }
 
