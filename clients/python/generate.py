@@ -213,7 +213,7 @@ SPOKEN: Final = (
     (r"\bAsync([A-Z]\w+)", r"\1"),
     (r"\bAwaitable\[(.+)\]", r"\1"),
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
-    (r"\ba(close|read|iter_bytes)\b", r"\1"),
+    (r"\ba(close|closing|read|iter_bytes)\b", r"\1"),
     (r"\b_async\b", "_sync"),
 )
 BY_HAND: Final = ("__init__.py", "sockets.py", "world.py")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator, Sequence
+from contextlib import aclosing
 from pathlib import Path
 
 import pytest
@@ -64,6 +65,7 @@ def test_the_threaded_client_survives_a_killed_server(cluster: LocalCluster) -> 
         _check_merges(written, list(db.write_many(_merges())))
         following.join(60)
         _check(followed, created)
+        events.close()
 
     cluster.start(first.node_id)
     cluster.wait_settled(START_S)
@@ -79,8 +81,10 @@ def test_the_threaded_client_survives_a_killed_server(cluster: LocalCluster) -> 
 @pytest.mark.slow
 async def test_the_asyncio_client_survives_a_killed_server(cluster: LocalCluster) -> None:
     first, second, _ = cluster.nodes.values()
-    async with AsyncClient(first.address, second.address, timeout_s=60) as db:
-        events = db.events("Change", labels=["Load"])
+    async with (
+        AsyncClient(first.address, second.address, timeout_s=60) as db,
+        aclosing(db.events("Change", labels=["Load"])) as events,
+    ):
         assert isinstance(await anext(events), Resolved)
 
         async def follow() -> list[Change]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
 from itertools import count
 from time import monotonic
 from typing import Any, Final, TypeAlias
@@ -38,13 +39,14 @@ async def write_many(
     batch_size: int,
     at_once: int,
     timeout_s: float,
-) -> AsyncIterator[Outcome]:
+) -> AsyncGenerator[Outcome, None]:
     async def write(batch: bytes) -> list[Outcome]:
         return await write_batch(connection, batch, timeout_s, new_key())
 
-    async for outcomes in in_order(write, _batches(operations, batch_size), at_once):
-        for outcome in outcomes:
-            yield outcome
+    async with aclosing(in_order(write, _batches(operations, batch_size), at_once)) as batches:
+        async for outcomes in batches:
+            for outcome in outcomes:
+                yield outcome
 
 
 async def _batches(operations: Source[Operation], size: int) -> AsyncIterator[bytes]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from datetime import datetime
@@ -386,7 +386,7 @@ class AsyncClient:
 
     def write_many(
         self, operations: Source[Operation], *, batch_size: int = 1_000, at_once: int = 4
-    ) -> AsyncIterator[Outcome]:
+    ) -> AsyncGenerator[Outcome, None]:
         """Execute any number of independent operations in batches.
 
         Nothing is sent until you iterate over the result. It yields each operation's response or
@@ -604,7 +604,7 @@ class AsyncClient:
         since: str | None = None,
         labels: Labels = (),
         entities: bool = False,
-    ) -> AsyncIterator[Event]:
+    ) -> AsyncGenerator[Event, None]:
         """Subscribe to events from now on, or from ``since``, the timestamp of a Resolved event.
 
         Without ``types``, all event types are delivered. With ``entities``, each change includes
@@ -613,7 +613,7 @@ class AsyncClient:
         Each :class:`Change` is delivered exactly once and in order, even if the server fails. A
         :class:`Resolved` event guarantees that all changes up to its timestamp have been delivered.
         Store that timestamp to resume after a restart. A :class:`ClusterEvent` can be missed while
-        no server is reachable.
+        no server is reachable. Closing the generator ends the subscription.
 
         Raises HistoryCollected if the changes after ``since`` are no longer retained.
         """

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
 from time import monotonic
 from typing import Final
 from urllib.parse import urlencode
@@ -29,7 +30,7 @@ async def follow(
     parameters: Mapping[str, str],
     since: str | None,
     timeout_s: float,
-) -> AsyncIterator[Event]:
+) -> AsyncGenerator[Event, None]:
     """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``."""
     await connection.meet(timeout_s)
     request = Request(method="GET", path="/v1/events", repeatable=True)
@@ -39,9 +40,11 @@ async def follow(
         place = attempts.place(monotonic())
         try:
             await connection.recognise(place.url)
-            async for event in _listen(connection, place.url, parameters, feed, attempts):
-                yield event
-                attempts.answered(monotonic())  # the consumer's time does not count as waiting
+            listening = _listen(connection, place.url, parameters, feed, attempts)
+            async with aclosing(listening) as events:
+                async for event in events:
+                    yield event
+                    attempts.answered(monotonic())  # the consumer's time does not count as waiting
             raise AssertionError("endless")
         except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
             problem = _problem(error)
@@ -59,7 +62,7 @@ async def _listen(
     parameters: Mapping[str, str],
     feed: Feed,
     attempts: Attempts,
-) -> AsyncIterator[Event]:
+) -> AsyncGenerator[Event, None]:
     """Yield events from one server, resuming after those already delivered."""
     feed.begin()
     where = urlencode({**parameters, **({} if feed.since is None else {"since": feed.since})})
@@ -72,6 +75,7 @@ async def _listen(
         open_timeout=CONNECT_S,
         ping_interval=PING_S,
         ping_timeout=PING_S,
+        close_timeout=0,  # the server's close frame may be behind events that nobody will read
         max_size=None,
     ) as socket:
         opened = monotonic()

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+)
 from typing import TypeAlias, TypeVar
 
 import httpcore
@@ -33,7 +40,7 @@ async def each(items: Source[T]) -> AsyncIterator[T]:
 
 async def in_order(
     work: Callable[[T], Awaitable[R]], items: AsyncIterator[T], at_once: int
-) -> AsyncIterator[R]:
+) -> AsyncGenerator[R, None]:
     """Apply ``work`` to ``items`` concurrently and yield the results in input order.
 
     At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.

@@ -4,7 +4,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing
 from itertools import count
 from time import monotonic
 from typing import Any, Final, TypeAlias
@@ -40,12 +41,13 @@ def write_many(
     batch_size: int,
     at_once: int,
     timeout_s: float,
-) -> Iterator[Outcome]:
+) -> Generator[Outcome, None]:
     def write(batch: bytes) -> list[Outcome]:
         return write_batch(connection, batch, timeout_s, new_key())
 
-    for outcomes in in_order(write, _batches(operations, batch_size), at_once):
-        yield from outcomes
+    with closing(in_order(write, _batches(operations, batch_size), at_once)) as batches:
+        for outcomes in batches:
+            yield from outcomes
 
 
 def _batches(operations: Source[Operation], size: int) -> Iterator[bytes]:

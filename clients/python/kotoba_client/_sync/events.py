@@ -4,7 +4,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Mapping
+from contextlib import closing
 from time import monotonic
 from typing import Final
 from urllib.parse import urlencode
@@ -31,7 +32,7 @@ def follow(
     parameters: Mapping[str, str],
     since: str | None,
     timeout_s: float,
-) -> Iterator[Event]:
+) -> Generator[Event, None]:
     """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``."""
     connection.meet(timeout_s)
     request = Request(method="GET", path="/v1/events", repeatable=True)
@@ -41,9 +42,11 @@ def follow(
         place = attempts.place(monotonic())
         try:
             connection.recognise(place.url)
-            for event in _listen(connection, place.url, parameters, feed, attempts):
-                yield event
-                attempts.answered(monotonic())  # the consumer's time does not count as waiting
+            listening = _listen(connection, place.url, parameters, feed, attempts)
+            with closing(listening) as events:
+                for event in events:
+                    yield event
+                    attempts.answered(monotonic())  # the consumer's time does not count as waiting
             raise AssertionError("endless")
         except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
             problem = _problem(error)
@@ -61,7 +64,7 @@ def _listen(
     parameters: Mapping[str, str],
     feed: Feed,
     attempts: Attempts,
-) -> Iterator[Event]:
+) -> Generator[Event, None]:
     """Yield events from one server, resuming after those already delivered."""
     feed.begin()
     where = urlencode({**parameters, **({} if feed.since is None else {"since": feed.since})})
@@ -74,6 +77,7 @@ def _listen(
         open_timeout=CONNECT_S,
         ping_interval=PING_S,
         ping_timeout=PING_S,
+        close_timeout=0,  # the server's close frame may be behind events that nobody will read
         max_size=None,
     ) as socket:
         opened = monotonic()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import TypeAlias, TypeVar
 
@@ -27,7 +27,7 @@ def each(items: Source[T]) -> Iterator[T]:
     return iter(items)
 
 
-def in_order(work: Callable[[T], R], items: Iterator[T], at_once: int) -> Iterator[R]:
+def in_order(work: Callable[[T], R], items: Iterator[T], at_once: int) -> Generator[R, None, None]:
     """Apply ``work`` to ``items`` concurrently and yield the results in input order.
 
     At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.

@@ -1,0 +1,72 @@
+"""Tests that closing a generator of the Python client releases its socket and its tasks at once."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import threading
+from collections.abc import Iterator
+from contextlib import suppress
+
+import pytest
+from websockets.exceptions import ConnectionClosed
+from websockets.sync.server import ServerConnection, serve
+
+from kotoba_client import AsyncClient, CreateNode
+from kotoba_client._async import bulk, events
+
+STATUS = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
+EVENT = json.dumps({"type": "NodeFailed", "node_id": "node1", "at": "", "id": "1"})
+
+
+@pytest.fixture
+def address(respx_mock) -> Iterator[str]:
+    """A server that sends events until the client leaves."""
+    respx_mock.get(path="/v1/status").respond(json=STATUS)
+
+    def send_events(socket: ServerConnection) -> None:
+        with suppress(ConnectionClosed):
+            while True:
+                socket.send(EVENT)
+
+    with serve(send_events, "127.0.0.1", 0) as server:
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        yield f"127.0.0.1:{server.socket.getsockname()[1]}"
+    thread.join()
+
+
+async def test_a_subscription_with_unread_events_closes_without_waiting(address, monkeypatch):
+    sockets, receive = [], events.receive
+
+    async def watched(socket, timeout_s):
+        sockets.append(socket)
+        return await receive(socket, timeout_s)
+
+    monkeypatch.setattr(events, "receive", watched)
+    async with AsyncClient(address) as db:
+        subscription = db.events("NodeFailed")
+        await anext(subscription)
+        while sockets[0].transport.is_reading():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        closing = asyncio.create_task(subscription.aclose())
+        for _ in range(20):
+            await asyncio.sleep(0)
+        assert closing.done()
+        assert sockets[0].transport.is_closing()
+
+
+async def test_closing_a_bulk_write_cancels_its_batches(monkeypatch):
+    answers = [["written"]]
+
+    async def write_batch(*_):
+        return answers.pop() if answers else await asyncio.Future()
+
+    monkeypatch.setattr(bulk, "write_batch", write_batch)
+    before = asyncio.all_tasks()
+    async with AsyncClient("a:1") as db:
+        outcomes = db.write_many([CreateNode()] * 3, batch_size=1)
+        assert await anext(outcomes) == "written"
+        assert len(asyncio.all_tasks() - before) == 2
+        await outcomes.aclose()
+        assert asyncio.all_tasks() == before
