@@ -27,7 +27,7 @@ from kotoba_server.gateway.requests import (
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import RequestModel
 
-__all__ = ["JSON_ONLY", "OPERATIONS_PER_SLICE", "Bodies", "pause_after", "request_of"]
+__all__ = ["JSON_ONLY", "OPERATIONS_PER_SLICE", "Bodies", "model_of", "pause_after", "request_of"]
 
 M = TypeVar("M", bound=RequestModel)
 

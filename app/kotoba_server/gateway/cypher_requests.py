@@ -12,7 +12,8 @@ from starlette.types import Message, Receive, Scope
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.values import are_plain, are_simple, problem_of, value_from_json
-from kotoba_server.gateway.bodies import PARSED_AT_ONCE_BYTES_MAX, Bodies, request_of
+from kotoba_server.gateway.batch import refuse_repeated_keys
+from kotoba_server.gateway.bodies import PARSED_AT_ONCE_BYTES_MAX, Bodies, model_of, request_of
 from kotoba_server.gateway.parameter_memory import Claim
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
@@ -20,6 +21,8 @@ from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, Cyph
 __all__ = ["read_cypher_request"]
 
 _NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
+_ESCAPED_COLON: Final = rb"\u003"
+"""The last digit may be in either case."""
 _ITEMS_AT_ONCE: Final = 4_096
 _ITEMS_PER_WORK: Final = 64
 _FIELDS_MAX: Final = 100
@@ -39,7 +42,7 @@ async def read_cypher_request(
     body = await bodies.json(scope, receive_and_claim, setting="cypher_body_bytes_max")
     time_slice = bodies.time_slice()
     if len(body) <= PARSED_AT_ONCE_BYTES_MAX:
-        request = request_of(CYPHER_REQUEST, body)
+        request = _parsed(body)
     else:
         from kotoba_server.gateway.large_json import parse_object  # imports numpy
 
@@ -47,6 +50,15 @@ async def read_cypher_request(
     parameters = await _map(request.parameters or {}, "parameters", 0, time_slice)
     claim.add(-len(body))
     return request, parameters
+
+
+def _parsed(body: bytes) -> CypherRequest:
+    """Parse a request. It has no duplicate key if its keys and its statement explain all colons."""
+    request = model_of(CYPHER_REQUEST, body)
+    colons = len(request.model_fields_set) + len(request.parameters or ())
+    if body.count(b":") != colons + request.statement.count(":") or _ESCAPED_COLON in body:
+        refuse_repeated_keys(body)
+    return request
 
 
 def _validated(document: dict[str, Any]) -> CypherRequest:

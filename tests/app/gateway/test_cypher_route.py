@@ -71,6 +71,20 @@ async def test_invalid_parameters_are_refused(
     assert why in answer.json()["detail"]
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        '{"statement": "RETURN", "statement": "RETURN"}',
+        '{"statement": "MATCH (:A)", "parameters": {"a": 1, "a": 2}}',
+        r'{"statement": "MATCH (\u003aA)", "parameters": {"a": 1, "a": 2}}',
+        r'{"statement": "MATCH (\u003AA)", "timeout_ms": 5, "timeout_ms": 5}',
+    ],
+)
+async def test_a_repeated_field_or_parameter_is_refused(client, body):
+    answer = await client.post(PATH, content=body, headers={"content-type": "application/json"})
+    assert "appears twice" in answer.json()["detail"]
+
+
 async def test_parsing_many_parameters_yields_the_event_loop() -> None:
     transport = httpx.ASGITransport(create_app(FakeDatabase()))
     asked = {"statement": "CREATE", "parameters": {"a": [[]] * 10_000}, "session": "1.00000"}
