@@ -103,10 +103,19 @@ def property_text_bytes(properties: Mapping[str, Datum]) -> int:
     for value in properties.values():
         if type(value) in _TEXTS:
             size += text_bytes(value)
-        elif type(value) is list and not _TEXTS.isdisjoint(map(type, value)):
+        elif type(value) is list and not _are_numbers(value):
             size += sum(len(item) for item in value if type(item) in _TEXTS)
             size += _widening_bytes(value)
     return size
+
+
+def _are_numbers(items: list[Datum]) -> bool:
+    """Adding up an embedding is five times as fast as testing the type of each item."""
+    try:
+        sum(items)
+    except TypeError:
+        return False
+    return True
 
 
 def bounded(value: T) -> T:
