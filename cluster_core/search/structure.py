@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple, Protocol, TypeVar
+from typing import ClassVar, NamedTuple, Protocol, TypeVar
 
 from cluster_core.columns.arrays import Array
 from cluster_core.graph.values import Value
@@ -37,6 +37,9 @@ class Hits(NamedTuple):
 
 class Structure(Protocol[Entry, Query]):
     """The searchable content of one index."""
+
+    saves_maintenance: ClassVar[bool]
+    """True if a saved copy holds the work of :meth:`maintain`, which a load need not repeat."""
 
     @property
     def size_bytes(self) -> int: ...

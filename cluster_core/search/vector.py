@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from threading import Lock
-from typing import Final, cast
+from typing import ClassVar, Final, cast
 
 import numpy as np
 
@@ -64,6 +64,8 @@ def vector_config(index_config: Mapping[str, Value]) -> dict[str, Value]:
 
 class VectorStructure:
     """A :class:`~cluster_core.search.structure.Structure` whose entries and queries are vectors."""
+
+    saves_maintenance: ClassVar = True
 
     def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
         (self._property,) = properties

@@ -186,6 +186,8 @@ class _Upkeep:
             return 0.0
         if structure.backlog:
             await resources.workers.background(structure.maintain)
+            if structure.saves_maintenance:
+                content.saved_revision = None
             if not resources.has_room():
                 self._index.overflow()
                 return LOOK_EVERY_S

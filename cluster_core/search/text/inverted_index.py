@@ -4,8 +4,8 @@ A query is translated so that tantivy matches *at least* the entries that ``scor
 and gives each *at least* its exact score. A search can therefore stop reading candidates once their
 scores fall below its worst hit. Boosts replace tantivy's word statistics by the snapshot's.
 
-The index is in memory, so it opens no file. A writer exists only during an update: an idle index
-has no threads and no buffers.
+The index is in memory, so it opens no file. A writer exists only until the next commit: an idle
+index has no threads and no buffers.
 """
 
 from __future__ import annotations
@@ -14,11 +14,9 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-import numpy as np
 import tantivy
 from tantivy import Occur, Query
 
-from cluster_core.columns.arrays import Array
 from cluster_core.search.text.entries import FILLER, GAP, PROBE, Entry
 from cluster_core.search.text.query import (
     Boolean,
@@ -42,7 +40,7 @@ _PROBE_ROW: Final = -1
 
 
 class Candidates(NamedTuple):
-    rows: Array
+    rows: list[int]
     bound: float
     """No other candidate scores higher."""
     total: int
@@ -63,25 +61,31 @@ class InvertedIndex:
         words = tantivy.TextAnalyzerBuilder(tantivy.Tokenizer.whitespace())
         without_gaps = words.filter(tantivy.Filter.custom_stopword([GAP]))
         self._index.register_tokenizer("packed", without_gaps.build())
+        self._writer: tantivy.IndexWriter | None = None
         self.update([(_PROBE_ROW, (PROBE,) * field_count)], [], [0.0] * field_count)
 
     def update(
         self, added: Sequence[tuple[int, Entry]], removed: list[int], lengths: Sequence[float]
-    ) -> Reader:
-        """Apply changes and return a reader of the result. ``lengths`` are the fields' averages."""
+    ) -> None:
+        """Write changes for the next commit. ``lengths`` are the fields' averages."""
         # tantivy averages a field's length over all documents, even those without the field.
         # Filling missing fields keeps its average near the exact one, and so its scores.
         fillers = [f"{FILLER} " * min(round(length), _MAX_FILLERS) for length in lengths]
-        writer = self._index.writer(_WRITER_BYTES, 1)
+        writer = self._writer = self._writer or self._index.writer(_WRITER_BYTES, 1)
+        for row, entry in added:
+            document = tantivy.Document()
+            document.add_integer("row", row)
+            for name, text, filler in zip(self._names, entry, fillers, strict=True):
+                document.add_text(name, text or filler)
+            writer.add_document(document)
+        if removed:
+            writer.delete_documents_by_query(Query.term_set_query(self._schema, "row", removed))
+
+    def commit(self) -> Reader:
+        """Return a reader that sees all updates. There must be one since the last commit."""
+        writer, self._writer = self._writer, None
+        assert writer is not None
         try:
-            for row, entry in added:
-                document = tantivy.Document()
-                document.add_integer("row", row)
-                for name, text, filler in zip(self._names, entry, fillers, strict=True):
-                    document.add_text(name, text or filler)
-                writer.add_document(document)
-            if removed:
-                writer.delete_documents_by_query(Query.term_set_query(self._schema, "row", removed))
             writer.commit()
         finally:
             writer.wait_merging_threads()
@@ -107,8 +111,8 @@ class Reader:
         """Return the best ``count`` candidates."""
         result: Any = self._searcher.search(query, min(count, self.size))
         hits = result.hits
-        found = self._searcher.fast_field_values("row", [address for _, address in hits])
-        rows = np.array([row for row in found if row != _PROBE_ROW], np.int64)
+        found: Any = self._searcher.fast_field_values("row", [address for _, address in hits])
+        rows = [row for row in found if row != _PROBE_ROW]
         return Candidates(rows, hits[-1][0] if hits else 0.0, result.count)
 
     def translate(self, node: Node, weights: Weights, boost: float = 1.0) -> Query:

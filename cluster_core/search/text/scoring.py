@@ -1,19 +1,21 @@
 """Exact evaluation of a query over entries: the definition of matches and scores.
 
-Terms and phrases score by BM25 in Lucene's form, in 32-bit floats. Other clauses score 1. Every
-match scores above 0, so 0 stands for no match.
+Terms and phrases score by BM25 in Lucene's form. Other clauses score 1. Every match scores above 0,
+so 0 stands for no match. Scores are rounded to 32-bit floats, as Lucene's are.
+
+It uses lists: most searches score under 20 entries, for which numpy takes several times as long.
 """
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from functools import cache
+from math import inf
+from operator import add
 from typing import Final
 
-import numpy as np
-
-from cluster_core.columns.arrays import Array
 from cluster_core.search.text.entries import GAP, Entry, length_of, unpack
 from cluster_core.search.text.patterns import is_within
 from cluster_core.search.text.query import (
@@ -35,8 +37,8 @@ _B: Final = 0.75
 _EXACT_LENGTHS: Final = 40
 
 
-def score(root: Node, entries: Sequence[Entry], weights: Weights) -> Array:
-    return _Scorer(entries, weights).score(root, 1.0)
+def score(root: Node, entries: Sequence[Entry], weights: Weights) -> list[float]:
+    return array("f", _Scorer(entries, weights).score(root, 1.0)).tolist()
 
 
 def boosted(boost: float, factor: float) -> float:
@@ -54,9 +56,9 @@ class _Scorer:
     def __init__(self, entries: Sequence[Entry], weights: Weights) -> None:
         self._entries = entries
         self._weights = weights
-        self._inverse_norms: dict[int, Array] = {}
+        self._norms: dict[int, list[float]] = {}
 
-    def score(self, node: Node, boost: float) -> Array:
+    def score(self, node: Node, boost: float) -> list[float]:
         if isinstance(node, Term):
             field, needle = node.field, f" {node.word} "
             counts = [entry[field].count(needle) for entry in self._entries]
@@ -70,7 +72,7 @@ class _Scorer:
             frequencies = [_phrase_frequency(node, entry[field]) for entry in self._entries]
             weight = sum(self._weights.idfs[term] for term in node.terms)
             return self._bm25(field, frequencies, boost * weight)
-        return np.array(self._matches(node), np.float32) * np.float32(boost)
+        return [boost * it for it in self._matches(node)]
 
     def _matches(self, node: Node) -> list[bool]:
         if isinstance(node, Prefix):
@@ -86,29 +88,27 @@ class _Scorer:
         test = cache(lambda word: word != GAP and bool(accepts(word)))
         return [any(map(test, unpack(entry[field]))) for entry in self._entries]
 
-    def _boolean(self, node: Boolean, boost: float) -> Array:
-        total: Array = np.zeros(len(self._entries))
+    def _boolean(self, node: Boolean, boost: float) -> list[float]:
+        totals = [0.0] * len(self._entries)
         for child in node.should:
-            total += self.score(child, boost)
+            totals = list(map(add, totals, self.score(child, boost)))
         for child in node.must:
-            scores = self.score(child, boost)
-            total += np.where(scores > 0, scores, -np.inf)
+            totals = list(map(add, totals, [it or -inf for it in self.score(child, boost)]))
         for child in node.must_not:
-            total[self.score(child, 1.0) > 0] = 0
-        return (np.maximum(total, 0) if node.must else total).astype(np.float32)
+            totals = list(map(add, totals, [it and -inf for it in self.score(child, 1.0)]))
+        return [it if it > 0 else 0.0 for it in totals] if node.must or node.must_not else totals
 
-    def _bm25(self, field: int, frequencies: Sequence[float], weight: float) -> Array:
+    def _bm25(self, field: int, frequencies: Sequence[float], weight: float) -> list[float]:
         if not any(frequencies):
-            return np.zeros(len(frequencies), np.float32)
-        if field not in self._inverse_norms:
+            return [0.0] * len(frequencies)
+        if field not in self._norms:
             lengths = [length_of(entry[field]) for entry in self._entries]
-            if max(lengths) > _EXACT_LENGTHS:
-                lengths = [_rounded(n) if n > _EXACT_LENGTHS else n for n in lengths]
-            ratios = _B * np.array(lengths, np.float32) / self._weights.average_lengths[field]
-            self._inverse_norms[field] = 1 / (K1 * (1 - _B + ratios))
-        saturation = 1 + np.array(frequencies, np.float32) * self._inverse_norms[field]
-        scores: Array = weight - weight / saturation
-        return scores
+            base, slope = K1 * (1 - _B), K1 * _B / self._weights.average_lengths[field]
+            self._norms[field] = [
+                base + slope * (it if it <= _EXACT_LENGTHS else _rounded(it)) for it in lengths
+            ]
+        pairs = zip(frequencies, self._norms[field], strict=True)
+        return [it and weight * it / (it + norm) for it, norm in pairs]
 
 
 def _phrase_frequency(phrase: Phrase, text: str) -> float:

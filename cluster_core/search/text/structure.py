@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping, Sequence
+from itertools import compress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -35,6 +36,10 @@ MIN_BACKLOG_CHARACTERS: Final = 16_000
 STEP_ROWS: Final = 5000
 STEP_CHARACTERS: Final = 1_000_000
 """The most that one call of ``maintain`` indexes."""
+COMMIT_CHARACTERS: Final = 16_000_000
+"""A large backlog is committed in parts of this size. Every commit adds a segment, and every
+segment adds to the time of a search.
+"""
 ALIGN_CHARACTERS: Final = 50_000
 """The most text by which a search corrects the statistics. ``maintain`` does the rest."""
 SMALL_INDEX: Final = 256
@@ -61,6 +66,8 @@ class _Indexed(NamedTuple):
 class TextStructure:
     """Implements :class:`cluster_core.search.structure.Structure` for text."""
 
+    saves_maintenance: ClassVar = False
+
     def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
         self._properties = tuple(properties)
         name = text_config(config)[ANALYZER]
@@ -68,6 +75,7 @@ class TextStructure:
         self._header = msgspec.msgpack.encode([_FILE_VERSION, name, self._properties])
         self._index: InvertedIndex | None = None
         self._indexed = _Indexed(None, 0)
+        self._written_end = self._uncommitted_characters = 0
         self._lock = threading.Lock()  # Guards changes to what follows.
         self._entries: list[Entry | None] = []
         self._statistics = Statistics(len(properties), self._entries)
@@ -84,7 +92,8 @@ class TextStructure:
     def backlog(self) -> int:
         end = self._indexed.end
         changes = len(self._entries) - end + len(self._removed)
-        if changes < MIN_BACKLOG and _size(self._entries[end:]) < MIN_BACKLOG_CHARACTERS:
+        is_few = changes < MIN_BACKLOG and end == self._written_end
+        if is_few and _size(self._entries[end:]) < MIN_BACKLOG_CHARACTERS:
             changes = 0
         return changes + self._statistics.backlog
 
@@ -136,8 +145,8 @@ class TextStructure:
             with self._lock:
                 self._statistics.align(ALIGN_CHARACTERS)
         with self._lock:
-            end, removed = self._indexed.end, self._removed[:STEP_ROWS]
-            pending = self._entries[end : end + STEP_ROWS]
+            end, removed = self._written_end, self._removed[:STEP_ROWS]
+            pending, row_count = self._entries[end : end + STEP_ROWS], len(self._entries)
             lengths = self._statistics.average_lengths()
         if not pending and not removed:
             return
@@ -150,7 +159,11 @@ class TextStructure:
             if characters >= STEP_CHARACTERS:
                 break
         self._index = self._index or InvertedIndex(len(self._properties))
-        self._indexed = _Indexed(self._index.update(added, removed, lengths), end)
+        self._index.update(added, removed, lengths)
+        self._written_end = end
+        self._uncommitted_characters += characters
+        if end == row_count or self._uncommitted_characters >= COMMIT_CHARACTERS:
+            self._indexed, self._uncommitted_characters = _Indexed(self._index.commit(), end), 0
         with self._lock:
             del self._removed[: len(removed)]
 
@@ -175,12 +188,12 @@ class TextStructure:
     ) -> Hits:
         if limit == 0:
             return Hits(EMPTY, np.zeros(0))
-        reader, end = self._indexed
+        (reader, end), visible = self._indexed, is_visible.data
         with self._lock:
             self._statistics.follow(is_visible)
             self._statistics.align(ALIGN_CHARACTERS)
             weights = self._statistics.weights(query.terms, extra)
-            recent = is_visible[end : len(self._entries)].nonzero()[0] + end
+            recent = list(compress(range(end, len(self._entries)), visible[end:]))
         if reader is None:
             return self._best(query, weights, limit, recent, extra)
         translated = reader.translate(query.root, weights)
@@ -190,9 +203,8 @@ class TextStructure:
             if limit is None and total > count:
                 count = total
                 continue
-            rows = rows[rows < len(is_visible)]
-            rows = np.concatenate((rows[is_visible[rows]], recent))
-            hits = self._best(query, weights, limit, rows, extra)
+            rows = sorted([row for row in rows if row < len(visible) and visible[row]])
+            hits = self._best(query, weights, limit, rows + recent, extra)
             if total <= count or (len(hits.rows) == limit and hits.scores[-1] * TOLERANCE >= bound):
                 return hits
             count *= 8
@@ -202,19 +214,21 @@ class TextStructure:
         query: TextQuery,
         weights: Weights,
         limit: int | None,
-        rows: Array,
+        rows: list[int],
         extra: Sequence[Entry],
     ) -> Hits:
-        """Score rows and extra entries. Of equal scores, the lower row comes first."""
-        rows.sort()
+        """Score ascending rows and extra entries. Of equal scores, the lower row comes first."""
         nothing = ("",) * len(self._properties)
-        entries = [self._entries[row] or nothing for row in rows.tolist()]
+        entries = [self._entries[row] or nothing for row in rows]
         if extra:
             entries += extra
-            rows = np.concatenate((rows, ~np.arange(len(extra))))
+            rows = [*rows, *range(~0, ~len(extra), -1)]
         scores = score(query.root, entries, weights)
-        order = (-scores).argsort(kind="stable")[: np.count_nonzero(scores)][:limit]
-        return Hits(rows[order], scores[order].astype(np.float64))
+        matches = compress(range(len(scores)), scores)
+        order = sorted(matches, key=scores.__getitem__, reverse=True)[:limit]
+        return Hits(
+            np.array([rows[it] for it in order], np.int64), np.array([scores[it] for it in order])
+        )
 
     def save(self, folder: Path) -> None:
         entries = self._entries.copy()
