@@ -71,7 +71,7 @@ class Content:
     structure: Structure[Any, Any]
     position: Position
     saved_revision: object = None
-    """The revision of the rows in the saved copy."""
+    """The revision of the rows in the saved copy, or None if that is outdated."""
     is_historic: bool = False
 
     @property
@@ -132,6 +132,11 @@ class LocalIndex:
         if self.current is not None and not self._feed.is_valid(self.current.position):
             self.discard()
         return self.current
+
+    def unchanged(self) -> Content | None:
+        """Return the current content if no local replica has applied anything since it was read."""
+        content = self.current
+        return None if content is None or self._feed.has_news(content.position) else content
 
     def discard(self) -> None:
         self.current = self.historic = None

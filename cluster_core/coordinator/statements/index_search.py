@@ -18,6 +18,7 @@ from cluster_core.columns.arrays import EMPTY, compute
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, Timestamp
 from cluster_core.coordinator.search.local_index import Content
+from cluster_core.coordinator.search.prefetch import Prefetch
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import Elements, identity_of
 from cluster_core.coordinator.statements.snapshot_reader import KINDS, SnapshotReader
@@ -28,6 +29,7 @@ from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, Unavailable
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.records import EDGE
+from cluster_core.scan.host import ReadPoint
 from cluster_core.search.structure import Hits
 
 __all__ = ["IndexSearch"]
@@ -61,13 +63,14 @@ class IndexSearch:
         """The elements of the extra entries."""
         self._changed: frozenset[bytes] = frozenset()
         """The snapshot's elements that had changed when the search began."""
+        self._prefetch: Prefetch | None = None
 
     async def pages(
         self, query: IndexQuery, keep: Callable[[int], None]
     ) -> AsyncGenerator[_Page, None]:
         definition = await self._definition(query)
         self._track(definition, query)
-        point = await self._reader.point()
+        point = await self._point(definition, query)
         if point.skip_intents:
             raise Unavailable("this server has no snapshot for a search yet; try again")
         content = await self._context.searches.of(definition).at(point)
@@ -106,6 +109,17 @@ class IndexSearch:
             for label in definition.search.labels:
                 tracker.search(KINDS[query.of], (label,), None)
 
+    async def _point(self, definition: IndexDefinition, query: IndexQuery) -> ReadPoint:
+        """Return the read point. If a snapshot must be taken for it, search meanwhile."""
+        index = self._context.searches.local.get(definition.id)
+        if index is None or self._reader.snapshot is not None or self._changes.touched:
+            return await self._reader.point()
+        self._prefetch = Prefetch(index, query, _first_count(query))
+        try:
+            return await self._reader.point()
+        finally:
+            self._prefetch.cancel()
+
     async def _own_entries(self, definition: IndexDefinition, content: Content) -> list[Any]:
         """Return the entries of the changed elements, and remember whose they are."""
         assert definition.search is not None
@@ -135,19 +149,20 @@ class IndexSearch:
     ) -> AsyncGenerator[Hits, None]:
         """Yield all hits in pages. When they are used up, search again for more."""
         structure, workers = content.structure, self._context.searches.workers
-        try:
-            parsed = structure.parse(query.query, query.analyzer)
-        except InvalidRequest as error:
-            raise ProcedureCallFailed(error.detail) from None
         extra = await self._own_entries(definition, content)
         is_visible = content.rows.visible_without(timestamp, self._changed)
+        done = None if self._prefetch is None else self._prefetch.result_for(is_visible)
+        parsed = _parsed(content, query) if done is None else done.parsed
         most = len(is_visible) + len(extra)
-        wanted = min(query.skip + (FIRST_HITS if query.limit is None else query.limit), most)
+        wanted = min(_first_count(query), most)
         seen, ceiling = EMPTY, np.inf
         while wanted and query.limit != 0:
-            cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
-            search = partial(structure.search, parsed, wanted, is_visible, extra)
-            hits = await workers.foreground(search, cost_us)
+            if done is None:
+                cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
+                search = partial(structure.search, parsed, wanted, is_visible, extra)
+                hits = await workers.foreground(search, cost_us)
+            else:
+                hits, done = done.hits, None
             keep(_HIT_BYTES * len(hits.rows))
             new = hits
             if len(seen):
@@ -176,6 +191,17 @@ class IndexSearch:
             elements.update((row, self._elements.of(it)) for row, it in edges if it is not None)
         found = zip(map(elements.get, rows), hits.scores.tolist(), strict=True)
         return [(it, score) for it, score in found if it is not None and not it.deleted]
+
+
+def _first_count(query: IndexQuery) -> int:
+    return query.skip + (FIRST_HITS if query.limit is None else query.limit)
+
+
+def _parsed(content: Content, query: IndexQuery) -> Any:
+    try:
+        return content.structure.parse(query.query, query.analyzer)
+    except InvalidRequest as error:
+        raise ProcedureCallFailed(error.detail) from None
 
 
 def _pages_of(hits: Hits) -> Iterator[Hits]:
