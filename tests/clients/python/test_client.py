@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from itertools import takewhile
 
 import pytest
@@ -156,9 +157,9 @@ def test_each_batch_operation_has_its_own_outcome(db: Client, line: list[str]) -
 
 def test_events_begin_at_a_time_in_the_past(db: Client) -> None:
     made = [db.create_node("Told", {"number": number}) for number in range(3)]
-    events = db.events("Change", labels=["Told"], since=made[0].timestamp)
-    changes = (event for event in events if isinstance(event, Change))
-    assert [next(changes).cid, next(changes).cid] == [made[1].cid, made[2].cid]
+    with closing(db.events("Change", labels=["Told"], since=made[0].timestamp)) as events:
+        changes = (event for event in events if isinstance(event, Change))
+        assert [next(changes).cid, next(changes).cid] == [made[1].cid, made[2].cid]
     with pytest.raises(HistoryCollected):
         next(db.events("Change", since="1000.00000"))
     with pytest.raises(InvalidRequest):
@@ -222,11 +223,12 @@ def test_a_single_label_need_not_be_in_a_list(db: Client, label: str, line: list
     assert db.traverse(line[0], f"{label}_to").count() == 1
     assert db.shortest_path(line[0], line[1], f"{label}_to") is not None
     since, made = db.session, db.create_node(label)
-    events = takewhile(
-        lambda event: not isinstance(event, Resolved) or event.timestamp < made.timestamp,
-        db.events("Change", labels=label, since=since),
-    )
-    assert [event.cid for event in events if isinstance(event, Change)] == [made.cid]
+    with closing(db.events("Change", labels=label, since=since)) as subscription:
+        events = takewhile(
+            lambda event: not isinstance(event, Resolved) or event.timestamp < made.timestamp,
+            subscription,
+        )
+        assert [event.cid for event in events if isinstance(event, Change)] == [made.cid]
 
 
 def test_a_key_that_cannot_be_sent_is_refused_and_not_shown(db: Client) -> None:

@@ -6,6 +6,7 @@ import asyncio
 import threading
 import time
 from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing
 
 import pytest
 
@@ -49,8 +50,9 @@ async def test_results_keep_their_order_with_asyncio() -> None:
     assert [result async for result in begin()] == list(range(ITEMS))
     assert worked.most == AT_ONCE
     worked.taken = 0
-    assert await anext(begin()) == 0
-    assert worked.taken == 2 * AT_ONCE, "who takes no results gets no work done"
+    async with aclosing(begin()) as results:
+        assert await anext(results) == 0
+        assert worked.taken == 2 * AT_ONCE, "a consumer that stops reading stops the work"
 
 
 def test_results_keep_their_order_with_threads() -> None:
@@ -67,7 +69,7 @@ def test_results_keep_their_order_with_threads() -> None:
     worked.taken = 0
     results = with_threads.in_order(work, worked.items(), AT_ONCE)
     assert next(results) == 0
-    assert worked.taken == 2 * AT_ONCE, "who takes no results gets no work done"
+    assert worked.taken == 2 * AT_ONCE, "a consumer that stops reading stops the work"
 
 
 async def test_the_first_failure_stops_the_iteration() -> None:

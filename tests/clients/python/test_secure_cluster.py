@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -36,8 +37,10 @@ def cluster(certs: Path) -> Iterator[LocalCluster]:
 def test_writes_reads_and_events_work_on_a_secure_cluster(
     cluster: LocalCluster, certs: Path
 ) -> None:
-    with Client(cluster.urls[0], api_key=KEY, tls=certs / "ca.crt") as db:
-        events = db.events("Change")
+    with (
+        Client(cluster.urls[0], api_key=KEY, tls=certs / "ca.crt") as db,
+        closing(db.events("Change")) as events,
+    ):
         assert isinstance(next(events), Resolved)
         made = [db.create_node("Person", {"number": number}) for number in range(10)]
         for person in made:  # their partitions have different leaders

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence
+from contextlib import aclosing
 from hashlib import sha256
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -71,9 +72,10 @@ async def load(
     try:
         with reporting(progress, subject) as report:
             batches = each(_batches(frame, rows))
-            async for batch, outcomes in in_order(write, batches, BATCHES_IN_FLIGHT):
-                _count(result, batch, outcomes)
-                report(result.created + result.updated + len(result.failures), len(frame))
+            async with aclosing(in_order(write, batches, BATCHES_IN_FLIGHT)) as written:
+                async for batch, outcomes in written:
+                    _count(result, batch, outcomes)
+                    report(result.created + result.updated + len(result.failures), len(frame))
     except IdempotencyKeyReused:
         raise
     except BaseException as error:  # also an interrupt in a notebook

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence
+from contextlib import closing
 from hashlib import sha256
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -73,9 +74,10 @@ def load(
     try:
         with reporting(progress, subject) as report:
             batches = each(_batches(frame, rows))
-            for batch, outcomes in in_order(write, batches, BATCHES_IN_FLIGHT):
-                _count(result, batch, outcomes)
-                report(result.created + result.updated + len(result.failures), len(frame))
+            with closing(in_order(write, batches, BATCHES_IN_FLIGHT)) as written:
+                for batch, outcomes in written:
+                    _count(result, batch, outcomes)
+                    report(result.created + result.updated + len(result.failures), len(frame))
     except IdempotencyKeyReused:
         raise
     except BaseException as error:  # also an interrupt in a notebook
