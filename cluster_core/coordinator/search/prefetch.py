@@ -25,7 +25,8 @@ SENDING_TURNS: Final = 3
 class Prefetched(NamedTuple):
     is_visible: Array
     parsed: Any
-    hits: Hits
+    hits: Hits | None
+    """None if the search takes too long for the event loop."""
 
 
 class Prefetch:
@@ -64,5 +65,5 @@ class Prefetch:
         is_visible = rows.visible(rows.watermark)
         count = min(self._count, len(is_visible))
         if not count or structure.cost(parsed, count) > INLINE_US_MAX:
-            return None
+            return Prefetched(is_visible, parsed, None)
         return Prefetched(is_visible, parsed, structure.search(parsed, count, is_visible, []))

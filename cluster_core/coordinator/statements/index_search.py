@@ -152,17 +152,15 @@ class IndexSearch:
         extra = await self._own_entries(definition, content)
         is_visible = content.rows.visible_without(timestamp, self._changed)
         done = None if self._prefetch is None else self._prefetch.result_for(is_visible)
-        parsed = _parsed(content, query) if done is None else done.parsed
+        parsed, hits = (_parsed(content, query), None) if done is None else (done.parsed, done.hits)
         most = len(is_visible) + len(extra)
         wanted = min(_first_count(query), most)
         seen, ceiling = EMPTY, np.inf
-        while wanted and query.limit != 0:
-            if done is None:
+        while wanted:
+            if hits is None:
                 cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
                 search = partial(structure.search, parsed, wanted, is_visible, extra)
                 hits = await workers.foreground(search, cost_us)
-            else:
-                hits, done = done.hits, None
             keep(_HIT_BYTES * len(hits.rows))
             new = hits
             if len(seen):
@@ -175,6 +173,7 @@ class IndexSearch:
             if len(hits.rows) < wanted or wanted == most:
                 return
             seen, wanted = np.concatenate([seen, new.rows]), min(wanted * GROWTH, most)
+            hits = None
 
     async def _resolved(self, content: Content, hits: Hits, query: IndexQuery) -> _Page:
         """Return the elements of hits, without those that the transaction has superseded."""
@@ -194,7 +193,8 @@ class IndexSearch:
 
 
 def _first_count(query: IndexQuery) -> int:
-    return query.skip + (FIRST_HITS if query.limit is None else query.limit)
+    limit = FIRST_HITS if query.limit is None else query.limit
+    return query.skip + limit if limit else 0
 
 
 def _parsed(content: Content, query: IndexQuery) -> Any:

@@ -4,8 +4,8 @@ A query is translated so that tantivy matches *at least* the entries that ``scor
 and gives each *at least* its exact score. A search can therefore stop reading candidates once their
 scores fall below its worst hit. Boosts replace tantivy's word statistics by the snapshot's.
 
-The index is in memory, so it opens no file. A writer exists only until the next commit: an idle
-index has no threads and no buffers.
+The index is in memory, so it opens no file. A writer exists only during an update: an idle index
+has no threads and no buffers. Freeing an open writer would hold the interpreter lock for 0.3 s.
 """
 
 from __future__ import annotations
@@ -61,31 +61,25 @@ class InvertedIndex:
         words = tantivy.TextAnalyzerBuilder(tantivy.Tokenizer.whitespace())
         without_gaps = words.filter(tantivy.Filter.custom_stopword([GAP]))
         self._index.register_tokenizer("packed", without_gaps.build())
-        self._writer: tantivy.IndexWriter | None = None
         self.update([(_PROBE_ROW, (PROBE,) * field_count)], [], [0.0] * field_count)
 
     def update(
         self, added: Sequence[tuple[int, Entry]], removed: list[int], lengths: Sequence[float]
-    ) -> None:
-        """Write changes for the next commit. ``lengths`` are the fields' averages."""
+    ) -> Reader:
+        """Apply changes and return a reader of the result. ``lengths`` are the fields' averages."""
         # tantivy averages a field's length over all documents, even those without the field.
         # Filling missing fields keeps its average near the exact one, and so its scores.
         fillers = [f"{FILLER} " * min(round(length), _MAX_FILLERS) for length in lengths]
-        writer = self._writer = self._writer or self._index.writer(_WRITER_BYTES, 1)
-        for row, entry in added:
-            document = tantivy.Document()
-            document.add_integer("row", row)
-            for name, text, filler in zip(self._names, entry, fillers, strict=True):
-                document.add_text(name, text or filler)
-            writer.add_document(document)
-        if removed:
-            writer.delete_documents_by_query(Query.term_set_query(self._schema, "row", removed))
-
-    def commit(self) -> Reader:
-        """Return a reader that sees all updates. There must be one since the last commit."""
-        writer, self._writer = self._writer, None
-        assert writer is not None
+        writer = self._index.writer(_WRITER_BYTES, 1)
         try:
+            for row, entry in added:
+                document = tantivy.Document()
+                document.add_integer("row", row)
+                for name, text, filler in zip(self._names, entry, fillers, strict=True):
+                    document.add_text(name, text or filler)
+                writer.add_document(document)
+            if removed:
+                writer.delete_documents_by_query(Query.term_set_query(self._schema, "row", removed))
             writer.commit()
         finally:
             writer.wait_merging_threads()

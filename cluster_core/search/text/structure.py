@@ -36,10 +36,6 @@ MIN_BACKLOG_CHARACTERS: Final = 16_000
 STEP_ROWS: Final = 5000
 STEP_CHARACTERS: Final = 1_000_000
 """The most that one call of ``maintain`` indexes."""
-COMMIT_CHARACTERS: Final = 16_000_000
-"""A large backlog is committed in parts of this size. Every commit adds a segment, and every
-segment adds to the time of a search.
-"""
 ALIGN_CHARACTERS: Final = 50_000
 """The most text by which a search corrects the statistics. ``maintain`` does the rest."""
 SMALL_INDEX: Final = 256
@@ -75,7 +71,6 @@ class TextStructure:
         self._header = msgspec.msgpack.encode([_FILE_VERSION, name, self._properties])
         self._index: InvertedIndex | None = None
         self._indexed = _Indexed(None, 0)
-        self._written_end = self._uncommitted_characters = 0
         self._lock = threading.Lock()  # Guards changes to what follows.
         self._entries: list[Entry | None] = []
         self._statistics = Statistics(len(properties), self._entries)
@@ -92,8 +87,7 @@ class TextStructure:
     def backlog(self) -> int:
         end = self._indexed.end
         changes = len(self._entries) - end + len(self._removed)
-        is_few = changes < MIN_BACKLOG and end == self._written_end
-        if is_few and _size(self._entries[end:]) < MIN_BACKLOG_CHARACTERS:
+        if changes < MIN_BACKLOG and _size(self._entries[end:]) < MIN_BACKLOG_CHARACTERS:
             changes = 0
         return changes + self._statistics.backlog
 
@@ -145,8 +139,8 @@ class TextStructure:
             with self._lock:
                 self._statistics.align(ALIGN_CHARACTERS)
         with self._lock:
-            end, removed = self._written_end, self._removed[:STEP_ROWS]
-            pending, row_count = self._entries[end : end + STEP_ROWS], len(self._entries)
+            end, removed = self._indexed.end, self._removed[:STEP_ROWS]
+            pending = self._entries[end : end + STEP_ROWS]
             lengths = self._statistics.average_lengths()
         if not pending and not removed:
             return
@@ -159,11 +153,7 @@ class TextStructure:
             if characters >= STEP_CHARACTERS:
                 break
         self._index = self._index or InvertedIndex(len(self._properties))
-        self._index.update(added, removed, lengths)
-        self._written_end = end
-        self._uncommitted_characters += characters
-        if end == row_count or self._uncommitted_characters >= COMMIT_CHARACTERS:
-            self._indexed, self._uncommitted_characters = _Indexed(self._index.commit(), end), 0
+        self._indexed = _Indexed(self._index.update(added, removed, lengths), end)
         with self._lock:
             del self._removed[: len(removed)]
 

@@ -126,29 +126,6 @@ def test_a_search_without_a_limit_returns_every_match_and_removal_frees_memory()
     assert structure.size_bytes < size / 10
 
 
-def test_a_large_backlog_is_committed_in_few_parts_and_is_searched_meanwhile(monkeypatch):
-    structure, is_visible, ends = new(), np.ones(95, bool), []
-    entry = structure.entry_of({"a": "ba"})
-    monkeypatch.setattr(module, "STEP_ROWS", 10)
-    monkeypatch.setattr(module, "COMMIT_CHARACTERS", 75 * len(entry[0]))
-    structure.add(0, [entry] * 95)
-    while structure.backlog:
-        structure.maintain()
-        ends.append(structure._indexed.end)
-        assert list(scores(structure, "ba", is_visible)) == list(range(95))
-    assert ends == [0] * 7 + [80]
-
-
-def test_rows_that_are_removed_before_their_commit_leave_no_writer_open(monkeypatch):
-    structure = new()
-    monkeypatch.setattr(module, "STEP_CHARACTERS", 10_000)
-    structure.add(0, [structure.entry_of({"a": "ba " * 3_000})] * 3)
-    structure.maintain()
-    structure.remove(np.arange(3))
-    drain(structure)
-    assert (structure._indexed.end, structure._indexed.reader.size) == (3, 1)  # the probe
-
-
 def test_searches_see_every_row_once_while_it_moves_into_the_library():
     structure = new()
 
