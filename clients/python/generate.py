@@ -210,7 +210,7 @@ def documentation(text: str | None) -> list[str]:
 SPOKEN: Final = (
     (r"\basync (def|for|with)\b", r"\1"),
     (r"\bawait ", ""),
-    (r"\bAsync([A-Z]\w+)", r"\1"),
+    (r"\b(Abstract)?Async([A-Z]\w+)", r"\1\2"),
     (r"\bAwaitable\[(.+)\]", r"\1"),
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\ba(close|closing|read|iter_bytes)\b", r"\1"),

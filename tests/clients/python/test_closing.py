@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
@@ -20,16 +22,18 @@ EVENT = json.dumps({"type": "NodeFailed", "node_id": "node1", "at": "", "id": "1
 
 
 @pytest.fixture
-def address(respx_mock) -> Iterator[str]:
+def address() -> Iterator[str]:
     """A server that sends events until the client leaves."""
-    respx_mock.get(path="/v1/status").respond(json=STATUS)
+
+    def status(socket: ServerConnection, request):
+        return socket.respond(200, json.dumps(STATUS)) if request.path == "/v1/status" else None
 
     def send_events(socket: ServerConnection) -> None:
         with suppress(ConnectionClosed):
             while True:
                 socket.send(EVENT)
 
-    with serve(send_events, "127.0.0.1", 0) as server:
+    with serve(send_events, "127.0.0.1", 0, process_request=status) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         yield f"127.0.0.1:{server.socket.getsockname()[1]}"
@@ -54,6 +58,54 @@ async def test_a_subscription_with_unread_events_closes_without_waiting(address,
             await asyncio.sleep(0)
         assert closing.done()
         assert sockets[0].transport.is_closing()
+
+
+ABANDONING = {
+    "threads": """
+with Client(address) as db:
+    events = db.events("NodeFailed")
+    next(events)
+""",
+    "threads, with an open client": """
+events = Client(address).events("NodeFailed")
+next(events)
+""",
+    "threads, after a failed ping": """
+import kotoba_client._sync.events, time
+kotoba_client._sync.events.PING_S = 0.05
+with Client(address) as db:
+    events = db.events("NodeFailed")
+    next(events)
+    time.sleep(0.5)
+""",
+    "asyncio": """
+async def main():
+    async with AsyncClient(address) as db:
+        events = db.events("NodeFailed")
+        await anext(events)
+asyncio.run(main())
+""",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("program", ABANDONING.values(), ids=ABANDONING)
+def test_a_program_that_abandons_a_subscription_exits_quietly(address, program):
+    start = (
+        "import asyncio, sys; from kotoba_client import AsyncClient, Client; _, address = sys.argv"
+    )
+    command = [sys.executable, "-c", start + program, address]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+    assert (ended.returncode, ended.stderr) == (0, "")
+
+
+async def test_closing_the_client_closes_the_sockets_of_its_subscriptions(address):
+    async with AsyncClient(address) as db:
+        subscription = db.events("NodeFailed")
+        await anext(subscription)
+        (socket,) = db._connection.sockets
+    assert socket.transport.is_closing()
+    await subscription.aclose()
 
 
 async def test_closing_a_bulk_write_cancels_its_batches(monkeypatch):

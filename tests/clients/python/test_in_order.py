@@ -38,11 +38,11 @@ class Worked:
 async def test_results_keep_their_order_with_asyncio() -> None:
     worked = Worked()
 
-    async def work(item: int) -> int:
+    async def work(item: int) -> list[int]:
         worked.change(1)
         await asyncio.sleep(0.001 * (item % 3))
         worked.change(-1)
-        return item
+        return [item]
 
     def begin() -> AsyncIterator[int]:
         return with_asyncio.in_order(work, with_asyncio.each(worked.items()), AT_ONCE)
@@ -58,11 +58,11 @@ async def test_results_keep_their_order_with_asyncio() -> None:
 def test_results_keep_their_order_with_threads() -> None:
     worked = Worked()
 
-    def work(item: int) -> int:
+    def work(item: int) -> list[int]:
         worked.change(1)
         time.sleep(0.001 * (item % 3))
         worked.change(-1)
-        return item
+        return [item]
 
     assert list(with_threads.in_order(work, worked.items(), AT_ONCE)) == list(range(ITEMS))
     assert worked.most == AT_ONCE
@@ -73,10 +73,10 @@ def test_results_keep_their_order_with_threads() -> None:
 
 
 async def test_the_first_failure_stops_the_iteration() -> None:
-    async def work(item: int) -> int:
+    async def work(item: int) -> list[int]:
         if item == 3:
             raise ValueError(item)
-        return item
+        return [item]
 
     with pytest.raises(ValueError, match="3"):
         async for _ in with_asyncio.in_order(work, with_asyncio.each(range(ITEMS)), AT_ONCE):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
 from itertools import count
 from time import monotonic
 from typing import Any, Final, TypeAlias
@@ -32,7 +31,7 @@ class _Answer(msgspec.Struct):
     results: list[dict[str, Any]]
 
 
-async def write_many(
+def write_many(
     connection: AsyncConnection,
     operations: Source[Operation],
     *,
@@ -43,10 +42,7 @@ async def write_many(
     async def write(batch: bytes) -> list[Outcome]:
         return await write_batch(connection, batch, timeout_s, new_key())
 
-    async with aclosing(in_order(write, _batches(operations, batch_size), at_once)) as batches:
-        async for outcomes in batches:
-            for outcome in outcomes:
-                yield outcome
+    return in_order(write, _batches(operations, batch_size), at_once)
 
 
 async def _batches(operations: Source[Operation], size: int) -> AsyncIterator[bytes]:

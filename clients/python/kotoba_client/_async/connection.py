@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
 from time import monotonic
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import httpx
 import msgspec
@@ -22,6 +22,9 @@ from kotoba_client.errors import (
     error_of_answer,
 )
 from kotoba_client.routing import Attempts, Cluster, Place, Request
+
+if TYPE_CHECKING:
+    from kotoba_client._async.sockets import ClientConnection
 
 __all__ = ["AsyncConnection", "Tls"]
 
@@ -63,8 +66,12 @@ class AsyncConnection:
         """Keeps the session monotonic when threads share a client."""
         self._on_retry = on_retry
         self._http = Http(transport=AsyncProbingTransport(self.tls, IDLE_S), trust_env=False)
+        self.sockets: set[ClientConnection] = set()
+        """The open WebSockets of subscriptions."""
 
     async def aclose(self) -> None:
+        for socket in self.sockets.copy():
+            await socket.close()
         await self._http.aclose()
 
     async def ask(self, request: Request, timeout_s: float) -> httpx.Response:

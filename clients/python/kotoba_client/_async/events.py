@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncGenerator, Mapping
-from contextlib import aclosing
+from contextlib import AbstractAsyncContextManager
 from time import monotonic
 from typing import Final
 from urllib.parse import urlencode
@@ -12,7 +13,7 @@ import httpx
 from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketException
 
 from kotoba_client._async.connection import CONNECT_S, AsyncConnection
-from kotoba_client._async.sockets import connect, receive
+from kotoba_client._async.sockets import ClientConnection, connect, receive
 from kotoba_client._async.world import sleep
 from kotoba_client.errors import ProblemError, Unreachable, error_of_answer
 from kotoba_client.feed import Event, Feed, error_of_close
@@ -24,6 +25,9 @@ SILENCE_S: Final = 10.0
 """Receive timeout. A server that tracks all partitions sends a message every second."""
 PING_S: Final = 5.0
 
+_LOG: Final = logging.getLogger("kotoba_client.events")
+_LOG.addHandler(logging.NullHandler())  # a slow reader's socket times out, and is opened again
+
 
 async def follow(
     connection: AsyncConnection,
@@ -31,21 +35,35 @@ async def follow(
     since: str | None,
     timeout_s: float,
 ) -> AsyncGenerator[Event, None]:
-    """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``."""
+    """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``.
+
+    It delegates to no other generator, because an event loop that ends closes them all at once.
+    """
     await connection.meet(timeout_s)
     request = Request(method="GET", path="/v1/events", repeatable=True)
     feed = Feed(since)
     attempts = Attempts(connection.cluster, request, timeout_s, monotonic())
+    has_changes = "Change" in parameters.get("types", "Change").split(",")
     while True:
         place = attempts.place(monotonic())
         try:
             await connection.recognise(place.url)
-            listening = _listen(connection, place.url, parameters, feed, attempts)
-            async with aclosing(listening) as events:
-                async for event in events:
-                    yield event
-                    attempts.answered(monotonic())  # the consumer's time does not count as waiting
-            raise AssertionError("endless")
+            feed.begin()
+            async with _connect(connection, place.url, parameters, feed.since) as socket:
+                connection.sockets.add(socket)
+                opened = monotonic()
+                try:
+                    while True:
+                        text = await receive(socket, SILENCE_S if has_changes else None)
+                        for event in feed.receive(text):
+                            yield event
+                            attempts.answered(monotonic())  # the consumer's time does not count
+                finally:
+                    connection.sockets.discard(socket)
+                    # A healthy stream without changes can be silent for days. A server that rejects
+                    # the subscription closes it immediately.
+                    if not has_changes and monotonic() - opened > CONNECT_S:
+                        attempts.answered(monotonic())
         except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
             problem = _problem(error)
             if problem is None:
@@ -56,18 +74,11 @@ async def follow(
         await sleep(pause_s)
 
 
-async def _listen(
-    connection: AsyncConnection,
-    url: str,
-    parameters: Mapping[str, str],
-    feed: Feed,
-    attempts: Attempts,
-) -> AsyncGenerator[Event, None]:
-    """Yield events from one server, resuming after those already delivered."""
-    feed.begin()
-    where = urlencode({**parameters, **({} if feed.since is None else {"since": feed.since})})
-    has_changes = "Change" in parameters.get("types", "Change").split(",")
-    async with connect(
+def _connect(
+    connection: AsyncConnection, url: str, parameters: Mapping[str, str], since: str | None
+) -> AbstractAsyncContextManager[ClientConnection]:
+    where = urlencode({**parameters, **({} if since is None else {"since": since})})
+    return connect(
         f"ws{url.removeprefix('http')}/v1/events?{where}",
         additional_headers=connection.key_header,
         ssl=connection.tls,
@@ -77,18 +88,8 @@ async def _listen(
         ping_timeout=PING_S,
         close_timeout=0,  # the server's close frame may be behind events that nobody will read
         max_size=None,
-    ) as socket:
-        opened = monotonic()
-        try:
-            while True:
-                text = await receive(socket, SILENCE_S if has_changes else None)
-                for event in feed.receive(text):
-                    yield event
-        finally:
-            # A healthy stream without changes can be silent for days. A server that rejects the
-            # subscription closes it immediately.
-            if not has_changes and monotonic() - opened > CONNECT_S:
-                attempts.answered(monotonic())
+        logger=_LOG,
+    )
 
 
 def _problem(error: Exception) -> ProblemError | None:

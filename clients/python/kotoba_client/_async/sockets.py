@@ -6,7 +6,7 @@ import asyncio
 
 from websockets.asyncio.client import ClientConnection, connect
 
-__all__ = ["connect", "receive"]
+__all__ = ["ClientConnection", "connect", "receive"]
 
 
 async def receive(socket: ClientConnection, timeout_s: float | None) -> str | bytes:

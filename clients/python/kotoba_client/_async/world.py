@@ -39,16 +39,16 @@ async def each(items: Source[T]) -> AsyncIterator[T]:
 
 
 async def in_order(
-    work: Callable[[T], Awaitable[R]], items: AsyncIterator[T], at_once: int
+    work: Callable[[T], Awaitable[Iterable[R]]], items: AsyncIterator[T], at_once: int
 ) -> AsyncGenerator[R, None]:
-    """Apply ``work`` to ``items`` concurrently and yield the results in input order.
+    """Apply ``work`` to ``items`` concurrently and yield the results of each in input order.
 
     At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.
     """
-    working: deque[asyncio.Future[R]] = deque()
+    working: deque[asyncio.Future[Iterable[R]]] = deque()
     free = asyncio.Semaphore(at_once)
 
-    async def start(item: T) -> R:
+    async def start(item: T) -> Iterable[R]:
         async with free:
             return await work(item)
 
@@ -56,9 +56,11 @@ async def in_order(
         async for item in items:
             working.append(asyncio.ensure_future(start(item)))
             if len(working) == 2 * at_once:
-                yield await working.popleft()
+                for result in await working.popleft():
+                    yield result
         while working:
-            yield await working.popleft()
+            for result in await working.popleft():
+                yield result
     finally:
         for task in working:
             task.cancel()

@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
-from contextlib import closing
 from itertools import count
 from time import monotonic
 from typing import Any, Final, TypeAlias
@@ -45,9 +44,7 @@ def write_many(
     def write(batch: bytes) -> list[Outcome]:
         return write_batch(connection, batch, timeout_s, new_key())
 
-    with closing(in_order(write, _batches(operations, batch_size), at_once)) as batches:
-        for outcomes in batches:
-            yield from outcomes
+    return in_order(write, _batches(operations, batch_size), at_once)
 
 
 def _batches(operations: Source[Operation], size: int) -> Iterator[bytes]:

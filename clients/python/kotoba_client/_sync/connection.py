@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
 from time import monotonic
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import httpx
 import msgspec
@@ -24,6 +24,9 @@ from kotoba_client.errors import (
     error_of_answer,
 )
 from kotoba_client.routing import Attempts, Cluster, Place, Request
+
+if TYPE_CHECKING:
+    from kotoba_client._sync.sockets import ClientConnection
 
 __all__ = ["Connection", "Tls"]
 
@@ -65,8 +68,12 @@ class Connection:
         """Keeps the session monotonic when threads share a client."""
         self._on_retry = on_retry
         self._http = Http(transport=ProbingTransport(self.tls, IDLE_S), trust_env=False)
+        self.sockets: set[ClientConnection] = set()
+        """The open WebSockets of subscriptions."""
 
     def close(self) -> None:
+        for socket in self.sockets.copy():
+            socket.close()
         self._http.close()
 
     def ask(self, request: Request, timeout_s: float) -> httpx.Response:

@@ -4,8 +4,9 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Generator, Mapping
-from contextlib import closing
+from contextlib import AbstractContextManager
 from time import monotonic
 from typing import Final
 from urllib.parse import urlencode
@@ -14,7 +15,7 @@ import httpx
 from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketException
 
 from kotoba_client._sync.connection import CONNECT_S, Connection
-from kotoba_client._sync.sockets import connect, receive
+from kotoba_client._sync.sockets import ClientConnection, connect, receive
 from kotoba_client._sync.world import sleep
 from kotoba_client.errors import ProblemError, Unreachable, error_of_answer
 from kotoba_client.feed import Event, Feed, error_of_close
@@ -26,6 +27,9 @@ SILENCE_S: Final = 10.0
 """Receive timeout. A server that tracks all partitions sends a message every second."""
 PING_S: Final = 5.0
 
+_LOG: Final = logging.getLogger("kotoba_client.events")
+_LOG.addHandler(logging.NullHandler())  # a slow reader's socket times out, and is opened again
+
 
 def follow(
     connection: Connection,
@@ -33,21 +37,35 @@ def follow(
     since: str | None,
     timeout_s: float,
 ) -> Generator[Event, None]:
-    """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``."""
+    """Yield events indefinitely. Raises KotobaError if reconnecting exceeds ``timeout_s``.
+
+    It delegates to no other generator, because an event loop that ends closes them all at once.
+    """
     connection.meet(timeout_s)
     request = Request(method="GET", path="/v1/events", repeatable=True)
     feed = Feed(since)
     attempts = Attempts(connection.cluster, request, timeout_s, monotonic())
+    has_changes = "Change" in parameters.get("types", "Change").split(",")
     while True:
         place = attempts.place(monotonic())
         try:
             connection.recognise(place.url)
-            listening = _listen(connection, place.url, parameters, feed, attempts)
-            with closing(listening) as events:
-                for event in events:
-                    yield event
-                    attempts.answered(monotonic())  # the consumer's time does not count as waiting
-            raise AssertionError("endless")
+            feed.begin()
+            with _connect(connection, place.url, parameters, feed.since) as socket:
+                connection.sockets.add(socket)
+                opened = monotonic()
+                try:
+                    while True:
+                        text = receive(socket, SILENCE_S if has_changes else None)
+                        for event in feed.receive(text):
+                            yield event
+                            attempts.answered(monotonic())  # the consumer's time does not count
+                finally:
+                    connection.sockets.discard(socket)
+                    # A healthy stream without changes can be silent for days. A server that rejects
+                    # the subscription closes it immediately.
+                    if not has_changes and monotonic() - opened > CONNECT_S:
+                        attempts.answered(monotonic())
         except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
             problem = _problem(error)
             if problem is None:
@@ -58,18 +76,11 @@ def follow(
         sleep(pause_s)
 
 
-def _listen(
-    connection: Connection,
-    url: str,
-    parameters: Mapping[str, str],
-    feed: Feed,
-    attempts: Attempts,
-) -> Generator[Event, None]:
-    """Yield events from one server, resuming after those already delivered."""
-    feed.begin()
-    where = urlencode({**parameters, **({} if feed.since is None else {"since": feed.since})})
-    has_changes = "Change" in parameters.get("types", "Change").split(",")
-    with connect(
+def _connect(
+    connection: Connection, url: str, parameters: Mapping[str, str], since: str | None
+) -> AbstractContextManager[ClientConnection]:
+    where = urlencode({**parameters, **({} if since is None else {"since": since})})
+    return connect(
         f"ws{url.removeprefix('http')}/v1/events?{where}",
         additional_headers=connection.key_header,
         ssl=connection.tls,
@@ -79,17 +90,8 @@ def _listen(
         ping_timeout=PING_S,
         close_timeout=0,  # the server's close frame may be behind events that nobody will read
         max_size=None,
-    ) as socket:
-        opened = monotonic()
-        try:
-            while True:
-                text = receive(socket, SILENCE_S if has_changes else None)
-                yield from feed.receive(text)
-        finally:
-            # A healthy stream without changes can be silent for days. A server that rejects the
-            # subscription closes it immediately.
-            if not has_changes and monotonic() - opened > CONNECT_S:
-                attempts.answered(monotonic())
+        logger=_LOG,
+    )
 
 
 def _problem(error: Exception) -> ProblemError | None:

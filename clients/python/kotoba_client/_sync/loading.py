@@ -60,15 +60,15 @@ def load(
     load_key = idempotency_key or new_key()
     prefix = sha256(load_key.encode()).hexdigest()[:32]
 
-    def write(batch: _Batch) -> tuple[_Batch, list[Outcome]]:
+    def write(batch: _Batch) -> list[tuple[_Batch, list[Outcome]]]:
         if not batch.lines:
-            return batch, []
+            return [(batch, [])]
         key = None if rows.is_upsert else f"{prefix}-{batch.start}"
         outcomes = write_batch(connection, b"\n".join(batch.lines.values()), timeout_s, key)
         for outcome in outcomes:
             if isinstance(outcome, RetryError):  # the cluster's fault, not the row's
                 raise outcome
-        return batch, outcomes
+        return [(batch, outcomes)]
 
     result = LoadResult()
     try:

@@ -27,20 +27,22 @@ def each(items: Source[T]) -> Iterator[T]:
     return iter(items)
 
 
-def in_order(work: Callable[[T], R], items: Iterator[T], at_once: int) -> Generator[R, None, None]:
-    """Apply ``work`` to ``items`` concurrently and yield the results in input order.
+def in_order(
+    work: Callable[[T], Iterable[R]], items: Iterator[T], at_once: int
+) -> Generator[R, None, None]:
+    """Apply ``work`` to ``items`` concurrently and yield the results of each in input order.
 
     At most ``at_once`` calls run at a time, and at most ``2 * at_once`` items are pending.
     """
-    working: deque[Future[R]] = deque()
+    working: deque[Future[Iterable[R]]] = deque()
     with ThreadPoolExecutor(at_once, thread_name_prefix="kotoba") as threads:
         try:
             for item in items:
                 working.append(threads.submit(work, item))
                 if len(working) == 2 * at_once:
-                    yield working.popleft().result()
+                    yield from working.popleft().result()
             while working:
-                yield working.popleft().result()
+                yield from working.popleft().result()
         finally:
             for future in working:
                 future.cancel()
