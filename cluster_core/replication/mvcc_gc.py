@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterator
+from itertools import islice
 from struct import Struct
 from typing import Final
 
@@ -199,8 +200,7 @@ class GcPass:
         if not self._begun:
             self._begun = True
             for table in _BY_TIME:
-                prefix = keys.table_prefix(self._group, table)
-                batch.delete_range(DATA, prefix, prefix + _U64.pack(self.horizon + 1))
+                self._collect_by_time(batch, table)
         elif self._tables:
             self._collect_table(batch, self._tables[0])
         else:
@@ -210,6 +210,18 @@ class GcPass:
         if len(batch):
             self._engine.write(batch)
         return True
+
+    def _collect_by_time(self, batch: Batch, table: bytes) -> None:
+        """Delete few keys one by one: a range tombstone makes an idle server rewrite its files."""
+        begin = keys.table_prefix(self._group, table)
+        end = begin + _U64.pack(self.horizon + 1)
+        expired = list(islice(self._engine.scan(DATA, begin, end), STEP_PAIRS))
+        self.looked_at += len(expired)
+        if len(expired) == STEP_PAIRS:
+            batch.delete_range(DATA, begin, end)
+            return
+        for key, _ in expired:
+            batch.delete(DATA, key)
 
     def _collect_table(self, batch: Batch, table: bytes) -> None:
         prefix = keys.table_prefix(self._group, table)

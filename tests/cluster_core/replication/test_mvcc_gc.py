@@ -14,7 +14,7 @@ from cluster_core.graph.records import VERTEX, is_first_version, next_record, re
 from cluster_core.replication import mvcc_gc
 from cluster_core.replication.mvcc_gc import GcPass, VersionFilter, kept_pairs
 from cluster_core.storage import keys, mvcc
-from cluster_core.storage.memory import MemoryEngine
+from cluster_core.storage.memory import MemoryBatch, MemoryEngine
 
 GROUP = 3
 
@@ -185,3 +185,19 @@ def test_a_step_is_bounded_when_there_is_nothing_to_collect() -> None:
         examined.append(collection.looked_at)
     assert sum(examined) == count
     assert max(examined) < 2 * mvcc_gc.STEP_PAIRS
+
+
+@pytest.mark.parametrize(("changes", "tombstones"), [(0, 0), (5, 0), (mvcc_gc.STEP_PAIRS, 1)])
+def test_only_a_long_change_log_gets_a_range_tombstone(monkeypatch, changes, tombstones):
+    engine, ranges, delete_range = MemoryEngine(), [], MemoryBatch.delete_range
+    log = [keys.change(GROUP, timestamp, b"entity") for timestamp in range(1, changes + 2)]
+    batch = engine.batch()
+    batch.put_all(DATA, log, [b""] * len(log))
+    engine.write(batch)
+    monkeypatch.setattr(
+        MemoryBatch, "delete_range", lambda *given: (ranges.append(given), delete_range(*given))
+    )
+    collection = GcPass(engine, GROUP, changes)
+    while collection.step():
+        pass
+    assert ([key for key, _ in everything(engine)], len(ranges)) == (log[-1:], tombstones)
