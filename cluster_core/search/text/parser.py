@@ -14,7 +14,6 @@ tantivy's own parser reads another language: it has no ``||``, ``!``, fuzzy term
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple, NoReturn
 
@@ -216,7 +215,9 @@ class _Parser:
             return self._wildcard(token, fields)
         if tilde is not None:
             return self._fuzzy(token, fields, float(tilde or 2))
-        counts = Counter(self._analyzer.words(_unescape(token.text)))
+        counts: dict[str, int] = {}
+        for word in self._analyzer.words(_unescape(token.text)):
+            counts[word] = counts.get(word, 0) + 1
         counts.pop(GAP, None)
         self._count_words(token, len(counts))
         nodes: list[Node] = []

@@ -33,9 +33,12 @@ __all__ = ["TextStructure"]
 MIN_BACKLOG: Final = 32
 MIN_BACKLOG_CHARACTERS: Final = 16_000
 """A backlog below both sizes stays: scanning it is cheaper than another tantivy segment."""
-STEP_ROWS: Final = 5000
-STEP_CHARACTERS: Final = 1_000_000
-"""The most that one call of ``maintain`` indexes."""
+STEP_ROWS: Final = 100_000
+STEP_CHARACTERS: Final = 8_000_000
+"""The most that one call of ``maintain`` indexes. Each call adds a segment, and each segment adds
+to the time of a search.
+"""
+STEP_REMOVALS: Final = 5_000
 ALIGN_CHARACTERS: Final = 50_000
 """The most text by which a search corrects the statistics. ``maintain`` does the rest."""
 SMALL_INDEX: Final = 256
@@ -139,7 +142,7 @@ class TextStructure:
             with self._lock:
                 self._statistics.align(ALIGN_CHARACTERS)
         with self._lock:
-            end, removed = self._indexed.end, self._removed[:STEP_ROWS]
+            end, removed = self._indexed.end, self._removed[:STEP_REMOVALS]
             pending = self._entries[end : end + STEP_ROWS]
             lengths = self._statistics.average_lengths()
         if not pending and not removed:
