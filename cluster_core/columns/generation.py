@@ -121,7 +121,7 @@ class Generation:
     def shrink(self, size_bytes: int) -> int:
         """Evict derived structures until the generation fits ``size_bytes``. Return its size."""
         self.derived_bytes_max = size_bytes - self.table_bytes
-        excess = self.size_bytes - size_bytes
+        excess = sum(it.size_bytes for it in self._derived.values()) - self.derived_bytes_max
         while len(self._derived) > (0 if excess > 0 else DERIVED_MAX):
             excess -= self._derived.popitem(last=False)[1].size_bytes
         return size_bytes + excess

@@ -176,11 +176,10 @@ class ColumnCache:
         """Evict what statements have derived beyond the budget, from old generations first."""
         generations = self._still_read()
         generations += [] if self.latest is None else [self.latest]
-        sizes = [generation.size_bytes for generation in generations]
-        size = sum(sizes)
-        for generation, own in zip(generations, sizes, strict=True):
-            others = size - own
-            size = others + generation.shrink(self._bytes_max - others)
+        size = 0
+        for done, generation in enumerate(generations, 1):
+            newer = sum(it.size_bytes for it in generations[done:])
+            size += generation.shrink(self._bytes_max - size - newer)
         self._metrics.size_bytes = size
 
     def _still_read(self) -> list[Generation]:
