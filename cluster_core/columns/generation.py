@@ -25,7 +25,7 @@ from cluster_core.columns.table import Table
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.graph.records import record_labels, split_edge
 
-__all__ = ["Generation", "Version", "WantedIndex"]
+__all__ = ["Generation", "Version", "WantedColumn", "WantedIndex"]
 
 _VERTEX_BYTES: Final = 20
 """A base vertex has a timestamp and an entry in the directory, besides its row."""
@@ -34,6 +34,12 @@ DERIVED_MAX: Final = 2_000
 """Statements choose the names of derived structures, and an empty one counts as no memory."""
 INDEX_MISSES: Final = 8
 """A value index is built in the background once this many lookups have lacked it."""
+DECODED_SHARE: Final = 16
+"""Once statements have decoded a property for one in so many rows of a kind, the background decodes
+the rest. That bounds the work that may be wasted.
+"""
+DECODED_ROWS_MIN: Final = 5_000
+"""Statements soon decode all of a smaller kind themselves."""
 
 
 class Sized(Protocol):
@@ -62,6 +68,15 @@ class WantedIndex(NamedTuple):
     """The other properties that the requesting statement reads."""
 
 
+class WantedColumn(NamedTuple):
+    """A property to decode in the background, for the base rows of one kind."""
+
+    table: Table
+    kind: int
+    key: str
+    also_decoded: tuple[str, ...]
+
+
 class Generation:
     """The vertex and edge tables, the directory of ids, and what is derived from them."""
 
@@ -88,7 +103,8 @@ class Generation:
         """The memory that the tables left for derived structures, at the last :meth:`shrink`."""
         self.readers: Final[WeakSet[object]] = WeakSet()
         """The views that are open on this generation."""
-        self.wanted_indexes: Final[list[WantedIndex]] = []
+        self.wanted: Final[list[WantedIndex | WantedColumn]] = []
+        self._decoded_rows = Counter[Hashable]()
         self._index_misses = Counter[Hashable]()
         self._new_vertices: dict[int, int] = {}
         self._new_edges: dict[tuple[int, int], int] = {}
@@ -115,13 +131,17 @@ class Generation:
         return own + self.vertices.size_bytes + self.edges.size_bytes
 
     @property
+    def derived_bytes(self) -> int:
+        return sum(it.size_bytes for it in self._derived.values())
+
+    @property
     def size_bytes(self) -> int:
-        return self.table_bytes + sum(it.size_bytes for it in self._derived.values())
+        return self.table_bytes + self.derived_bytes
 
     def shrink(self, size_bytes: int) -> int:
         """Evict derived structures until the generation fits ``size_bytes``. Return its size."""
         self.derived_bytes_max = size_bytes - self.table_bytes
-        excess = sum(it.size_bytes for it in self._derived.values()) - self.derived_bytes_max
+        excess = self.derived_bytes - self.derived_bytes_max
         while len(self._derived) > (0 if excess > 0 else DERIVED_MAX):
             excess -= self._derived.popitem(last=False)[1].size_bytes
         return size_bytes + excess
@@ -148,7 +168,18 @@ class Generation:
         if key in self._index_misses or len(self._index_misses) < DERIVED_MAX:
             self._index_misses[key] += 1
             if self._index_misses[key] == INDEX_MISSES:
-                self.wanted_indexes.append(index)
+                self.wanted.append(index)
+
+    def count_decoded(self, column: WantedColumn, rows: int) -> None:
+        """Count rows that a statement had to decode. A column is requested only once."""
+        bounds, key = column.table.bounds[column.kind : column.kind + 2], column[:3]
+        size = bounds[-1] - bounds[0] if bounds else 0
+        is_counted = key in self._decoded_rows or len(self._decoded_rows) < DERIVED_MAX
+        if size >= DECODED_ROWS_MIN and is_counted:
+            before = self._decoded_rows[key]
+            self._decoded_rows[key] += rows
+            if before < size // DECODED_SHARE <= before + rows:
+                self.wanted.append(column)
 
     def derived_now(self, key: Hashable, make: Callable[[], S]) -> S:
         if key not in self._derived:

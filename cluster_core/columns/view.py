@@ -18,7 +18,7 @@ from cluster_core.columns.arrays import (
     cuts,
     spread,
 )
-from cluster_core.columns.generation import Generation, WantedIndex
+from cluster_core.columns.generation import Generation, WantedColumn, WantedIndex
 from cluster_core.columns.properties import UNDECODED, PropertyColumn
 from cluster_core.columns.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.table import Table
@@ -33,6 +33,7 @@ __all__ = ["Gathered", "GraphView"]
 
 _DECODED_AT_A_TIME: Final = 500
 _DECODED_BYTES_AT_A_TIME: Final = 256 << 10
+_DECODED_AHEAD: Final = 10_000
 _DECODING_WORK: Final = 3
 _BYTES_PER_WORK: Final = 128
 _GROWTH: Final = 8
@@ -164,9 +165,22 @@ class GraphView:
         column = self._column(table, name)
         tags = column.tags.take(rows)
         if tags.min(initial=1) == UNDECODED:
-            await self._decode(table, np.unique(rows[tags == UNDECODED]), name, column)
+            missing = np.unique(rows[tags == UNDECODED])
+            await self._decode(table, missing, name, column)
+            wanted = WantedColumn(table, int(table.kind[missing[0]]), name, self._names)
+            self.generation.count_decoded(wanted, len(missing))
             tags = column.tags.take(rows)
         return Gathered(column, tags, rows)
+
+    async def decode_kind(self, table: Table, kind: int, name: str) -> None:
+        """Decode a property for the base rows of a kind, while half of the budget is free."""
+        column, (begin, end) = self._column(table, name), table.bounds[kind : kind + 2]
+        for start in range(begin, end, _DECODED_AHEAD):
+            if 2 * self.generation.derived_bytes > self.generation.derived_bytes_max:
+                return
+            missing = column.tags[start : min(start + _DECODED_AHEAD, end)] == UNDECODED
+            await self._decode(table, missing.nonzero()[0] + start, name, column)
+            await self.spend(0)
 
     def _column(self, table: Table, name: str) -> PropertyColumn:
         if (column := self._columns.get((table, name))) is None:

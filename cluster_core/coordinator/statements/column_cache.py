@@ -28,7 +28,7 @@ import numpy as np
 
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.builder import Builder
-from cluster_core.columns.generation import Generation, Version
+from cluster_core.columns.generation import Generation, Version, WantedIndex
 from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
@@ -127,7 +127,7 @@ class ColumnCache:
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._advance_began = 0.0
-        self._indexing: asyncio.Task[None] | None = None
+        self._deriving: asyncio.Task[None] | None = None
         self._is_closed = False
 
     @property
@@ -149,7 +149,7 @@ class ColumnCache:
 
     async def close(self) -> None:
         self._is_closed = True
-        tasks = [task for task in (self._building, self._advancing, self._indexing) if task]
+        tasks = [task for task in (self._building, self._advancing, self._deriving) if task]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -161,9 +161,9 @@ class ColumnCache:
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
         self.trim()
-        is_idle = self._indexing is None or self._indexing.done()
-        if generation is not None and generation.wanted_indexes and is_idle:
-            self._indexing = spawn(self._build_indexes(generation), name="column cache index")
+        is_idle = self._deriving is None or self._deriving.done()
+        if generation is not None and generation.wanted and is_idle:
+            self._deriving = spawn(self._derive_wanted(generation), name="column cache warm-up")
         return generation
 
     def gather(
@@ -248,8 +248,8 @@ class ColumnCache:
     def _replace(self, current: _Current | None) -> None:
         if self._current is not None:
             self._retired.add(self._current.generation)
-        if self._indexing is not None:
-            self._indexing.cancel()
+        if self._deriving is not None:
+            self._deriving.cancel()
         self._current = current
         self.trim()
 
@@ -385,19 +385,22 @@ class ColumnCache:
                         self._build_ends = self._build_began + (began - self._build_began) / share
         return _Current(await builder.finish(), states, epoch, replicas)
 
-    async def _build_indexes(self, generation: Generation) -> None:
-        """Build the value indexes that short statements keep missing."""
+    async def _derive_wanted(self, generation: Generation) -> None:
+        """Build the value indexes and decode the columns that short statements keep missing."""
         began = asyncio.get_running_loop().time()
 
         async def spend(work: int) -> None:
             nonlocal began
             began = await _rest(began)
 
-        while generation.wanted_indexes and generation is self.latest:
-            wanted = generation.wanted_indexes.pop()
+        while generation.wanted and generation is self.latest:
+            wanted = generation.wanted.pop()
             view = GraphView(generation, generation.watermark, wanted.also_decoded, spend, None)
             with closing(view):
-                await view.index(wanted.labels, wanted.key)
+                if isinstance(wanted, WantedIndex):
+                    await view.index(wanted.labels, wanted.key)
+                else:
+                    await view.decode_kind(wanted.table, wanted.kind, wanted.key)
             self.trim()
 
     def _make_room(self, size_bytes: int) -> None:

@@ -6,8 +6,9 @@ import asyncio
 
 import pytest
 
-from cluster_core.columns import builder
+from cluster_core.columns import builder, generation
 from cluster_core.columns.generation import INDEX_MISSES
+from cluster_core.columns.properties import UNDECODED
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements import store
 from cluster_core.coordinator.statements.column_cache import ColumnCache
@@ -54,11 +55,42 @@ async def test_repeated_lookups_build_a_value_index_in_the_background(node) -> N
     for n in range(1, INDEX_MISSES + 2):
         assert (await node.execute_cypher(lookup, {"n": n})).rows == [[-n]]
         assert n > INDEX_MISSES or (("Item",), "n") not in cache_of(node).latest._derived
-    await cache_of(node)._indexing
+    await cache_of(node)._deriving
     assert (("Item",), "n") in cache_of(node).latest._derived
     await node.execute_cypher("MATCH (i:Item {n: 7}) SET i.n = 1000")
     assert (await node.execute_cypher(lookup, {"n": 7})).rows == []
     assert (await node.execute_cypher(lookup, {"n": 1000})).rows == [[-7]]
+
+
+@pytest.mark.parametrize(("has_room", "undecoded"), [(True, 0), (False, 320 - 20)])
+async def test_a_property_that_is_often_decoded_is_finished_in_the_background(
+    node, monkeypatch, has_room, undecoded
+) -> None:
+    monkeypatch.setattr(generation, "DECODED_ROWS_MIN", 100)
+    await node.execute_cypher(
+        "UNWIND range(1, 32) AS n CREATE (i:Item {n: n}) "
+        "FOREACH (m IN range(1, 10) | CREATE (i)-[:HAS]->(:Part {m: n * m}))"
+    )
+
+    async def read(n):
+        parts = "MATCH (i:Item) WHERE i.n + 0 = $n WITH i LIMIT 1 MATCH (i)-->(p) RETURN sum(p.m)"
+        assert (await node.execute_cypher(parts, {"n": n})).rows == [[55 * n]]
+
+    await read(1)
+    cache = cache_of(node)
+    assert cache.latest.wanted == []
+    await read(2)
+    if not has_room:
+        cache._bytes_max = cache.latest.size_bytes
+    await read(2)
+    await cache._deriving
+    table = cache.latest.vertices
+    kind = table.kinds.codes["Part",]
+    tags = cache.latest._derived[table, "m"].tags[slice(*table.bounds[kind : kind + 2])]
+    assert (tags == UNDECODED).sum() == undecoded
+    await node.execute_cypher("MATCH (:Item {n: 9})-->(p) SET p.m = 2 * p.m")
+    total = await node.execute_cypher("MATCH (p:Part) RETURN sum(p.m)")
+    assert total.rows == [[55 * (sum(range(33)) + 9)]]
 
 
 async def test_a_statement_does_not_wait_for_a_build_that_ends_too_late(node, monkeypatch) -> None:
