@@ -13,8 +13,8 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections import Counter, OrderedDict
-from collections.abc import Awaitable, Callable, Hashable, Iterable
-from typing import Final, NamedTuple, Protocol, TypeVar, cast
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
+from typing import Any, Final, NamedTuple, Protocol, TypeVar, cast
 from weakref import WeakSet, WeakValueDictionary
 
 import numpy as np
@@ -104,6 +104,7 @@ class Generation:
         self.readers: Final[WeakSet[object]] = WeakSet()
         """The views that are open on this generation."""
         self.wanted: Final[list[WantedIndex | WantedColumn]] = []
+        """The structures to derive in the background, from the last. Indexes come first."""
         self._decoded_rows = Counter[Hashable]()
         self._index_misses = Counter[Hashable]()
         self._new_vertices: dict[int, int] = {}
@@ -170,16 +171,21 @@ class Generation:
             if self._index_misses[key] == INDEX_MISSES:
                 self.wanted.append(index)
 
-    def count_decoded(self, column: WantedColumn, rows: int) -> None:
-        """Count rows that a statement had to decode. A column is requested only once."""
+    def count_decoded(self, column: WantedColumn, rows: Array) -> None:
+        """Count ascending rows that a statement had to decode. A column is requested only once."""
         bounds, key = column.table.bounds[column.kind : column.kind + 2], column[:3]
         size = bounds[-1] - bounds[0] if bounds else 0
         is_counted = key in self._decoded_rows or len(self._decoded_rows) < DERIVED_MAX
         if size >= DECODED_ROWS_MIN and is_counted:
-            before = self._decoded_rows[key]
-            self._decoded_rows[key] += rows
-            if before < size // DECODED_SHARE <= before + rows:
-                self.wanted.append(column)
+            before, (begin, end) = self._decoded_rows[key], rows.searchsorted(bounds).tolist()
+            self._decoded_rows[key] += end - begin
+            if before < size // DECODED_SHARE <= self._decoded_rows[key]:
+                self.wanted.insert(0, column)
+
+    def may_grow(self, structures: Mapping[Any, Sized]) -> bool:
+        """Return True if none of ``structures`` is evicted, and half of the budget is free."""
+        are_kept = all(self._derived.get(key) is it for key, it in structures.items())
+        return are_kept and 2 * self.derived_bytes <= self.derived_bytes_max
 
     def derived_now(self, key: Hashable, make: Callable[[], S]) -> S:
         if key not in self._derived:

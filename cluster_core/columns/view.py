@@ -33,7 +33,6 @@ __all__ = ["Gathered", "GraphView"]
 
 _DECODED_AT_A_TIME: Final = 500
 _DECODED_BYTES_AT_A_TIME: Final = 256 << 10
-_DECODED_AHEAD: Final = 10_000
 _DECODING_WORK: Final = 3
 _BYTES_PER_WORK: Final = 128
 _GROWTH: Final = 8
@@ -168,19 +167,20 @@ class GraphView:
             missing = np.unique(rows[tags == UNDECODED])
             await self._decode(table, missing, name, column)
             wanted = WantedColumn(table, int(table.kind[missing[0]]), name, self._names)
-            self.generation.count_decoded(wanted, len(missing))
+            self.generation.count_decoded(wanted, missing)
             tags = column.tags.take(rows)
         return Gathered(column, tags, rows)
 
     async def decode_kind(self, table: Table, kind: int, name: str) -> None:
-        """Decode a property for the base rows of a kind, while half of the budget is free."""
+        """Decode a property for the base rows of a kind, while there is room for it."""
         column, (begin, end) = self._column(table, name), table.bounds[kind : kind + 2]
-        for start in range(begin, end, _DECODED_AHEAD):
-            if 2 * self.generation.derived_bytes > self.generation.derived_bytes_max:
-                return
-            missing = column.tags[start : min(start + _DECODED_AHEAD, end)] == UNDECODED
-            await self._decode(table, missing.nonzero()[0] + start, name, column)
-            await self.spend(0)
+        for start in range(begin, end, VECTOR_ROWS):
+            tags = column.tags[start : min(start + VECTOR_ROWS, end)]
+            missing = (tags == UNDECODED).nonzero()[0] + start
+            for at in range(0, len(missing), _DECODED_AT_A_TIME):
+                if not self.generation.may_grow(self._columns):
+                    return
+                await self._decode(table, missing[at : at + _DECODED_AT_A_TIME], name, column)
 
     def _column(self, table: Table, name: str) -> PropertyColumn:
         if (column := self._columns.get((table, name))) is None:

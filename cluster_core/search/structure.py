@@ -64,7 +64,7 @@ class Structure(Protocol[Entry, Query]):
         """Release rows that no search will see again."""
 
     def maintain(self) -> None:
-        """Process a part of the backlog, in about a second at most."""
+        """Process a part of the backlog, in a second or two at most."""
 
     def cost(self, query: Query, limit: int | None) -> int:
         """Estimate the duration of a search in microseconds, to decide where it runs."""

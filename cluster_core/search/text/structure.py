@@ -35,8 +35,8 @@ MIN_BACKLOG_CHARACTERS: Final = 16_000
 """A backlog below both sizes stays: scanning it is cheaper than another tantivy segment."""
 STEP_ROWS: Final = 100_000
 STEP_CHARACTERS: Final = 8_000_000
-"""The most that one call of ``maintain`` indexes. Each call adds a segment, and each segment adds
-to the time of a search.
+"""The most that one call of ``maintain`` indexes. Each call adds at least one segment, and each
+segment adds to the time of a search.
 """
 STEP_REMOVALS: Final = 5_000
 ALIGN_CHARACTERS: Final = 50_000

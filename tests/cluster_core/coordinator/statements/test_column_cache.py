@@ -9,6 +9,7 @@ import pytest
 from cluster_core.columns import builder, generation
 from cluster_core.columns.generation import INDEX_MISSES
 from cluster_core.columns.properties import UNDECODED
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements import store
 from cluster_core.coordinator.statements.column_cache import ColumnCache
@@ -91,6 +92,22 @@ async def test_a_property_that_is_often_decoded_is_finished_in_the_background(
     await node.execute_cypher("MATCH (:Item {n: 9})-->(p) SET p.m = 2 * p.m")
     total = await node.execute_cypher("MATCH (p:Part) RETURN sum(p.m)")
     assert total.rows == [[55 * (sum(range(33)) + 9)]]
+
+
+async def test_background_decoding_stops_when_its_column_is_evicted(node) -> None:
+    await node.execute_cypher("UNWIND range(1, 1200) AS n CREATE (:Item {n: n, m: n})")
+    await node.execute_cypher(SUM)
+    cached = cache_of(node).latest
+
+    async def evict(work):
+        cached.shrink(0)
+        cached.shrink(1 << 30)
+
+    table = cached.vertices
+    view = GraphView(cached, cached.watermark, (), evict, None)
+    await view.decode_kind(table, table.kinds.codes["Item",], "m")
+    tags = view._columns[table, "m"].tags[1 : table.base_end]
+    assert 0 < (tags != UNDECODED).sum() <= 500
 
 
 async def test_a_statement_does_not_wait_for_a_build_that_ends_too_late(node, monkeypatch) -> None:
