@@ -24,7 +24,7 @@ from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.rebalance.local_replicas import first_records
 from cluster_core.scan.plan import Count, Get
 from cluster_core.storage.memory import MemoryEngine

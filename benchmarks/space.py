@@ -23,7 +23,7 @@ from benchmarks.command import say, start
 from benchmarks.graph.model import Graph
 from benchmarks.graph.run import load
 from cluster_core.common.ports import DATA, RAFT
-from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.graph.model.records import VERTEX, record_kind
 from cluster_core.storage import RocksEngine, keys
 from kotoba_server.daemon.dev_cluster import LocalCluster
 

@@ -29,14 +29,25 @@ if TYPE_CHECKING:
         PartitionStatus,
         RebalancingStatus,
     )
-    from cluster_core.coordinator.statements.delete_all import Cleared
-    from cluster_core.coordinator.statements.delete_all import Cleared as DeleteResult
-    from cluster_core.graph.cid import cid_text, parse_cid
-    from cluster_core.graph.entities import Edge, Vertex
-    from cluster_core.graph.events import Change, ClusterEvent, EventType, Resolved, SlowReader
-    from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode, NodeKey
-    from cluster_core.graph.keyed_operations import FindingOperation as KeyedOperation
-    from cluster_core.graph.operations import (
+    from cluster_core.coordinator.statements.execution.delete_all import Cleared
+    from cluster_core.coordinator.statements.execution.delete_all import Cleared as DeleteResult
+    from cluster_core.graph.evaluation.keyed_operations import (
+        FindingOperation,
+        MergeEdge,
+        MergeNode,
+        NodeKey,
+    )
+    from cluster_core.graph.evaluation.keyed_operations import FindingOperation as KeyedOperation
+    from cluster_core.graph.model.cid import cid_text, parse_cid
+    from cluster_core.graph.model.entities import Edge, Vertex
+    from cluster_core.graph.model.events import (
+        Change,
+        ClusterEvent,
+        EventType,
+        Resolved,
+        SlowReader,
+    )
+    from cluster_core.graph.requests.operations import (
         BatchOperation,
         CreateEdge,
         CreateNode,
@@ -144,16 +155,16 @@ _HOMES: Final = (
     "cluster_core.common.config",
     "cluster_core.common.status",
     "cluster_core.server.diagnostics",
-    "cluster_core.graph.events",
-    "cluster_core.graph.cid",
-    "cluster_core.graph.entities",
-    "cluster_core.graph.operations",
-    "cluster_core.graph.keyed_operations",
+    "cluster_core.graph.model.events",
+    "cluster_core.graph.model.cid",
+    "cluster_core.graph.model.entities",
+    "cluster_core.graph.requests.operations",
+    "cluster_core.graph.evaluation.keyed_operations",
     "cluster_core.topology.placement.distribution",
     "cluster_core.scan.plan",
     "cluster_core.query.by_key",
     "cluster_core.scan.results",
-    "cluster_core.coordinator.statements.delete_all",
+    "cluster_core.coordinator.statements.execution.delete_all",
     "cluster_core.cluster",
 )
 """The modules that define the public names, cheapest to import first."""

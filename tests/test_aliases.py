@@ -19,7 +19,8 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.compat import aliases
 from cluster_core.compat.importer import AliasFinder
 from cluster_core.errors import InvalidRequest, TooLarge
-from cluster_core.graph import events, operations
+from cluster_core.graph.model import events
+from cluster_core.graph.requests import operations
 from kotoba_server import cli, create_app
 from kotoba_server.settings import NodeSettings, SettingError, load_settings
 from tests.documents import ROOT

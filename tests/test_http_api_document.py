@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.graph.events import EventType
+from cluster_core.graph.model.events import EventType
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.gateway.problems import ERRORS_BY_CODE
 from tests.documents import ROOT, Shell

@@ -27,9 +27,9 @@ import orjson
 import uvloop
 
 from cluster_core.common.ports import DATA, RAFT
-from cluster_core.graph.blocks import digest_of, first_node_block
-from cluster_core.graph.cid import cid_text, parse_cid
-from cluster_core.graph.records import VERTEX, first_record, record_labels, record_properties
+from cluster_core.graph.model.blocks import digest_of, first_node_block
+from cluster_core.graph.model.cid import cid_text, parse_cid
+from cluster_core.graph.model.records import VERTEX, first_record, record_labels, record_properties
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.rocks import RocksEngine
 from kotoba_server.daemon.dev_cluster import HOST

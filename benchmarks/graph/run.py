@@ -31,7 +31,7 @@ import orjson
 from benchmarks.graph.connection import Connection
 from benchmarks.graph.model import Graph
 from benchmarks.graph.questions import Kind, Questions
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from kotoba_client import Client
 from kotoba_server.cli.bulk_io.ledger import Ledger
 from kotoba_server.daemon.dev_cluster import LocalCluster

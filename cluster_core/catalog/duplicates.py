@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.types import Digest, GroupId
-from cluster_core.graph.indexes import IndexState
+from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
 

@@ -44,7 +44,7 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId
 from cluster_core.common.versions import TWO_STEP_DROPS
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     has_node_keys,

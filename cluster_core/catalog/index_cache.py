@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from hashlib import sha256
 
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     Indexes,
     IndexState,
     encode_definition,
     name_of,
 )
-from cluster_core.graph.unique import UniqueIndexes, with_labels
+from cluster_core.graph.indexes.unique import UniqueIndexes, with_labels
 
 __all__ = ["IndexCache"]
 

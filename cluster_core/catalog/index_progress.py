@@ -22,7 +22,7 @@ from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.common.versions import MANY_INDEXES
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     decode_definition,

@@ -33,8 +33,7 @@ from cluster_core.common.versions import (
     require_version,
 )
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     SearchSchema,
@@ -47,9 +46,10 @@ from cluster_core.graph.indexes import (
     properties_of,
     target_of,
 )
-from cluster_core.graph.operations import CreateNode
-from cluster_core.graph.validation import check_operation
-from cluster_core.graph.values import Problem, invalid
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.values import Problem, invalid
+from cluster_core.graph.requests.operations import CreateNode
+from cluster_core.graph.requests.validation import check_operation
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm

@@ -8,7 +8,7 @@ detects that on its own:
    change that the read missed therefore has a part in the key's partition.
 2. If that part comes after the claim, it finds the entry and releases it as usual.
 3. If it came before, it holds the key's lock or has left a version: giving up a key that has no
-   owner writes a tombstone (``graph/key_ownership.py``).
+   owner writes a tombstone (``graph/evaluation/key_ownership.py``).
 4. That version is above the claim's ``read_at``, so it still exists while the GC threshold is not.
 
 A key is thus assigned only if it is unlocked and has no version at all. Any other claim is
@@ -29,10 +29,16 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import Digest, EntityId, NodeId, Timestamp, group_of
 from cluster_core.errors import Unavailable
-from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.parts import LockKind
-from cluster_core.graph.records import all_properties, record_entity
-from cluster_core.graph.unique import DROPPED, UniqueKey, lock_of, partition_of_key, unique_key
+from cluster_core.graph.evaluation.parts import LockKind
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
+from cluster_core.graph.indexes.unique import (
+    DROPPED,
+    UniqueKey,
+    lock_of,
+    partition_of_key,
+    unique_key,
+)
+from cluster_core.graph.model.records import all_properties, record_entity
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from cluster_core.catalog.indexes import IndexTable, path_of
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable, error_from_fields
-from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.keyed_operations import NodeKey
-from cluster_core.graph.unique import UniqueKey, unique_key
-from cluster_core.graph.values import invalid
+from cluster_core.graph.evaluation.keyed_operations import NodeKey
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
+from cluster_core.graph.indexes.unique import UniqueKey, unique_key
+from cluster_core.graph.model.values import invalid
 
 __all__ = ["KeyResolver"]
 

@@ -27,8 +27,9 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, NoLeader, Overloaded
-from cluster_core.graph.constraints import violations_of
-from cluster_core.graph.indexes import (
+from cluster_core.graph.evaluation.parts import LockKind
+from cluster_core.graph.indexes.constraints import violations_of
+from cluster_core.graph.indexes.definitions import (
     PRESENT,
     IndexDefinition,
     IndexState,
@@ -37,8 +38,7 @@ from cluster_core.graph.indexes import (
     indexed_by,
     kinds_of,
 )
-from cluster_core.graph.parts import LockKind
-from cluster_core.graph.records import (
+from cluster_core.graph.model.records import (
     EDGE,
     VERTEX,
     edge_ends,

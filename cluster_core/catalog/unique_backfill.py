@@ -6,7 +6,7 @@ A server reads the vertices of all partitions that it leads, and claims their ke
 A contested claim gets its own transaction, which requires the vertex to be unchanged since it was
 read, so a changed or deleted vertex gets no entry. If another vertex owns the key, the two are
 duplicates. All claims of an index that was declared before cluster version 8 take this path,
-and so do those of edges, whose keys may have stale owners (``graph/edge_keys.py``).
+and so do those of edges, whose keys may have stale owners (``graph/evaluation/edge_keys.py``).
 """
 
 from __future__ import annotations
@@ -30,11 +30,12 @@ from cluster_core.common.types import (
     partition_of_group,
 )
 from cluster_core.errors import AlreadyExists, Conflict, ConstraintViolated
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.edge_keys import displace_owners, owner_of_edge
-from cluster_core.graph.indexes import IndexDefinition, IndexState, kinds_of
-from cluster_core.graph.parts import ChangeKey, KeepVertex, Part
-from cluster_core.graph.records import (
+from cluster_core.graph.evaluation.edge_keys import displace_owners, owner_of_edge
+from cluster_core.graph.evaluation.parts import ChangeKey, KeepVertex, Part
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, kinds_of
+from cluster_core.graph.indexes.unique import UniqueKey, is_edge_owner, partition_of_key, unique_key
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.records import (
     EDGE,
     record_entity,
     record_kind,
@@ -42,7 +43,6 @@ from cluster_core.graph.records import (
     record_properties,
     record_version,
 )
-from cluster_core.graph.unique import UniqueKey, is_edge_owner, partition_of_key, unique_key
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction

@@ -23,7 +23,7 @@ from cluster_core.columns.generation import Generation
 from cluster_core.columns.statistics import EdgeEnds
 from cluster_core.columns.table import Kinds, Table
 from cluster_core.common.types import ID_BYTES, Timestamp
-from cluster_core.graph.records import (
+from cluster_core.graph.model.records import (
     EDGE,
     EDGE_RECORD_HEAD,
     KIND_MASK,

@@ -23,7 +23,7 @@ from cluster_core.columns.arrays import Array, Postings, gather
 from cluster_core.columns.statistics import CacheStatistics, EdgeEnds
 from cluster_core.columns.table import Table
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
-from cluster_core.graph.records import record_labels, split_edge
+from cluster_core.graph.model.records import record_labels, split_edge
 
 __all__ = ["Generation", "Version", "WantedColumn", "WantedIndex"]
 

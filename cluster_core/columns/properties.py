@@ -16,7 +16,7 @@ from typing import Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 
 __all__ = [
     "BOOLEAN",

@@ -15,7 +15,7 @@ import numpy as np
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.table import Table
-from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.scan.plan import Direction, Where
 
 __all__ = ["ReadLog", "ReadRecorder"]

@@ -13,7 +13,7 @@ import numpy as np
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.matrix import Matrix
 from cluster_core.columns.similarity import Similarity
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 
 __all__ = ["INVALID", "MISSING", "UNREAD", "VectorColumn"]
 

@@ -24,10 +24,10 @@ from cluster_core.columns.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import IndexPart, ValueIndex
 from cluster_core.common.types import Timestamp
-from cluster_core.graph.blocks import decode_all_properties
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.records import all_properties, decode_record
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.blocks import decode_all_properties
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.records import all_properties, decode_record
+from cluster_core.graph.model.values import Value
 
 __all__ = ["Gathered", "GraphView"]
 

@@ -61,8 +61,8 @@ ID_BYTES: Final = 8
 
 EntityId = Annotated[bytes, Meta(max_length=ID_BYTES)]
 """The first ``ID_BYTES`` of an entity's digest, used in keys, locks and adjacency lists. Ids are
-unique within a partition (``graph/evaluate.py``), so an id identifies a vertex globally, and an
-edge within the partition of its source.
+unique within a partition (``graph/evaluation/evaluate.py``), so an id identifies a vertex globally,
+and an edge within the partition of its source.
 """
 
 Name = Annotated[bytes, Meta(max_length=32)]

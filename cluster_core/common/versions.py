@@ -37,7 +37,7 @@ SEARCH_INDEXES: Final = 8
 """Vector and full-text indexes."""
 
 POINTS: Final = 8
-"""Points in blocks and in messages (``graph/point_gate.py``)."""
+"""Points in blocks and in messages (``graph/model/point_gate.py``)."""
 
 CONSTRAINTS: Final = 8
 """Existence, type and key constraints, and uniqueness constraints on relationships."""

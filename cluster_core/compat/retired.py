@@ -8,10 +8,10 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.events import EventType
-from cluster_core.graph.operations import Operation, TransactionResult
-from cluster_core.graph.values import message_decoder
+from cluster_core.graph.model.blocks import NONCE_BYTES
+from cluster_core.graph.model.events import EventType
+from cluster_core.graph.model.values import message_decoder
+from cluster_core.graph.requests.operations import Operation, TransactionResult
 
 __all__ = ["CLUSTER_EVENT_TYPES", "batch_nonce", "decode_operation", "decode_transaction_result"]
 

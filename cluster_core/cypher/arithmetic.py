@@ -15,9 +15,9 @@ from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
 from cluster_core.cypher.sizes import bounded, character_bytes, require_room
 from cluster_core.cypher.temporal.arithmetic import negated, scaled, shifted
 from cluster_core.cypher.values import Datum, kind_of
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import Duration, Temporal
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import Duration, Temporal
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 __all__ = [
     "add",

@@ -20,9 +20,16 @@ from typing import Any, Final
 
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.values import Datum, Node, Path, Relationship, kind_of
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime, Time
-from cluster_core.graph.values import Link
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import (
+    Date,
+    DateTime,
+    Duration,
+    LocalDateTime,
+    LocalTime,
+    Time,
+)
+from cluster_core.graph.model.values import Link
 
 __all__ = [
     "equal",

@@ -19,7 +19,7 @@ from typing import Final
 from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.entities import Edge, Entity
+from cluster_core.graph.model.entities import Edge, Entity
 
 __all__ = [
     "as_integer_id",

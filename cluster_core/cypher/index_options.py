@@ -11,7 +11,7 @@ from typing import Any, Final
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.indexes import SearchSchema
+from cluster_core.graph.indexes.definitions import SearchSchema
 from cluster_core.search.kinds import normalized_config
 
 __all__ = ["PROVIDERS", "check_options", "search_schema"]

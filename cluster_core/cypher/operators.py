@@ -20,9 +20,9 @@ from cluster_core.cypher.arithmetic import (
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.temporal.components import component
 from cluster_core.cypher.values import Datum, Element, kind_of, lacks_properties
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import Temporal
-from cluster_core.graph.values import Value, problem_of
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import Temporal
+from cluster_core.graph.model.values import Value, problem_of
 
 __all__ = [
     "add",

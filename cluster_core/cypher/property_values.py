@@ -7,8 +7,8 @@ from math import isfinite
 from typing import Final
 
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.ordering import order_key
-from cluster_core.graph.values import INT_MAX, INT_MIN, Value
+from cluster_core.graph.model.ordering import order_key
+from cluster_core.graph.model.values import INT_MAX, INT_MIN, Value
 
 __all__ = ["are_short", "key_bytes", "lookup_key", "values_key"]
 

@@ -17,7 +17,7 @@ from typing import Final, TypeVar
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
-from cluster_core.graph.float_lists import is_float_list
+from cluster_core.graph.model.float_lists import is_float_list
 
 __all__ = [
     "DEPTH_MAX",

@@ -32,8 +32,8 @@ from cluster_core.common.types import Digest, EntityId
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import SearchSchema, default_name
-from cluster_core.graph.values import Value
+from cluster_core.graph.indexes.definitions import SearchSchema, default_name
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
 
 __all__ = [

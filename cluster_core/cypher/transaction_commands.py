@@ -11,7 +11,7 @@ from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures import Procedure, Records
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind
-from cluster_core.graph.temporal.types import Duration
+from cluster_core.graph.model.temporal.types import Duration
 
 __all__ = ["TRANSACTION_COMMANDS"]
 

@@ -13,10 +13,17 @@ from typing import Any, Final, TypeAlias
 
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime, Time
-from cluster_core.graph.values import Link, Value
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import (
+    Date,
+    DateTime,
+    Duration,
+    LocalDateTime,
+    LocalTime,
+    Time,
+)
+from cluster_core.graph.model.values import Link, Value
 
 __all__ = [
     "KINDS",

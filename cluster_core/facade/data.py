@@ -12,13 +12,13 @@ from cluster_core.common.types import (
 )
 from cluster_core.coordinator.changefeed.bus import Subscription
 from cluster_core.coordinator.read.point_reads import ReadCallback
-from cluster_core.coordinator.statements.delete_all import Cleared
+from cluster_core.coordinator.statements.execution.delete_all import Cleared
 from cluster_core.errors import (
     KotobaError,
 )
 from cluster_core.facade.base import FacadeBase
-from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge, MergeNode
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     Operation,
     OperationResult,

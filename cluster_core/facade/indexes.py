@@ -8,7 +8,7 @@ from cluster_core.common.status import (
     IndexStatus,
 )
 from cluster_core.facade.base import FacadeBase
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 
 __all__ = ["IndexApi"]
 

@@ -10,8 +10,8 @@ import msgspec
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import InvalidRequest, NotFound
-from cluster_core.graph.keyed_operations import NodeKey
-from cluster_core.graph.unique import UniqueKey
+from cluster_core.graph.evaluation.keyed_operations import NodeKey
+from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.scan.plan import Get, Query, ShortestPath, Traverse
 from cluster_core.scan.scatter_gather import ScatterGather
 

@@ -25,9 +25,9 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, NodeId
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.records import VERTEX, record_entity
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.records import VERTEX, record_entity
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import (

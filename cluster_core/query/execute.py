@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import NotFound, OutcomeUnknown
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.entities import Edge, Entity
-from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_block
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Edge, Entity
+from cluster_core.graph.model.records import EDGE, VERTEX, decode_record, record_block
 from cluster_core.query.by_key import KeyLookup, resolve_keys
 from cluster_core.query.paths import shortest_path
 from cluster_core.query.traverse import traverse

@@ -18,9 +18,9 @@ import msgspec
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import InvalidRequest, TooLarge
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.records import EDGE, VERTEX
-from cluster_core.graph.values import INT_MAX, Value
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.values import INT_MAX, Value
 from cluster_core.scan.breadth_first import ReadBatch, Side, meet
 from cluster_core.scan.plan import ShortestPath
 from cluster_core.scan.results import PathRow, ResultBuilder

@@ -14,8 +14,8 @@ from itertools import islice
 from typing import Final, NamedTuple, cast
 
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, id_of
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.scan.plan import Traverse
 from cluster_core.scan.predicates import encode_where
 from cluster_core.scan.results import (

@@ -35,7 +35,7 @@ from cluster_core.common.ports import DATA, RAFT, Engine, Random, Scan
 from cluster_core.common.supervision import report_failure, spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.errors import KotobaError, NoLeader, Refused
-from cluster_core.graph.events import EventType
+from cluster_core.graph.model.events import EventType
 from cluster_core.raft.messages import CHECKPOINT
 from cluster_core.raft.quorum import VoteResult
 from cluster_core.replication.host import ReplicationHost

@@ -16,18 +16,18 @@ import msgspec
 
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Name, Timestamp
-from cluster_core.graph.constraints import Constraints, constraints_by_label
-from cluster_core.graph.indexes import (
+from cluster_core.graph.evaluation.parts import LARGE_DETACH
+from cluster_core.graph.evaluation.read_set import ReadSetMatcher
+from cluster_core.graph.indexes.constraints import Constraints, constraints_by_label
+from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     Indexes,
     IndexState,
     decode_definition,
     encode_definition,
 )
-from cluster_core.graph.parts import LARGE_DETACH
-from cluster_core.graph.read_set import ReadSetMatcher
-from cluster_core.graph.records import record_entity
-from cluster_core.graph.unique import UniqueIndexes, edge_indexes, replacing, with_labels
+from cluster_core.graph.indexes.unique import UniqueIndexes, edge_indexes, replacing, with_labels
+from cluster_core.graph.model.records import record_entity
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable

@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.types import EntityId, GroupId, Name, Timestamp, id_of
-from cluster_core.graph.parts import LockKind
-from cluster_core.graph.read_set import ReadSet
+from cluster_core.graph.evaluation.parts import LockKind
+from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 

@@ -32,7 +32,7 @@ from cluster_core.common.ports import DATA, RAFT, Batch, Engine
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
 from cluster_core.errors import KotobaError
-from cluster_core.graph.records import is_first_version, record_version
+from cluster_core.graph.model.records import is_first_version, record_version
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.host import ReplicationHost

@@ -26,7 +26,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from cluster_core.graph.indexes import IndexDefinition, properties_of
+from cluster_core.graph.indexes.definitions import IndexDefinition, properties_of
 from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     Count,

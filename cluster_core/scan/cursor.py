@@ -16,7 +16,7 @@ import msgspec
 
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.values import encode_message
+from cluster_core.graph.model.values import encode_message
 from cluster_core.scan.plan import FindEdges, FindNodes, Neighbours, Query
 
 __all__ = ["cursor_timestamp", "encode_cursor", "position_of"]

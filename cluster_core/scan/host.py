@@ -9,7 +9,7 @@ import msgspec
 
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import EntityId, Name, NodeId, Timestamp
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.storage.cache import RecordCache
 
 __all__ = ["QueryHost", "ReadAgain", "ReadPoint"]

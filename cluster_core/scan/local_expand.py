@@ -8,8 +8,8 @@ from typing import Final
 
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, group_of
-from cluster_core.graph.records import record_properties
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.records import record_properties
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.predicates import Predicate, predicate
 from cluster_core.scan.task_context import TaskContext
 from cluster_core.scan.tasks import Adjacency, ExpandResult, ExpandTask, as_weight

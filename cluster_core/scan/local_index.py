@@ -1,9 +1,9 @@
 """Index scans within one partition, on the label index or a property index.
 
 A property index is used only if the partition's own log says that it is complete at the read
-timestamp (``graph/indexes.py``). This is checked *after* each scan is opened: a dropped index loses
-its entries only after the log entry that drops it, so a scan opened earlier is complete. Otherwise
-:class:`IndexRefused` makes the task fall back to the label index.
+timestamp (``graph/indexes/definitions.py``). This is checked *after* each scan is opened: a dropped
+index loses its entries only after the log entry that drops it, so a scan opened earlier is
+complete. Otherwise :class:`IndexRefused` makes the task fall back to the label index.
 
 The generators never wait. They count what they read and yield often, even empty batches, so that
 the caller can yield to the event loop.
@@ -17,9 +17,14 @@ from typing import Final
 
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import ID_BYTES, EntityId, group_of
-from cluster_core.graph.indexes import VALUE_BYTES_MAX, IndexState, decode_definition, value_key
-from cluster_core.graph.records import EDGE, record_properties
-from cluster_core.graph.values import Value
+from cluster_core.graph.indexes.definitions import (
+    VALUE_BYTES_MAX,
+    IndexState,
+    decode_definition,
+    value_key,
+)
+from cluster_core.graph.model.records import EDGE, record_properties
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.ordering import COMPLEMENT, compile_order
 from cluster_core.scan.plan import OrderBy
 from cluster_core.scan.ranges import is_single_value

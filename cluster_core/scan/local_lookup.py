@@ -7,14 +7,14 @@ from typing import Final
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import Digest, EntityId, group_of
 from cluster_core.errors import Unavailable
-from cluster_core.graph.indexes import IndexState, decode_definition
-from cluster_core.graph.records import (
+from cluster_core.graph.indexes.definitions import IndexState, decode_definition
+from cluster_core.graph.indexes.unique import DROPPED, index_of, lock_of
+from cluster_core.graph.model.records import (
     is_first_version,
     record_entity,
     record_properties,
     record_version,
 )
-from cluster_core.graph.unique import DROPPED, index_of, lock_of
 from cluster_core.scan.task_context import PAUSE_AFTER, RecordFilter, TaskContext
 from cluster_core.scan.tasks import (
     HistoryResult,

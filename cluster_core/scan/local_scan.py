@@ -13,10 +13,10 @@ from typing import Final
 from msgspec import structs
 
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.indexes import VALUE_BYTES_MAX
-from cluster_core.graph.records import VERTEX, edge_ends, record_labels, record_properties
-from cluster_core.graph.values import Value
+from cluster_core.graph.indexes.definitions import VALUE_BYTES_MAX
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.records import VERTEX, edge_ends, record_labels, record_properties
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.local_index import (
     IndexRefused,
     Row,

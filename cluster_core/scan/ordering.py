@@ -1,12 +1,12 @@
-"""Sort keys for ``order_by``, built from the keys of :mod:`~cluster_core.graph.ordering`."""
+"""Sort keys for ``order_by``, built from the keys of :mod:`~cluster_core.graph.model.ordering`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from cluster_core.graph.ordering import order_key
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.ordering import order_key
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["COMPLEMENT", "compile_order", "order_key"]

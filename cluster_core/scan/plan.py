@@ -25,7 +25,7 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.values import Value, problem_of, problem_of_text
+from cluster_core.graph.model.values import Value, problem_of, problem_of_text
 
 __all__ = [
     "GROUP_BY_LABEL",

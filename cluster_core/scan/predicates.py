@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
-from cluster_core.graph.values import Link, Value, encode_message, message_decoder
+from cluster_core.graph.model.values import Link, Value, encode_message, message_decoder
 from cluster_core.scan.ordering import order_key
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 

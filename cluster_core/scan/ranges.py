@@ -1,8 +1,8 @@
 """Index range derivation: the key ranges of one property that can satisfy a condition.
 
-Ranges are over :func:`~cluster_core.graph.indexes.value_key`: disjoint, ascending, and half-open
-(``begin <= key < end``). They include every value that satisfies the condition. If they include no
-other value they are *exact*, and no record has to be checked.
+Ranges are over :func:`~cluster_core.graph.indexes.definitions.value_key`: disjoint, ascending, and
+half-open (``begin <= key < end``). They include every value that satisfies the condition. If they
+include no other value they are *exact*, and no record has to be checked.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple, cast
 
-from cluster_core.graph.indexes import VALUE_BYTES_MAX, value_key
-from cluster_core.graph.ordering import family_range, order_key
-from cluster_core.graph.values import Value
+from cluster_core.graph.indexes.definitions import VALUE_BYTES_MAX, value_key
+from cluster_core.graph.model.ordering import family_range, order_key
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 from cluster_core.storage import keys
 

@@ -7,8 +7,8 @@ from typing import Literal
 import msgspec
 
 from cluster_core.common.types import Consistency, Digest, Timestamp
-from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.entities import Edge, Entity, Vertex
+from cluster_core.graph.model.values import Value
 
 __all__ = [
     "BlockRow",

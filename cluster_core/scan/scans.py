@@ -14,9 +14,9 @@ from msgspec import structs
 
 from cluster_core.common.types import ID_BYTES, EntityId, NodeId
 from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
-from cluster_core.graph.entities import Edge, Entity
-from cluster_core.graph.records import EDGE, VERTEX
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.entities import Edge, Entity
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.access_path import choose_access, labels_of
 from cluster_core.scan.cursor import encode_cursor, position_of
 from cluster_core.scan.local_scan import scan_position

@@ -17,10 +17,10 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of, partitions_of
 from cluster_core.errors import InternalError
-from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.records import EDGE, decode_record, decode_records
-from cluster_core.graph.unique import UniqueKey, lock_of
-from cluster_core.graph.values import Value
+from cluster_core.graph.indexes.unique import UniqueKey, lock_of
+from cluster_core.graph.model.entities import Edge, Entity, Vertex
+from cluster_core.graph.model.records import EDGE, decode_record, decode_records
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.host import QueryHost, ReadAgain, ReadPoint
 from cluster_core.scan.local import run_task
 from cluster_core.scan.plan import Direction

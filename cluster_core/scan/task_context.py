@@ -11,7 +11,7 @@ from typing import Final
 from cluster_core.common.ports import DATA
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of, id_of
-from cluster_core.graph.records import (
+from cluster_core.graph.model.records import (
     VERTEX,
     all_properties,
     edge_ends,
@@ -20,7 +20,7 @@ from cluster_core.graph.records import (
     record_labels,
     record_properties,
 )
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.predicates import predicate
 from cluster_core.scan.tasks import Budget, Stored

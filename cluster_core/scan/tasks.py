@@ -14,9 +14,9 @@ import msgspec
 
 from cluster_core.common.deadlines import Milliseconds
 from cluster_core.common.types import Digest, EntityId, Name, Partition, Timestamp
-from cluster_core.graph.records import EDGE, VERTEX
-from cluster_core.graph.unique import UniqueKey
-from cluster_core.graph.values import Value, encode_message, message_decoder
+from cluster_core.graph.indexes.unique import UniqueKey
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.values import Value, encode_message, message_decoder
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.plan import GROUP_BY_LABEL, OrderBy
 
@@ -140,7 +140,7 @@ class LoadTask(msgspec.Struct, array_like=True, frozen=True, tag=1):
     partitions: list[Partition]
     names: list[Name]
     kind: Kind | None = None
-    """``VERTEX`` or ``EDGE`` from ``graph/records.py``. Other entities count as missing."""
+    """``VERTEX`` or ``EDGE`` from ``graph/model/records.py``. Other entities count as missing."""
     where: bytes = b""
     want: Literal["records", "marks", "digests", "weights"] = "records"
     weight: str | None = None

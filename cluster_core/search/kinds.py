@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.graph.values import Value
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.values import Value
 from cluster_core.search.structure import Structure
 
 __all__ = ["new_structure", "normalized_config"]

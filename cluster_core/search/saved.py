@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.search.rows import RowImage, VersionedRows
 from cluster_core.search.structure import Structure
 

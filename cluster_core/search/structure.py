@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import ClassVar, NamedTuple, Protocol, TypeVar
 
 from cluster_core.columns.arrays import Array
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 
 __all__ = ["Hits", "Structure"]
 

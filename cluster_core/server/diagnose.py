@@ -18,7 +18,7 @@ from cluster_core.common.status import VERSION, DamageStatus, IndexStatus
 from cluster_core.common.types import META_GROUP, NodeId, group_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import is_constraint
+from cluster_core.graph.indexes.definitions import is_constraint
 from cluster_core.server.diagnostics import Facts, PartitionFacts, Report, Surroundings
 from cluster_core.server.health import leaders_of, members_status, replication_lag_ms
 from cluster_core.server.redundancy import redundancy_of

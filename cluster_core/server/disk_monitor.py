@@ -20,7 +20,7 @@ import msgspec
 from cluster_core.common.ports import Engine, StorageState
 from cluster_core.common.types import NodeId
 from cluster_core.errors import StorageFull
-from cluster_core.graph.events import EventType
+from cluster_core.graph.model.events import EventType
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.rpc import PeerRpc
 

@@ -11,7 +11,7 @@ from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.errors import ClockCeiling
-from cluster_core.graph.events import ClusterEvent, EventType
+from cluster_core.graph.model.events import ClusterEvent, EventType
 from cluster_core.jobs.ingest.job import IngestJob
 from cluster_core.replication.replica import Replica
 from cluster_core.topology.membership.failure_detector import Transition

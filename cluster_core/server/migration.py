@@ -64,9 +64,7 @@ from cluster_core.common.types import (
 )
 from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
 from cluster_core.errors import StorageFailed, StorageFull
-from cluster_core.graph.blocks import decode_block
-from cluster_core.graph.indexes import PRESENT, content_labels
-from cluster_core.graph.parts import (
+from cluster_core.graph.evaluation.parts import (
     LARGE_DETACH,
     Change,
     LockKind,
@@ -75,7 +73,9 @@ from cluster_core.graph.parts import (
     encode_change,
     locks_of,
 )
-from cluster_core.graph.records import first_record, next_record
+from cluster_core.graph.indexes.definitions import PRESENT, content_labels
+from cluster_core.graph.model.blocks import decode_block
+from cluster_core.graph.model.records import first_record, next_record
 from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, encode_replica_record
 from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.command import Command, encode_command

@@ -41,9 +41,9 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.read.version_source import VersionSource
-from cluster_core.coordinator.statements.activity import ActivityRegistry
-from cluster_core.coordinator.statements.cluster_activity import ClusterActivity
-from cluster_core.coordinator.statements.delete_all import BulkDelete
+from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
+from cluster_core.coordinator.statements.activity.registry import ActivityRegistry
+from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import Merges
@@ -97,7 +97,7 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 if TYPE_CHECKING:
     from cluster_core.coordinator.search.indexes import SearchIndexes
-    from cluster_core.coordinator.statements.statements import Statements
+    from cluster_core.coordinator.statements.execution.statements import Statements
 
 __all__ = ["Server"]
 
@@ -587,10 +587,10 @@ class Server:
     @cached_property
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
-        from cluster_core.coordinator.statements.column_cache import ColumnCache
-        from cluster_core.coordinator.statements.context import StatementContext
-        from cluster_core.coordinator.statements.statements import Statements
-        from cluster_core.coordinator.statements.statistics import Sampler
+        from cluster_core.coordinator.column_cache import ColumnCache
+        from cluster_core.coordinator.statements.execution.context import StatementContext
+        from cluster_core.coordinator.statements.execution.statements import Statements
+        from cluster_core.coordinator.statements.reads.statistics import Sampler
         from cluster_core.csv_input.files import CsvFiles
 
         sampler = Sampler(self.host, self.engine, self.initial_cluster.partition_count)

@@ -8,19 +8,19 @@ version sorts first. A version with an empty value is a tombstone.
 ========  =====================================  ==========================================
 table     key after the group                    value
 ========  =====================================  ==========================================
-ENTITY    id                              ~ts    record of the entity (``graph/records.py``)
+ENTITY    id                              ~ts    record of the entity (``graph/model/records.py``)
 OUT       source · label · 0 · far · edge ~ts    1: the edge leads from ``source`` to ``far``
 IN        target · label · 0 · far · edge ~ts    1: the edge leads from ``far`` to ``target``
 VERSION   version digest                         id of the entity; later versions than the first,
                                                  whose digest is the entity's
 LABEL     kind · label · 0 · id           ~ts    1: the entity has the label
-PROPERTY  index · kind · value · id       ~ts    1: the entity has the value (graph/indexes.py)
+PROPERTY  index · kind · value · id       ~ts    1: the entity has the value (graph/indexes/)
 UNIQUE    unique key                      ~ts    digest of the vertex that owns it
-                                                 (``graph/unique.py``)
-INDEX     index                                  index definition (``graph/indexes.py``)
+                                                 (``graph/indexes/unique.py``)
+INDEX     index                                  index definition (``graph/indexes/definitions.py``)
 PLACEMENT group                                  in the meta group: a table of that group's replicas
                                                  (``topology/placement/table.py``)
-CHANGE    timestamp · id                         change (``graph/parts.py``)
+CHANGE    timestamp · id                         change (``graph/evaluation/parts.py``)
 DEDUPE    request                                fingerprint + result (``txn/idempotency.py``)
 ANSWER    batch · operation                      the same, of one operation of a batch
 ASKED     timestamp · request or operation       empty: indexes those two by time, while

@@ -8,7 +8,7 @@ versions of a user key are then exactly the keys that start with it, and are con
 have a fixed length. Adjacency and label keys consist of a fixed-length prefix, a label, a NUL and a
 fixed number of ids, so if one starts with another, both have the same label and length. A label
 must therefore never contain NUL. In property index keys, a prefix-free value takes the place of the
-label (``graph/indexes.py``).
+label (``graph/indexes/definitions.py``).
 
 This module never reads the clock or waits. The caller must know which timestamps are safe to read.
 

@@ -20,7 +20,7 @@ from cluster_core.common.hlc import HybridClock, wall_of
 from cluster_core.common.ports import Random
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, RequestError
-from cluster_core.graph.decompose_transaction import (
+from cluster_core.graph.evaluation.decompose_transaction import (
     FetchedState,
     StateRequest,
     combine_parts,
@@ -28,9 +28,13 @@ from cluster_core.graph.decompose_transaction import (
     decompose_transaction,
     wanted,
 )
-from cluster_core.graph.evaluate_transaction import Evaluated, evaluate_transaction, locks_of_parts
-from cluster_core.graph.operations import TransactionResult
-from cluster_core.graph.parts import HoldEdges, Part, encode_change, guards_of
+from cluster_core.graph.evaluation.evaluate_transaction import (
+    Evaluated,
+    evaluate_transaction,
+    locks_of_parts,
+)
+from cluster_core.graph.evaluation.parts import HoldEdges, Part, encode_change, guards_of
+from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm

@@ -9,8 +9,8 @@ import msgspec
 
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.errors import Conflict, KotobaError, NoLeader, Outdated, RequestError
-from cluster_core.graph.operations import TransactionResult
-from cluster_core.graph.parts import Answer, Part
+from cluster_core.graph.evaluation.parts import Answer, Part
+from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.txn.items import result_of
 from cluster_core.txn.records import RecordState, TransactionRecord, encode_transaction
 

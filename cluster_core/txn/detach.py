@@ -44,10 +44,10 @@ from cluster_core.common.types import (
     partition_of,
 )
 from cluster_core.errors import Conflict, KotobaError
-from cluster_core.graph.decompose import too_many_edges
-from cluster_core.graph.evaluate_detach import EdgeHalf, evaluate_halves
-from cluster_core.graph.parts import DropEdge, DropEdgeIn, encode_change
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.evaluation.decompose import too_many_edges
+from cluster_core.graph.evaluation.evaluate_detach import EdgeHalf, evaluate_halves
+from cluster_core.graph.evaluation.parts import DropEdge, DropEdgeIn, encode_change
+from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm

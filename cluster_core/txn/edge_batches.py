@@ -30,10 +30,10 @@ from cluster_core.common.types import (
     partition_of_group,
 )
 from cluster_core.errors import ClockCeiling
-from cluster_core.graph.blocks import digest_of, first_edge_block
-from cluster_core.graph.operations import CreateEdge, CreateNode, OperationResult
-from cluster_core.graph.parts import KeepKey, Part, PutEdge, PutEdgeIn
-from cluster_core.graph.unique import partition_of_key
+from cluster_core.graph.evaluation.parts import KeepKey, Part, PutEdge, PutEdgeIn
+from cluster_core.graph.indexes.unique import partition_of_key
+from cluster_core.graph.model.blocks import digest_of, first_edge_block
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, OperationResult
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction

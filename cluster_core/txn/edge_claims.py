@@ -1,4 +1,4 @@
-"""Claims of edge keys across the attempts of one request (``graph/edge_keys.py``).
+"""Claims of edge keys across the attempts of one request (``graph/evaluation/edge_keys.py``).
 
 The first attempt assumes that its keys are free. If one is not, the attempt ends in a conflict, and
 the next one takes the key from its current owner, provided that this edge no longer has it.
@@ -6,9 +6,9 @@ the next one takes the key from its current owner, provided that this edge no lo
 
 from __future__ import annotations
 
-from cluster_core.graph.edge_keys import claimed_by_edges, displace_owners
-from cluster_core.graph.parts import Part
-from cluster_core.graph.unique import UniqueKey
+from cluster_core.graph.evaluation.edge_keys import claimed_by_edges, displace_owners
+from cluster_core.graph.evaluation.parts import Part
+from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.txn.key_owners import KeyOwners
 
 __all__ = ["EdgeClaims"]

@@ -44,10 +44,10 @@ from cluster_core.common.types import (
     partition_of,
 )
 from cluster_core.errors import Conflict, KotobaError, NoLeader
-from cluster_core.graph.evaluate import evaluate
-from cluster_core.graph.indexes import PRESENT
-from cluster_core.graph.parts import DropEdge, LockKind, encode_change
-from cluster_core.graph.records import EDGE, VERTEX, edge_ends, record_kind
+from cluster_core.graph.evaluation.evaluate import evaluate
+from cluster_core.graph.evaluation.parts import DropEdge, LockKind, encode_change
+from cluster_core.graph.indexes.definitions import PRESENT
+from cluster_core.graph.model.records import EDGE, VERTEX, edge_ends, record_kind
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm

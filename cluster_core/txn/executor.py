@@ -24,10 +24,9 @@ from cluster_core.errors import (
     KotobaError,
     RetryError,
 )
-from cluster_core.graph.decompose import decompose
-from cluster_core.graph.evaluate import evaluate
-from cluster_core.graph.operations import CreateNode, DeleteNode, Operation, OperationResult
-from cluster_core.graph.parts import (
+from cluster_core.graph.evaluation.decompose import decompose
+from cluster_core.graph.evaluation.evaluate import evaluate
+from cluster_core.graph.evaluation.parts import (
     ChangeEdge,
     DropVertex,
     KeepKey,
@@ -39,7 +38,13 @@ from cluster_core.graph.parts import (
     guards_of,
     locks_of,
 )
-from cluster_core.graph.unique import UniqueKey, partition_of_key
+from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key
+from cluster_core.graph.requests.operations import (
+    CreateNode,
+    DeleteNode,
+    Operation,
+    OperationResult,
+)
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm

@@ -26,9 +26,9 @@ import msgspec
 
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.errors import IdempotencyKeyReused, Overloaded, RefusedBefore
-from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.fingerprints import OWNER_BYTES
-from cluster_core.graph.operations import OperationResult, TransactionResult
+from cluster_core.graph.model.blocks import NONCE_BYTES
+from cluster_core.graph.requests.fingerprints import OWNER_BYTES
+from cluster_core.graph.requests.operations import OperationResult, TransactionResult
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys

@@ -8,11 +8,11 @@ from typing import Any
 import msgspec
 
 from cluster_core.common.types import Digest, EntityId, Partition, Timestamp
-from cluster_core.graph.decompose_transaction import PlacedOperation
-from cluster_core.graph.operations import Operation, OperationResult, TransactionResult
-from cluster_core.graph.parts import Answer, Outcome, WriteSet
-from cluster_core.graph.read_set import ReadSet
-from cluster_core.graph.unique import UniqueKey
+from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
+from cluster_core.graph.evaluation.parts import Answer, Outcome, WriteSet
+from cluster_core.graph.evaluation.read_set import ReadSet
+from cluster_core.graph.indexes.unique import UniqueKey
+from cluster_core.graph.requests.operations import Operation, OperationResult, TransactionResult
 
 __all__ = [
     "Item",

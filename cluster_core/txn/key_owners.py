@@ -15,9 +15,9 @@ import msgspec
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
 from cluster_core.common.types import Digest, GroupId, NodeId, group_of
 from cluster_core.errors import Conflict, KotobaError, NoLeader, OutcomeUnknown, Unavailable
-from cluster_core.graph.key_ownership import is_dropped, owner_of
-from cluster_core.graph.parts import LockKind
-from cluster_core.graph.unique import DROPPED, UniqueKey, lock_of, partition_of_key
+from cluster_core.graph.evaluation.key_ownership import is_dropped, owner_of
+from cluster_core.graph.evaluation.parts import LockKind
+from cluster_core.graph.indexes.unique import DROPPED, UniqueKey, lock_of, partition_of_key
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.rpc import decoded

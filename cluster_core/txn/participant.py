@@ -22,13 +22,13 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
-from cluster_core.graph.decompose_transaction import FetchedState, StateRequest, show
-from cluster_core.graph.evaluate_bundle import evaluate_independent, locks_of_bundle
-from cluster_core.graph.evaluate_transaction import (
+from cluster_core.graph.evaluation.decompose_transaction import FetchedState, StateRequest, show
+from cluster_core.graph.evaluation.evaluate_bundle import evaluate_independent, locks_of_bundle
+from cluster_core.graph.evaluation.evaluate_transaction import (
     evaluate_transaction,
     locks_of_parts,
 )
-from cluster_core.graph.parts import (
+from cluster_core.graph.evaluation.parts import (
     Answer,
     DropVertex,
     HoldEdges,
@@ -38,7 +38,7 @@ from cluster_core.graph.parts import (
     guards_of,
     locks_of,
 )
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.locks import Priority

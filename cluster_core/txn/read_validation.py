@@ -1,7 +1,7 @@
 """Read-set validation: optimistic concurrency control for statements.
 
-The leader ensures that a read set (``graph/read_set.py``) holds from its snapshot until its
-transaction is decided:
+The leader ensures that a read set (``graph/evaluation/read_set.py``) holds from its snapshot until
+its transaction is decided:
 
 1. **Past writes.** No version above the snapshot, applied or in flight, may touch it. Otherwise
    :class:`~cluster_core.errors.Outdated` is raised and the statement runs again.
@@ -29,11 +29,11 @@ from typing import Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, NoLeader, Outdated
-from cluster_core.graph.indexes import IndexState
-from cluster_core.graph.parts import Part, decode_change
-from cluster_core.graph.read_set import ReadSet, ReadSetMatcher
-from cluster_core.graph.records import EDGE, VERTEX, edge_ends
-from cluster_core.graph.unique import index_of
+from cluster_core.graph.evaluation.parts import Part, decode_change
+from cluster_core.graph.evaluation.read_set import ReadSet, ReadSetMatcher
+from cluster_core.graph.indexes.definitions import IndexState
+from cluster_core.graph.indexes.unique import index_of
+from cluster_core.graph.model.records import EDGE, VERTEX, edge_ends
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.replica import Replica

@@ -26,7 +26,7 @@ import msgspec
 
 from cluster_core.common.deadlines import Milliseconds
 from cluster_core.common.types import GroupId, Timestamp
-from cluster_core.graph.parts import Answer, Part
+from cluster_core.graph.evaluation.parts import Answer, Part
 
 __all__ = [
     "CheckRequest",

@@ -27,7 +27,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys

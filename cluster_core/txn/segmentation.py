@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Partition
-from cluster_core.graph.parts import Part, WriteSet
-from cluster_core.graph.read_set import ReadSet
-from cluster_core.graph.values import encode_message
+from cluster_core.graph.evaluation.parts import Part, WriteSet
+from cluster_core.graph.evaluation.read_set import ReadSet
+from cluster_core.graph.model.values import encode_message
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["needs_segments", "segmented", "segments_of"]

@@ -34,9 +34,9 @@ from cluster_core.errors import (
     Overloaded,
     RequestError,
 )
-from cluster_core.graph.parts import Part
-from cluster_core.graph.read_set import ReadSet
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.evaluation.parts import Part
+from cluster_core.graph.evaluation.read_set import ReadSet
+from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.replication.segments import segment_id
 from cluster_core.txn.attempt import Transaction

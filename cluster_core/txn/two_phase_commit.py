@@ -37,8 +37,8 @@ from cluster_core.errors import (
     Overloaded,
     error_from_fields,
 )
-from cluster_core.graph.parts import Answer, Part
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.evaluation.parts import Answer, Part
+from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.replica import Replica

@@ -38,13 +38,13 @@ from cluster_core.common.status import (
 )
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.read.point_reads import ReadCallback
-from cluster_core.coordinator.statements.delete_all import Cleared
+from cluster_core.coordinator.statements.execution.delete_all import Cleared
 from cluster_core.cypher.statements import Access, CypherResult
 from cluster_core.errors import DependencyFailed, KotobaError, NotFound, Unavailable
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.events import Event
-from cluster_core.graph.keyed_operations import FindingOperation
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.events import Event
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -11,7 +11,7 @@ import pytest_asyncio
 from neo4j import AsyncGraphDatabase
 from neo4j.exceptions import ClientError
 
-from cluster_core.coordinator.statements.streaming import SuspendedStatement
+from cluster_core.coordinator.statements.execution.streaming import SuspendedStatement
 from cluster_core.cypher.runtime import result as result_buffer
 from kotoba_client import AsyncClient, Client, InvalidRequest
 from kotoba_server.cli.shell.runner import Runner

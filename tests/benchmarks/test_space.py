@@ -12,7 +12,7 @@ from rich.console import Console
 from benchmarks.space import print_space, weigh
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.graph.operations import CreateEdge, CreateNode
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from tests.cluster_core.single_node import execute
 
 

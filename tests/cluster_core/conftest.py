@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster_core.coordinator.statements import store
+from cluster_core.coordinator.statements.execution import store
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError
-from cluster_core.graph.operations import BatchOperation, Operation, OperationResult
+from cluster_core.graph.requests.operations import BatchOperation, Operation, OperationResult
 from cluster_core.scan.plan import Count
 from cluster_core.scan.results import CountRow
 

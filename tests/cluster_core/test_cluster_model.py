@@ -18,8 +18,9 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import KotobaError, NotFound
-from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.entities import Edge, Entity, Vertex
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -30,7 +31,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.values import Value
 from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     Comparison,

@@ -11,11 +11,11 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import transactions
+from cluster_core.coordinator.statements.execution import transactions
 from cluster_core.coordinator.write.assembly import fingerprint_in_pauses
 from cluster_core.errors import Conflict, InvalidRequest, KotobaError, Overloaded, TooLarge
-from cluster_core.graph.fingerprints import fingerprint_with_refs, transaction_fingerprint
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.fingerprints import fingerprint_with_refs, transaction_fingerprint
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.coordinator.changefeed.feed import read_piece, read_portion
-from cluster_core.graph.operations import DeleteNode
+from cluster_core.graph.requests.operations import DeleteNode
 from cluster_core.raft.messages import Append, Heartbeat
 from cluster_core.scan.tasks import ExpandTask, LoadTask
 from cluster_core.storage import MemoryEngine

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Node, Path, Relationship
-from cluster_core.graph.spatial import Point
+from cluster_core.graph.model.spatial import Point
 from tests.cypher_manual.pages import Example
 
 __all__ = ["difference"]

@@ -27,10 +27,13 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.types import partition_of
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.events import Change, Resolved
-from cluster_core.graph.keyed_operations import MergeNode, NodeKey
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import MergeNode, NodeKey
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.events import Change, Resolved
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.values import Link, Value
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -39,9 +42,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import from_text
-from cluster_core.graph.values import Link, Value
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.plan import Blocks, FindEdges, FindNodes, Get, History, Neighbours, OrderBy
 from cluster_core.txn.resolution import IntentResolver

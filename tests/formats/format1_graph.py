@@ -14,9 +14,10 @@ import msgspec
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.events import Change, Resolved
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.events import Change, Resolved
+from cluster_core.graph.model.values import Link
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -25,7 +26,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.values import Link
 from cluster_core.scan.plan import Blocks, FindEdges, FindNodes, History, Neighbours, OrderBy
 
 BEGAN_MS = 1_800_000_000_000

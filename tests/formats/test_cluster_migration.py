@@ -15,7 +15,7 @@ import pytest
 
 from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.ports import DATA, RAFT
-from cluster_core.graph.operations import OperationResult
+from cluster_core.graph.requests.operations import OperationResult
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mvcc_gc import kept_pairs

@@ -19,7 +19,7 @@ from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
 from cluster_core.errors import IdempotencyKeyReused, StorageFailed
-from cluster_core.graph.operations import BatchOperation, CreateNode, UpdateNode
+from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
 from cluster_core.scan.plan import FindNodes
 from cluster_core.server.migration import migrate, needs_migration
 from cluster_core.storage import RocksEngine, keys

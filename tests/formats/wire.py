@@ -16,18 +16,18 @@ import msgspec
 
 import cluster_core
 from cluster_core.common.ports import RAFT, Hello, Protocols
-from cluster_core.graph.blocks import (
+from cluster_core.graph.evaluation.parts import Change, LockKind, PutEdge, encode_change
+from cluster_core.graph.model.blocks import (
     decode_block,
     digest_of,
     first_edge_block,
     first_node_block,
     next_block,
 )
-from cluster_core.graph.ordering import order_key
-from cluster_core.graph.parts import Change, LockKind, PutEdge, encode_change
-from cluster_core.graph.records import EDGE, VERTEX, first_record, next_record
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.values import Value, encode_message
+from cluster_core.graph.model.ordering import order_key
+from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_record
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.values import Value, encode_message
 from cluster_core.raft.messages import CONFIGURATION, Append, Entry, Heartbeat, SnapshotOffer, Vote
 from cluster_core.replication import rpc
 from cluster_core.replication.command import Command, encode_command

@@ -20,8 +20,8 @@ from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, pa
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import KotobaError, Refused
-from cluster_core.graph.keyed_operations import MergeNode
-from cluster_core.graph.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
+from cluster_core.graph.evaluation.keyed_operations import MergeNode
+from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.scan.plan import Count
 from cluster_core.txn.resolution import IntentResolver
 from tests.held import hold_back

@@ -7,7 +7,7 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
-from cluster_core.graph.temporal import Date, Duration
+from cluster_core.graph.model.temporal import Date, Duration
 
 __all__ = ["Graph", "Match", "graph_by_chance", "match_by_chance", "rank_of"]
 

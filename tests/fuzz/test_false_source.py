@@ -16,7 +16,7 @@ from cluster_core.catalog.api_keys import ApiKey, id_of
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.errors import InvalidRequest, KotobaError
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.jobs.standby.protocol import PrimaryResponse, encode
 from cluster_core.jobs.standby.state import StandbyState
 from tests.fuzz.mutation import mutated_message

@@ -15,7 +15,7 @@ import pytest
 
 from cluster_core.common.ports import Hello
 from cluster_core.errors import Refused, RequestError, RetryError, TooLarge
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.raft.messages import SnapshotOffer
 from cluster_core.replication.snapshots.messages import SNAPSHOT, Begin, Chunk, Header
 from cluster_core.topology.membership.handshake import SPOKEN

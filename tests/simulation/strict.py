@@ -16,8 +16,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from cluster_core.common.types import Digest, group_of, partition_of
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.operations import BatchOperation, CreateNode, UpdateNode
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
 from cluster_core.scan.plan import Get
 from tests.simulation.checks.serializability import INITIAL, Transaction, check
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure

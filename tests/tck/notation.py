@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from cluster_core.cypher.values import Node, Path, Relationship
-from cluster_core.graph.temporal import Temporal
+from cluster_core.graph.model.temporal import Temporal
 
 __all__ = ["canonical", "read"]
 

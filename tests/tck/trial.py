@@ -15,7 +15,7 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import KotobaError
-from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.tck.notation import canonical, read
 from tests.tck.procedures import declared

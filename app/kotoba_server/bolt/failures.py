@@ -34,7 +34,7 @@ from cluster_core.errors import (
     Terminated,
     Unreachable,
 )
-from cluster_core.graph.unique import describe_key
+from cluster_core.graph.indexes.unique import describe_key
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized, problem_document
 

@@ -10,8 +10,8 @@ from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.temporal import DateTime, placed
-from cluster_core.graph.temporal.types import DAY_NS, SECOND_NS
+from cluster_core.graph.model.temporal import DateTime, placed
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
 from kotoba_server.bolt.packstream import Structure
 from kotoba_server.bolt.values import revive, structure_of
 

@@ -15,7 +15,7 @@ from operator import add
 from typing import Any, Final, NamedTuple
 
 from cluster_core.errors import TooLarge
-from cluster_core.graph.float_lists import (
+from cluster_core.graph.model.float_lists import (
     FLOAT_BYTES,
     PACKED_ITEMS_MIN,
     is_float_list,

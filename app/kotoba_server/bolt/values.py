@@ -12,9 +12,9 @@ from typing import Any, Final
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.ids import integer_id, integer_id_of
 from cluster_core.cypher.values import Datum, Node, Path, Relationship
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import (
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import (
     Date,
     DateTime,
     Duration,
@@ -23,8 +23,8 @@ from cluster_core.graph.temporal import (
     Time,
     zoned,
 )
-from cluster_core.graph.temporal.types import DAY_NS, SECOND_NS
-from cluster_core.graph.values import Link
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
+from cluster_core.graph.model.values import Link
 from kotoba_server.bolt.framing import Violation
 from kotoba_server.bolt.packstream import Structure
 

@@ -101,7 +101,7 @@ def _import_server(settings: NodeSettings) -> None:
     import_module("kotoba_server.gateway.main")
     if settings.column_cache_bytes or settings.bolt_address is not None:
         # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
-        import_module("cluster_core.coordinator.statements.statements")
+        import_module("cluster_core.coordinator.statements.execution.statements")
     gc.freeze()
     gc.enable()
 

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any, Final
 
 from cluster_core.common.status import VERSION
-from cluster_core.graph.events import EventType
+from cluster_core.graph.model.events import EventType
 from kotoba_server.gateway.schemas.events import PARAMETERS, event_schemas
 
 __all__ = ["asyncapi_document"]

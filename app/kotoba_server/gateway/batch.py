@@ -18,10 +18,10 @@ from pydantic_core import from_json
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import DependencyFailed, KotobaError, TooLarge
-from cluster_core.graph.keyed_operations import FindingOperation
-from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
-from cluster_core.graph.operations import OperationResult
-from cluster_core.graph.validation import work_of
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation
+from cluster_core.graph.requests.operations import BatchOperation as CoreBatchOperation
+from cluster_core.graph.requests.operations import OperationResult
+from cluster_core.graph.requests.validation import work_of
 from kotoba_server.gateway.problems import invalid, invalid_body
 from kotoba_server.gateway.schemas.operations import (
     BATCH,

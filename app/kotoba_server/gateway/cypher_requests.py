@@ -11,7 +11,7 @@ from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.values import are_plain, are_simple, problem_of, value_from_json
+from cluster_core.graph.model.values import are_plain, are_simple, problem_of, value_from_json
 from kotoba_server.gateway.batch import refuse_repeated_keys
 from kotoba_server.gateway.bodies import PARSED_AT_ONCE_BYTES_MAX, Bodies, model_of, request_of
 from kotoba_server.gateway.parameter_memory import Claim

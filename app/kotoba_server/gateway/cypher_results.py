@@ -21,8 +21,8 @@ from starlette.types import Receive, Scope, Send
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
-from cluster_core.graph.float_lists import is_float_list
-from cluster_core.graph.values import value_to_json
+from cluster_core.graph.model.float_lists import is_float_list
+from cluster_core.graph.model.values import value_to_json
 from kotoba_server.gateway.nested_json import check_size, write_nested
 from kotoba_server.gateway.problems import ClientGone, HttpResponse, error_response
 from kotoba_server.gateway.rendering import NO_STORE, entity_json, session_header

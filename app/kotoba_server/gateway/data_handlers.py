@@ -19,10 +19,10 @@ from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import ReadOnly
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
-from cluster_core.graph.operations import CreateEdge, CreateNode, Operation
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge, MergeNode
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
 from kotoba_server.gateway.access import Access, client_of, identity_of
 from kotoba_server.gateway.arrow_results import ArrowEncoder
 from kotoba_server.gateway.batch import (

@@ -12,8 +12,8 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import NotFound, ReadOnly
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.scan.plan import Blocks, Get, Query
 from cluster_core.scan.results import BlockRow, QueryResult, ServedConsistency
 from kotoba_server.gateway.ports import Database

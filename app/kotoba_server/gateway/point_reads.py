@@ -17,7 +17,7 @@ from starlette.types import ASGIApp
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.point_reads import Stored
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.gateway.access import READ, Access
 from kotoba_server.gateway.conditional import IF_NONE_MATCH
 from kotoba_server.gateway.metrics import Metrics

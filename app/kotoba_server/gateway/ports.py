@@ -26,11 +26,11 @@ from cluster_core.common.status import (
 )
 from cluster_core.common.types import Consistency, Digest, NodeId, NodeName, Timestamp
 from cluster_core.coordinator.read.point_reads import ReadCallback
-from cluster_core.coordinator.statements.delete_all import Cleared
+from cluster_core.coordinator.statements.execution.delete_all import Cleared
 from cluster_core.errors import KotobaError
-from cluster_core.graph.events import Event
-from cluster_core.graph.keyed_operations import FindingOperation
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation
+from cluster_core.graph.model.events import Event
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     Operation,
     OperationResult,

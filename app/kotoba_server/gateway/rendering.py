@@ -19,12 +19,12 @@ from cluster_core.common.status import IndexStatus
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import KotobaError
-from cluster_core.graph.car import archive
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.keyed_operations import MergeResult
-from cluster_core.graph.operations import OperationResult, TransactionResult
-from cluster_core.graph.values import value_to_json
+from cluster_core.graph.evaluation.keyed_operations import MergeResult
+from cluster_core.graph.model.car import archive
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.values import value_to_json
+from cluster_core.graph.requests.operations import OperationResult, TransactionResult
 from cluster_core.scan.access_path import Explanation
 from cluster_core.scan.results import (
     BlockRow,

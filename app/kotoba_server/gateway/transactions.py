@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, KotobaError
-from cluster_core.graph.keyed_operations import FindingOperation
-from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
-from cluster_core.graph.validation import work_of
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation
+from cluster_core.graph.requests.operations import BatchOperation as CoreBatchOperation
+from cluster_core.graph.requests.validation import work_of
 from kotoba_server.gateway.batch import Malformed, read_json_batch
 from kotoba_server.gateway.schemas.operations import BatchOperation, read_operation
 

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.types import Timestamp
-from cluster_core.graph.events import Change, ClusterEvent, Event, Resolved, SlowReader
+from cluster_core.graph.model.events import Change, ClusterEvent, Event, Resolved, SlowReader
 
 __all__ = ["EventBus", "Subscription"]
 

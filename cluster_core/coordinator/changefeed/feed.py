@@ -4,7 +4,7 @@ Each partition stores its changes by timestamp, back to the GC threshold. A serv
 reads them up to the lowest closed timestamp of all partitions. No more changes can appear at or
 below it, so the output is complete and each timestamp is published whole, even for a
 multi-partition transaction. A partition without a leader closes nothing. That stalls the feed
-visibly: no :class:`~cluster_core.graph.events.Resolved` arrives.
+visibly: no :class:`~cluster_core.graph.model.events.Resolved` arrives.
 
 A subscriber that starts in the past catches up through the same reads, at its own pace, and then
 joins the live stream. A consumer that resumes from its last Resolved thus misses nothing, on any
@@ -49,9 +49,9 @@ from cluster_core.errors import (
     NoLeader,
     RetryError,
 )
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.events import Change, Resolved
-from cluster_core.graph.parts import decode_change
+from cluster_core.graph.evaluation.parts import decode_change
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.events import Change, Resolved
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys

@@ -17,8 +17,8 @@ from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, group_of, id_of
 from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.errors import NoLeader
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.events import Change
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.events import Change
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.storage import keys
 

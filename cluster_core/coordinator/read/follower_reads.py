@@ -15,8 +15,8 @@ import msgspec
 
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of, id_of, partition_of
 from cluster_core.coordinator.read.staleness import StalenessBound
-from cluster_core.graph.entities import Entity
-from cluster_core.graph.records import decode_record, is_named
+from cluster_core.graph.model.entities import Entity
+from cluster_core.graph.model.records import decode_record, is_named
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.scan.host import ReadPoint

@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 from cluster_core.common.deadlines import Expiry
 from cluster_core.common.types import Digest, Timestamp, group_of, id_of, partition_of
 from cluster_core.coordinator.read.read_index import ReadIndex, ReadIndexBatcher
-from cluster_core.graph.entities import Entity
-from cluster_core.graph.records import VERTEX, decode_record, is_named, record_kind
+from cluster_core.graph.model.entities import Entity
+from cluster_core.graph.model.records import VERTEX, decode_record, is_named, record_kind
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 

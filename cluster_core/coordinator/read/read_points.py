@@ -38,9 +38,9 @@ from cluster_core.errors import (
     NoLeader,
     OutcomeUnknown,
 )
-from cluster_core.graph.entities import Entity
-from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.graph.records import decode_record, edge_ends, is_named
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.entities import Entity
+from cluster_core.graph.model.records import decode_record, edge_ends, is_named
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.router import RETRY_DELAY_S, Router

@@ -22,9 +22,9 @@ from cluster_core.common.types import META_GROUP, Partition, Timestamp, id_of, p
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
-from cluster_core.graph.blocks import encode_properties
-from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.graph.records import (
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.blocks import encode_properties
+from cluster_core.graph.model.records import (
     EDGE,
     VERTEX,
     edge_ends,

@@ -19,7 +19,7 @@ from cluster_core.common.supervision import spawn
 from cluster_core.coordinator.search.feed import VersionFeed
 from cluster_core.coordinator.search.local_index import Content, LocalIndex, Resources
 from cluster_core.errors import KotobaError
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.search.saved import SavedCopies
 from cluster_core.search.workers import Workers
 

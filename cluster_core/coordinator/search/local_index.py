@@ -27,7 +27,7 @@ from cluster_core.errors import (
     TooLarge,
     Unavailable,
 )
-from cluster_core.graph.indexes import IndexDefinition, name_of
+from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.scatter_gather import in_chunks
 from cluster_core.search.kinds import new_structure

@@ -12,9 +12,9 @@ from msgspec.structs import astuple, replace
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
-from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.point_gate import are_points_allowed
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.model.entities import Edge, Entity, Vertex
+from cluster_core.graph.model.point_gate import are_points_allowed
+from cluster_core.graph.model.values import encode_message, message_decoder
 
 __all__ = [
     "are_scalars",

@@ -22,14 +22,19 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.write.vertex_placement import StickyPlacement
 from cluster_core.errors import KotobaError, TooLarge
-from cluster_core.graph.decompose_transaction import PlacedOperation
-from cluster_core.graph.fingerprints import (
+from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
+from cluster_core.graph.evaluation.keyed_operations import (
+    FindingOperation,
+    keyed_operation_fingerprint,
+)
+from cluster_core.graph.indexes.unique import UniqueKey
+from cluster_core.graph.model.values import invalid
+from cluster_core.graph.requests.fingerprints import (
     fingerprint_with_refs,
     request_name,
     transaction_fingerprint,
 )
-from cluster_core.graph.keyed_operations import FindingOperation, keyed_operation_fingerprint
-from cluster_core.graph.nonces import (
+from cluster_core.graph.requests.nonces import (
     Creation,
     create,
     keyed_partition,
@@ -37,7 +42,7 @@ from cluster_core.graph.nonces import (
     place_creation,
     renamed,
 )
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -49,16 +54,14 @@ from cluster_core.graph.operations import (
     UpdateNode,
     resolve_refs,
 )
-from cluster_core.graph.unique import UniqueKey
-from cluster_core.graph.update_folding import fold_updates
-from cluster_core.graph.validation import (
+from cluster_core.graph.requests.update_folding import fold_updates
+from cluster_core.graph.requests.validation import (
     check_operation,
     check_refs,
     check_size,
     values_in,
     work_of,
 )
-from cluster_core.graph.values import invalid
 from cluster_core.txn.items import TransactionItem
 
 __all__ = [

@@ -32,9 +32,14 @@ from cluster_core.errors import (
     Unavailable,
     error_from_fields,
 )
-from cluster_core.graph.nonces import renamed
-from cluster_core.graph.operations import CreateEdge, CreateNode, OperationResult, TransactionResult
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.model.values import encode_message, message_decoder
+from cluster_core.graph.requests.nonces import renamed
+from cluster_core.graph.requests.operations import (
+    CreateEdge,
+    CreateNode,
+    OperationResult,
+    TransactionResult,
+)
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.replication.rpc import decoded
 from cluster_core.txn.atomic import AtomicExecutor

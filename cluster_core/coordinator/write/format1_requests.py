@@ -18,10 +18,10 @@ from cluster_core.common.types import partition_of
 from cluster_core.coordinator.write.assembly import Locate, created_once, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.errors import IdempotencyKeyReused, KotobaError
-from cluster_core.graph.fingerprints import fingerprint, format1_batch_name
-from cluster_core.graph.keyed_operations import FindingOperation
-from cluster_core.graph.nonces import entity_nonce, home_partition, keyed_partition
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation
+from cluster_core.graph.requests.fingerprints import fingerprint, format1_batch_name
+from cluster_core.graph.requests.nonces import entity_nonce, home_partition, keyed_partition
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -29,7 +29,7 @@ from cluster_core.graph.operations import (
     OperationResult,
     TransactionResult,
 )
-from cluster_core.graph.update_folding import fold_updates
+from cluster_core.graph.requests.update_folding import fold_updates
 from cluster_core.storage import keys
 from cluster_core.txn.items import TransactionItem
 

@@ -31,9 +31,7 @@ from cluster_core.errors import (
     Overloaded,
     RetryError,
 )
-from cluster_core.graph.blocks import NONCE_BYTES, encode_content
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.keyed_operations import (
+from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     MergeEdge,
     MergeNode,
@@ -45,8 +43,12 @@ from cluster_core.graph.keyed_operations import (
     node_update,
     with_found,
 )
-from cluster_core.graph.nonces import home_partition, place_among
-from cluster_core.graph.operations import (
+from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key
+from cluster_core.graph.model.blocks import NONCE_BYTES, encode_content
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.values import invalid
+from cluster_core.graph.requests.nonces import home_partition, place_among
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -55,9 +57,7 @@ from cluster_core.graph.operations import (
     TransactionResult,
     UpdateEdge,
 )
-from cluster_core.graph.unique import UniqueKey, partition_of_key
-from cluster_core.graph.validation import check_size
-from cluster_core.graph.values import invalid
+from cluster_core.graph.requests.validation import check_size
 from cluster_core.txn.items import Item
 from cluster_core.txn.key_owners import KeyOwners
 

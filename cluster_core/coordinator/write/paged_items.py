@@ -17,9 +17,9 @@ from msgspec.structs import replace
 
 from cluster_core.common.types import NodeId, Partition
 from cluster_core.errors import NoLeader, OutcomeUnknown
-from cluster_core.graph.parts import WriteSet
-from cluster_core.graph.read_set import ReadSet
-from cluster_core.graph.values import encode_message, message_decoder
+from cluster_core.graph.evaluation.parts import WriteSet
+from cluster_core.graph.evaluation.read_set import ReadSet
+from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.rpc import PeerRpc, decoded
 from cluster_core.txn.items import TransactionItem
 

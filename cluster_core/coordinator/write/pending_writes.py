@@ -10,9 +10,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from cluster_core.common.types import Digest
-from cluster_core.graph.duplicate_edges import has_key
-from cluster_core.graph.keyed_operations import NodeKey
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.duplicate_edges import has_key
+from cluster_core.graph.evaluation.keyed_operations import NodeKey
+from cluster_core.graph.indexes.unique import UniqueKey, index_of, unique_key
+from cluster_core.graph.model.values import Value, invalid
+from cluster_core.graph.requests.operations import (
     CID_FIELDS,
     BatchOperation,
     CreateEdge,
@@ -22,8 +24,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.unique import UniqueKey, index_of, unique_key
-from cluster_core.graph.values import Value, invalid
 
 __all__ = ["Between", "Entity", "Led", "PendingWrites"]
 

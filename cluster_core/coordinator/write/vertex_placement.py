@@ -25,8 +25,8 @@ from typing import Final
 
 from cluster_core.common.ports import Random
 from cluster_core.common.types import group_of
-from cluster_core.graph.nonces import Creation, place_among, place_first
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.nonces import Creation, place_among, place_first
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.replication.router import Router
 
 __all__ = ["PACKED_MIN", "StickyPlacement", "packed_partitions"]

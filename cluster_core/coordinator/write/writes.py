@@ -49,28 +49,29 @@ from cluster_core.errors import (
     RequestError,
     TooLarge,
 )
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.fingerprints import (
+from cluster_core.graph.evaluation.keyed_operations import (
+    FindingOperation,
+    check_keyed_operation,
+    dependency_groups,
+    with_refs,
+)
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.point_gate import check_points
+from cluster_core.graph.requests.fingerprints import (
     answer_name,
     batch_name,
     fingerprint,
     fingerprint_of_batch,
     request_name,
 )
-from cluster_core.graph.keyed_operations import (
-    FindingOperation,
-    check_keyed_operation,
-    dependency_groups,
-    with_refs,
-)
-from cluster_core.graph.nonces import (
+from cluster_core.graph.requests.nonces import (
     Creation,
     entity_nonce,
     home_partition,
     place_among,
     place_creation,
 )
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -81,8 +82,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     resolve_refs,
 )
-from cluster_core.graph.point_gate import check_points
-from cluster_core.graph.validation import check_batch, check_operation, check_size, work_of
+from cluster_core.graph.requests.validation import check_batch, check_operation, check_size, work_of
 from cluster_core.replication.router import Router
 from cluster_core.txn.items import Item, TransactionItem
 

@@ -19,7 +19,7 @@ from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.signatures import Accumulator, Aggregate
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
-from cluster_core.graph.temporal import Duration
+from cluster_core.graph.model.temporal import Duration
 
 __all__ = ["TABLE"]
 

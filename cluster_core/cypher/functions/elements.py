@@ -9,7 +9,7 @@ from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.values import Datum, Element, Kind, Relationship
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 
 __all__ = ["TABLE", "id_of"]
 

@@ -9,7 +9,7 @@ from typing import Final
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.values import Datum, Element, Kind
-from cluster_core.graph.spatial import Point, distance, is_within_box
+from cluster_core.graph.model.spatial import Point, distance, is_within_box
 
 __all__ = ["TABLE"]
 

@@ -9,9 +9,9 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.temporal import arithmetic, constructors
 from cluster_core.cypher.values import KINDS, Datum, Kind
-from cluster_core.graph.temporal import TEMPORAL_TYPES, Duration, Instant, from_text, zoned
-from cluster_core.graph.temporal.types import SECOND_NS
-from cluster_core.graph.temporal.zones import zone_from_text
+from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Duration, Instant, from_text, zoned
+from cluster_core.graph.model.temporal.types import SECOND_NS
+from cluster_core.graph.model.temporal.zones import zone_from_text
 
 __all__ = ["TABLE"]
 

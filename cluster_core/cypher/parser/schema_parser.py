@@ -10,7 +10,7 @@ from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import Constant, Expression, Parameter
 from cluster_core.cypher.parser.lexer import PARAMETER
 from cluster_core.cypher.parser.types import type_spec
-from cluster_core.graph.indexes import SEARCH_KINDS
+from cluster_core.graph.indexes.definitions import SEARCH_KINDS
 
 __all__ = ["schema_command", "shown", "shown_schema"]
 

@@ -13,10 +13,15 @@ from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
-from cluster_core.cypher.runtime import evaluators, kernels, vectorized
-from cluster_core.cypher.runtime.closures import Closure, closure_of, label_test, reader_of
-from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
-from cluster_core.cypher.runtime.similarity import Argument, VectorSimilarity
+from cluster_core.cypher.runtime.expressions import evaluators, kernels, vectorized
+from cluster_core.cypher.runtime.expressions.closures import (
+    Closure,
+    closure_of,
+    label_test,
+    reader_of,
+)
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
+from cluster_core.cypher.runtime.expressions.similarity import Argument, VectorSimilarity
 
 __all__ = ["conjunction", "evaluator_of", "optional_evaluator"]
 

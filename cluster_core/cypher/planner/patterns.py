@@ -20,7 +20,6 @@ from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, bes
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import plan_step, split_body
 from cluster_core.cypher.planner.selectors import plan_selection
-from cluster_core.cypher.runtime import expand, scans
 from cluster_core.cypher.runtime.cached.expand import (
     CachedConnect,
     CachedDegree,
@@ -35,11 +34,12 @@ from cluster_core.cypher.runtime.cached.scans import (
 )
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.context import BATCH
-from cluster_core.cypher.runtime.hops import OPPOSITE, HopSpec
-from cluster_core.cypher.runtime.repeat import Repeat
-from cluster_core.cypher.runtime.rows import Filter, PatternFilter
-from cluster_core.cypher.runtime.shortest_path import Shortest
-from cluster_core.cypher.runtime.var_length import Reach, Trails
+from cluster_core.cypher.runtime.operators import expand, scans
+from cluster_core.cypher.runtime.operators.hops import OPPOSITE, HopSpec
+from cluster_core.cypher.runtime.operators.rows import Filter, PatternFilter
+from cluster_core.cypher.runtime.paths.repeat import Repeat
+from cluster_core.cypher.runtime.paths.shortest_path import Shortest
+from cluster_core.cypher.runtime.paths.var_length import Reach, Trails
 from cluster_core.cypher.store import Index, Of
 from cluster_core.scan.plan import OrderBy
 

@@ -12,9 +12,9 @@ from cluster_core.cypher.binder.bound_tree import Link, Nested
 from cluster_core.cypher.planner.cardinality import Estimates
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
-from cluster_core.cypher.runtime.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.operators.updates import OrderedStage
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
-from cluster_core.cypher.runtime.updates import OrderedStage
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["Demand", "PlanBuilder", "Statement"]

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from cluster_core.cypher.parser.expressions import Binary, Call, Expression, ListOf
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.spatial import EARTH_RADIUS_M, Point
+from cluster_core.graph.model.spatial import EARTH_RADIUS_M, Point
 
 __all__ = ["Region", "regions_in"]
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final, cast
 
 from cluster_core.cypher.planner.plan_builder import Statement
-from cluster_core.cypher.runtime import calls, expand, merge, rows, scans, updates
+from cluster_core.cypher.runtime.operators import calls, expand, merge, rows, scans, updates
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
 
 __all__ = ["prefetch_plan"]

@@ -15,7 +15,7 @@ from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
-from cluster_core.cypher.runtime import aggregation, rows, sorting
+from cluster_core.cypher.runtime.operators import aggregation, rows, sorting
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["amount_of", "demand_of", "plan_filter", "plan_projection"]

@@ -27,17 +27,19 @@ from cluster_core.cypher.planner.projections import (
     plan_projection,
 )
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
-from cluster_core.cypher.runtime import calls, evaluators, rows, scans, updates, var_length
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
-from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
-from cluster_core.cypher.runtime.in_transactions import InTransactions
-from cluster_core.cypher.runtime.load_csv import LoadCsv
-from cluster_core.cypher.runtime.merge import KeyedMerge, Merge
+from cluster_core.cypher.runtime.expressions import evaluators
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
+from cluster_core.cypher.runtime.operators import calls, rows, scans, updates
+from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
+from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
+from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
+from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
+from cluster_core.cypher.runtime.paths import var_length
+from cluster_core.cypher.runtime.paths.repeat import Repeat
+from cluster_core.cypher.runtime.paths.select_paths import SelectPaths
 from cluster_core.cypher.runtime.pipeline import Pipeline
-from cluster_core.cypher.runtime.procedure_calls import CallInTransactions, ProcedureCall
-from cluster_core.cypher.runtime.repeat import Repeat
-from cluster_core.cypher.runtime.select_paths import SelectPaths
 from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_statement"]

@@ -19,7 +19,7 @@ from cluster_core.cypher.parser.expressions import (
     Subscript,
 )
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
-from cluster_core.cypher.runtime.repeat import Step
+from cluster_core.cypher.runtime.paths.repeat import Step
 
 __all__ = ["PlanGraph", "plan_step", "split_body"]
 

@@ -25,9 +25,9 @@ from cluster_core.cypher.planner.conditions import Pattern
 from cluster_core.cypher.planner.optimizer import best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
-from cluster_core.cypher.runtime.path_search import Segment
+from cluster_core.cypher.runtime.paths.path_search import Segment
+from cluster_core.cypher.runtime.paths.select_paths import SelectPaths
 from cluster_core.cypher.runtime.pipeline import Pipeline
-from cluster_core.cypher.runtime.select_paths import SelectPaths
 
 __all__ = ["plan_selection"]
 

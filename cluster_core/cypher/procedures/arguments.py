@@ -13,8 +13,8 @@ from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.store import Of
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.values import Value
 
 __all__ = ["elements_of", "option", "present", "storable", "strings"]
 

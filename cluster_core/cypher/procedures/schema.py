@@ -14,7 +14,7 @@ from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records
 from cluster_core.cypher.procedures.survey import Survey, sampled
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import KINDS, Datum, Kind, Node, Relationship
-from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.model.entities import Edge, Vertex
 
 __all__ = ["GRAPH", "TABLE", "virtual_graph"]
 

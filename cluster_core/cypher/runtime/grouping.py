@@ -25,7 +25,7 @@ from cluster_core.cypher.runtime.vectors import (
     Scalar,
     Vector,
 )
-from cluster_core.graph.values import INT_MIN
+from cluster_core.graph.model.values import INT_MIN
 
 __all__ = ["DenseIds", "Grouper", "repeats_in"]
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from math import isfinite
 
 from cluster_core.cypher.temporal.components import Parts, parts_of
-from cluster_core.graph.temporal import (
+from cluster_core.graph.model.temporal import (
     Date,
     DateTime,
     Duration,
@@ -20,9 +20,9 @@ from cluster_core.graph.temporal import (
     placed,
     zoned,
 )
-from cluster_core.graph.temporal.days import add_months, civil
-from cluster_core.graph.temporal.parsing import amount_of, duration_of
-from cluster_core.graph.temporal.types import DAY_NS, split
+from cluster_core.graph.model.temporal.days import add_months, civil
+from cluster_core.graph.model.temporal.parsing import amount_of, duration_of
+from cluster_core.graph.model.temporal.types import DAY_NS, split
 
 __all__ = ["between", "in_days", "in_months", "in_seconds", "negated", "scaled", "shifted"]
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from cluster_core.graph.temporal import DateTime, Duration, Instant, Temporal
-from cluster_core.graph.temporal.days import civil, days_of, week_date
-from cluster_core.graph.temporal.types import SECOND_NS, offset_text, split
-from cluster_core.graph.temporal.zones import Zone
+from cluster_core.graph.model.temporal import DateTime, Duration, Instant, Temporal
+from cluster_core.graph.model.temporal.days import civil, days_of, week_date
+from cluster_core.graph.model.temporal.types import SECOND_NS, offset_text, split
+from cluster_core.graph.model.temporal.zones import Zone
 
 __all__ = ["UNIT_NS", "Parts", "component", "first_of_quarter", "parts_of"]
 

@@ -12,7 +12,7 @@ from math import isfinite
 from typing import Any, Final, TypeAlias
 
 from cluster_core.cypher.temporal.components import UNIT_NS, Parts, first_of_quarter, parts_of
-from cluster_core.graph.temporal import (
+from cluster_core.graph.model.temporal import (
     Date,
     Duration,
     Instant,
@@ -22,7 +22,7 @@ from cluster_core.graph.temporal import (
     placed,
     zoned,
 )
-from cluster_core.graph.temporal.days import (
+from cluster_core.graph.model.temporal.days import (
     add_months,
     civil,
     days_of,
@@ -32,9 +32,9 @@ from cluster_core.graph.temporal.days import (
     month_length,
     week_date,
 )
-from cluster_core.graph.temporal.parsing import Amount, amount_of, duration_of, nanos_of
-from cluster_core.graph.temporal.types import DAY_NS, SECOND_NS
-from cluster_core.graph.temporal.zones import Zone, zone_from_text
+from cluster_core.graph.model.temporal.parsing import Amount, amount_of, duration_of, nanos_of
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
+from cluster_core.graph.model.temporal.zones import Zone, zone_from_text
 
 __all__ = ["converted", "duration_from_map", "from_map", "now", "truncated"]
 

@@ -17,9 +17,9 @@ from msgspec import Meta
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, InvalidRequest
-from cluster_core.graph.blocks import digest_of
-from cluster_core.graph.cid import cid_text, parse_cid
-from cluster_core.graph.indexes import SEARCH_KINDS, SearchSchema
+from cluster_core.graph.indexes.definitions import SEARCH_KINDS, SearchSchema
+from cluster_core.graph.model.blocks import digest_of
+from cluster_core.graph.model.cid import cid_text, parse_cid
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.archive.segments import FORMAT
 

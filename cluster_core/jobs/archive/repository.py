@@ -19,7 +19,7 @@ from cluster_core.common.hlc import COUNTER_BITS, COUNTER_MAX, TIMESTAMP_MAX, pa
 from cluster_core.common.ports import Target
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, NotFound, TargetFailed
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain, chain_to, expired, of_cluster
 from cluster_core.jobs.archive.manifests import (
     CLUSTER_PATTERN,

@@ -21,7 +21,7 @@ from libipld import decode_dag_cbor
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, EntityId, Timestamp, partition_of
 from cluster_core.errors import BackupDamaged, InvalidRequest, TooLarge
-from cluster_core.graph.blocks import (
+from cluster_core.graph.model.blocks import (
     NONCE_BYTES,
     decode_block,
     decode_properties,
@@ -30,9 +30,8 @@ from cluster_core.graph.blocks import (
     link_of,
     linked_digest,
 )
-from cluster_core.graph.cid import PREFIX, cid_text, is_cid
-from cluster_core.graph.operations import CreateNode
-from cluster_core.graph.records import (
+from cluster_core.graph.model.cid import PREFIX, cid_text, is_cid
+from cluster_core.graph.model.records import (
     EDGE,
     VERTEX,
     edge_ends,
@@ -44,8 +43,9 @@ from cluster_core.graph.records import (
     record_labels,
     record_version,
 )
-from cluster_core.graph.validation import check_operation, check_size
-from cluster_core.graph.values import Link, Value, are_simple, problem_of
+from cluster_core.graph.model.values import Link, Value, are_simple, problem_of
+from cluster_core.graph.requests.operations import CreateNode
+from cluster_core.graph.requests.validation import check_operation, check_size
 
 __all__ = [
     "ChecksumKind",

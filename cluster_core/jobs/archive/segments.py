@@ -28,9 +28,9 @@ from msgspec import Meta
 
 from cluster_core.common.types import Digest, Partition, Timestamp
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.blocks import LINK_TAG, NONCE_BYTES, digest_of
-from cluster_core.graph.car import BadBlock, archive, archived_blocks
-from cluster_core.graph.cid import PREFIX, cid_text
+from cluster_core.graph.model.blocks import LINK_TAG, NONCE_BYTES, digest_of
+from cluster_core.graph.model.car import BadBlock, archive, archived_blocks
+from cluster_core.graph.model.cid import PREFIX, cid_text
 from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.archive.rows import Ends, Row, is_label, require_tame
 from cluster_core.txn.idempotency import decode_idempotency_record

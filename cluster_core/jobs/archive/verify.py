@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.repository import BackupRepository

@@ -24,8 +24,8 @@ from cluster_core.errors import (
     NotFound,
     Unavailable,
 )
-from cluster_core.graph.events import EventType
-from cluster_core.graph.values import invalid
+from cluster_core.graph.model.events import EventType
+from cluster_core.graph.model.values import invalid
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.job_status import job_status, news_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 from cluster_core.common.hlc import format_timestamp, rfc3339, wall_of
 from cluster_core.common.status import BackupJobStatus, BackupStatus
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.graph.events import EventType
+from cluster_core.graph.model.events import EventType
 from cluster_core.jobs.backup.jobs import Backup, BackupJob
 
 __all__ = ["job_status", "news_of"]

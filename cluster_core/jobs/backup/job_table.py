@@ -18,7 +18,7 @@ from cluster_core.common.config import BackupConfig
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
 from cluster_core.common.types import META_GROUP, Digest, NodeId, Timestamp
 from cluster_core.errors import KotobaError, NoLeader, NotFound, TooLarge
-from cluster_core.graph.values import invalid
+from cluster_core.graph.model.values import invalid
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.jobs import BackupJob, BackupRequest
 from cluster_core.jobs.backup.pins import OF_BACKUPS, Pin, Pins

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from cluster_core.common.hlc import COUNTER_BITS, rfc3339
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import AlreadyExists
-from cluster_core.graph.values import Problem, invalid
+from cluster_core.graph.model.values import Problem, invalid
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.throttle import SHARE_MIN, Share

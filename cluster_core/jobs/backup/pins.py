@@ -34,7 +34,7 @@ from cluster_core.errors import (
     RetryError,
     TooLarge,
 )
-from cluster_core.graph.values import invalid
+from cluster_core.graph.model.values import invalid
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mvcc_gc import Pinned, pin, pinned
 from cluster_core.replication.replica import Replica

@@ -24,7 +24,7 @@ from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.supervision import is_crash, report_failure
 from cluster_core.common.types import Timestamp, name_of
 from cluster_core.errors import BackupDamaged, HistoryLost, KotobaError, OutcomeUnknown, RetryError
-from cluster_core.graph.indexes import IndexDefinition, IndexState, is_constraint
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, is_constraint
 from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets

@@ -20,7 +20,7 @@ from cluster_core.common.hlc import COUNTER_BITS
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, HistoryCollected
-from cluster_core.graph.blocks import NONCE_BYTES
+from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import Row, row_of
 from cluster_core.jobs.archive.segments import RequestKey

@@ -15,7 +15,7 @@ from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import META_GROUP, GroupId, NodeName, ReplicaId, Timestamp
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.indexes import IndexDefinition, decode_definition
+from cluster_core.graph.indexes.definitions import IndexDefinition, decode_definition
 from cluster_core.jobs.disaster_recovery.salvage import read_salvaged
 from cluster_core.jobs.rebalance.local_replicas import NOBODY, read_replica_record
 from cluster_core.raft import UNKNOWN, Configuration, decode_configuration

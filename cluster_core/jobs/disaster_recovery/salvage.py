@@ -22,15 +22,15 @@ from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Engine
 from cluster_core.common.types import META_GROUP, Digest, EntityId, GroupId, group_of, partition_of
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.derived import edge_keys
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     NO_INDEXES,
     decode_definition,
     entry_changes,
     entry_keys,
     is_constraint,
 )
-from cluster_core.graph.records import edge_ends, record_kind, record_labels
+from cluster_core.graph.indexes.derived import edge_keys
+from cluster_core.graph.model.records import edge_ends, record_kind, record_labels
 from cluster_core.jobs.rebalance.local_replicas import (
     NOBODY,
     LocalReplicaRecord,

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Literal
 
 from cluster_core.common.types import NodeName, ReplicaId, Timestamp
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.disaster_recovery.inspection import GroupInspection, ReplicaInspection
 from cluster_core.raft import VoteResult
 

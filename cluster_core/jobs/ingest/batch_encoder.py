@@ -5,8 +5,9 @@ a dozen functions per row and is several times slower. Any row that is not clear
 that path, which also reports errors.
 
 This module mirrors, in numpy, the ENTITY, OUT and IN keys of ``storage/keys.py`` and the
-first-version records of ``graph/records.py``. Sizes and constants come from those modules; only
-the field order is repeated. ``test_keys_of_rows.py`` checks that both paths give the same bytes.
+first-version records of ``graph/model/records.py``. Sizes and constants come from those modules;
+only the field order is repeated. ``test_keys_of_rows.py`` checks that both paths give the same
+bytes.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from libipld import decode_dag_cbor, encode_dag_cbor
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, group_of
-from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.indexes import PRESENT
-from cluster_core.graph.records import (
+from cluster_core.graph.indexes.definitions import PRESENT
+from cluster_core.graph.model.blocks import NONCE_BYTES
+from cluster_core.graph.model.records import (
     DIGEST_BYTES,
     EDGE,
     EDGE_FIXED,
@@ -31,7 +32,7 @@ from cluster_core.graph.records import (
     VERTEX,
     VERTEX_BLOCK,
 )
-from cluster_core.graph.values import are_simple
+from cluster_core.graph.model.values import are_simple
 from cluster_core.jobs.archive.rows import are_properties, is_label
 from cluster_core.jobs.archive.segments import FirstVersionBatch
 from cluster_core.jobs.ingest.byte_matrix import (

@@ -32,8 +32,8 @@ from cluster_core.errors import (
     OutcomeUnknown,
     Unavailable,
 )
-from cluster_core.graph.blocks import digest_of
-from cluster_core.graph.indexes import IndexState
+from cluster_core.graph.indexes.definitions import IndexState
+from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.chains import Chain, sums_of
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository

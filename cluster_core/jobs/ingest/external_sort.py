@@ -16,7 +16,7 @@ import msgspec
 from cluster_core.common.ports import GATHERED, Engine
 from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed
-from cluster_core.graph.derived import Pair
+from cluster_core.graph.indexes.derived import Pair
 from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import keys

@@ -21,7 +21,7 @@ from cluster_core.catalog.api_keys import ApiKey
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import RestoreState, RestoreStatus
 from cluster_core.common.types import META_GROUP, Digest, Timestamp
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.archive.rows import added
 from cluster_core.storage import keys
 

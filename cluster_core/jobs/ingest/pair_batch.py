@@ -13,7 +13,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
-from cluster_core.graph.derived import Pair
+from cluster_core.graph.indexes.derived import Pair
 from cluster_core.jobs.ingest.byte_matrix import Column, Matrix, np, side_by_side, strings_in
 
 __all__ = ["PairBatch"]

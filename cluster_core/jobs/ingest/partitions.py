@@ -28,7 +28,7 @@ from cluster_core.errors import (
     Overloaded,
     Unavailable,
 )
-from cluster_core.graph.unique import index_of
+from cluster_core.graph.indexes.unique import index_of
 from cluster_core.jobs.ingest.backpressure import ByteBudget
 from cluster_core.jobs.ingest.external_sort import by_table, chunks_of, encoded_parts
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer

@@ -29,13 +29,13 @@ from cluster_core.errors import (
     NotFound,
     Unavailable,
 )
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     is_extended_constraint,
     target_of,
 )
-from cluster_core.graph.values import invalid
+from cluster_core.graph.model.values import invalid
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.targets import Targets, canonical

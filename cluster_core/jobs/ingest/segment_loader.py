@@ -20,10 +20,10 @@ from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
-from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
-from cluster_core.graph.point_gate import check_blocks_for_points
-from cluster_core.graph.validation import check_size
+from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs
+from cluster_core.graph.model.blocks import NONCE_BYTES
+from cluster_core.graph.model.point_gate import check_blocks_for_points
+from cluster_core.graph.requests.validation import check_size
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import (

@@ -2,8 +2,8 @@
 
 First versions without an index are processed in batches, all others row by row. The batch path
 mirrors, in numpy, the ENTITY, LABEL, OUT and IN keys of ``storage/keys.py``, the first-version
-records of ``graph/records.py`` and ``hash_of`` in ``archive/rows.py``. Sizes and constants come
-from the first two. ``test_keys_of_rows.py`` checks that both paths agree.
+records of ``graph/model/records.py`` and ``hash_of`` in ``archive/rows.py``. Sizes and constants
+come from the first two. ``test_keys_of_rows.py`` checks that both paths agree.
 """
 
 from __future__ import annotations
@@ -13,9 +13,10 @@ from operator import add
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
-from cluster_core.graph.derived import Pair, edge_pairs, entries_of
-from cluster_core.graph.indexes import PRESENT, Indexes
-from cluster_core.graph.records import (
+from cluster_core.graph.indexes.definitions import PRESENT, Indexes
+from cluster_core.graph.indexes.derived import Pair, edge_pairs, entries_of
+from cluster_core.graph.indexes.unique import NO_UNIQUE_INDEXES, UniqueIndexes
+from cluster_core.graph.model.records import (
     DIGEST_BYTES,
     EDGE,
     EDGE_RECORD_HEAD,
@@ -29,7 +30,6 @@ from cluster_core.graph.records import (
     record_labels,
     record_version,
 )
-from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes
 from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of_digests
 from cluster_core.jobs.ingest.batch_encoder import (
     LABEL_BYTES_MAX,

@@ -18,9 +18,9 @@ import msgspec
 
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
-from cluster_core.graph.constraints import Constraints, violations_of
-from cluster_core.graph.indexes import IndexState
-from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.graph.indexes.constraints import Constraints, violations_of
+from cluster_core.graph.indexes.definitions import IndexState
+from cluster_core.graph.model.records import VERTEX, record_kind
 from cluster_core.jobs.archive.rows import ChecksumKind
 from cluster_core.jobs.ingest.byte_matrix import Column, np
 from cluster_core.jobs.ingest.external_sort import STRETCHES

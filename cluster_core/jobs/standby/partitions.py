@@ -25,9 +25,15 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timestamp, group_of
 from cluster_core.common.versions import MANY_INDEXES
 from cluster_core.errors import Conflict, InvalidRequest
-from cluster_core.graph.derived import Pair, entries_of
-from cluster_core.graph.indexes import IndexDefinition, IndexState, has_rule, kinds_of, maintained
-from cluster_core.graph.unique import edge_indexes, index_of, unique_indexes
+from cluster_core.graph.indexes.definitions import (
+    IndexDefinition,
+    IndexState,
+    has_rule,
+    kinds_of,
+    maintained,
+)
+from cluster_core.graph.indexes.derived import Pair, entries_of
+from cluster_core.graph.indexes.unique import edge_indexes, index_of, unique_indexes
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions, all_of
 from cluster_core.jobs.standby.windows import Load, Loads, Version, Window, derived_of
 from cluster_core.replication.evaluation import Draft, Evaluation

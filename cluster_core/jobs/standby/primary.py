@@ -22,8 +22,8 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
-from cluster_core.graph.blocks import digest_of
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
+from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.standby.changes import Changes

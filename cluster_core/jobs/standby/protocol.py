@@ -19,7 +19,7 @@ from cluster_core.common.ports import OtherCluster
 from cluster_core.common.types import Timestamp
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Unavailable
-from cluster_core.graph.indexes import IndexDefinition, target_of
+from cluster_core.graph.indexes.definitions import IndexDefinition, target_of
 from cluster_core.jobs.archive.manifests import CLUSTER_PATTERN
 from cluster_core.jobs.archive.rows import is_label
 from cluster_core.jobs.standby.state import StandbyState

@@ -18,8 +18,8 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.errors import Unavailable
-from cluster_core.graph.indexes import IndexDefinition, IndexState, target_of
-from cluster_core.graph.point_gate import check_blocks_for_points
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, target_of
+from cluster_core.graph.model.point_gate import check_blocks_for_points
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
 from cluster_core.jobs.standby.partitions import StandbyPartitions

@@ -14,10 +14,10 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.derived import Pair, entries_of
-from cluster_core.graph.parts import Change, OperationName, encode_change
-from cluster_core.graph.records import VERTEX, record_kind, record_labels, record_version
+from cluster_core.graph.evaluation.parts import Change, OperationName, encode_change
+from cluster_core.graph.indexes.derived import Pair, entries_of
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.records import VERTEX, record_kind, record_labels, record_version
 from cluster_core.jobs.archive.rows import Row, hash_of, row_of
 from cluster_core.jobs.archive.segments import RequestKey
 from cluster_core.jobs.ingest.segment_loader import pairs_of

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 from cluster_core.search.text.analyzers import analyzer_named
 
 __all__ = ["ANALYZER", "text_config"]

@@ -24,7 +24,7 @@ import msgspec
 
 from cluster_core.common.config import MembershipConfig
 from cluster_core.common.types import NodeId
-from cluster_core.graph.events import EventType
+from cluster_core.graph.model.events import EventType
 
 __all__ = ["AwakeTime", "FailureDetector", "MemberState", "Transition"]
 

@@ -12,7 +12,7 @@ from neo4j import AsyncGraphDatabase
 from neo4j._async.io import AsyncBolt
 from neo4j.exceptions import AuthError, CypherSyntaxError
 
-from cluster_core.coordinator.statements import notifier
+from cluster_core.coordinator.statements.execution import notifier
 from cluster_core.cypher.runtime import result as result_buffer
 from kotoba_client import AsyncClient
 from kotoba_server.bolt import handler

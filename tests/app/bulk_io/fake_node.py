@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from cluster_core.graph.car import archive
-from cluster_core.graph.cid import cid_text, parse_cid
+from cluster_core.graph.model.car import archive
+from cluster_core.graph.model.cid import cid_text, parse_cid
 
 RETRY_AFTER_S = "0.01"
 

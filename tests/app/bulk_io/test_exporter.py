@@ -11,10 +11,15 @@ from typing import Any
 import libipld
 import pytest
 
-from cluster_core.graph.blocks import digest_of, first_edge_block, first_node_block, next_block
-from cluster_core.graph.car import BadBlock, CarWriter
-from cluster_core.graph.cid import cid_bytes, cid_text
-from cluster_core.graph.values import Link
+from cluster_core.graph.model.blocks import (
+    digest_of,
+    first_edge_block,
+    first_node_block,
+    next_block,
+)
+from cluster_core.graph.model.car import BadBlock, CarWriter
+from cluster_core.graph.model.cid import cid_bytes, cid_text
+from cluster_core.graph.model.values import Link
 from kotoba_server.cli import run
 from kotoba_server.cli.bulk_io import exporter
 from kotoba_server.cli.bulk_io.exporter import Exported, Exporter

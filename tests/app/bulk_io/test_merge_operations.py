@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.cli.bulk_io.columns import parse_column
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger, RowError
 from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges

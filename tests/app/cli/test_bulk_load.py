@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.graph.blocks import first_node_block
+from cluster_core.graph.model.blocks import first_node_block
 from cluster_core.jobs.archive.segments import Segment, encode_page
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app

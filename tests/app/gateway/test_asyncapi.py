@@ -9,7 +9,7 @@ import orjson
 import pytest
 from openapi_schema_validator import OAS31Validator
 
-from cluster_core.graph.events import Change, ClusterEvent, Event, EventType, Resolved
+from cluster_core.graph.model.events import Change, ClusterEvent, Event, EventType, Resolved
 from kotoba_server.gateway.asyncapi import asyncapi_document
 from kotoba_server.gateway.openapi_export import ASYNCAPI_PATH, asyncapi_text
 from kotoba_server.gateway.routes.events import event_json

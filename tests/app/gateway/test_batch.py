@@ -12,8 +12,13 @@ import pytest
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, OperationResult
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.requests.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    OperationResult,
+)
 from kotoba_server.gateway import batch
 from kotoba_server.gateway.batch import (
     BYTES_PER_TURN,

@@ -9,9 +9,9 @@ import httpx
 import libipld
 import pytest
 
-from cluster_core.graph.blocks import encode_content
-from cluster_core.graph.car import archived_blocks
-from cluster_core.graph.cid import cid_bytes, cid_text
+from cluster_core.graph.model.blocks import encode_content
+from cluster_core.graph.model.car import archived_blocks
+from cluster_core.graph.model.cid import cid_bytes, cid_text
 from cluster_core.scan.plan import Blocks
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase
 

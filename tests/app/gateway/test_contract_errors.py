@@ -7,7 +7,7 @@ from typing import Any
 import httpx
 import pytest
 
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.main import create_app
 from tests.app.fake_database import FakeDatabase, digest_of
 

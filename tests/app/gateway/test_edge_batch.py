@@ -6,7 +6,7 @@ import pytest
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.batch import Batch, read_json_batch
 from kotoba_server.gateway.edge_batch import read_edge_batch
 

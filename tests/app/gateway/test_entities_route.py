@@ -5,7 +5,7 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.scan.plan import Blocks, Get, History, Neighbours
 from cluster_core.scan.results import VersionRow
 from tests.app.fake_database import (

@@ -11,10 +11,17 @@ import pytest
 
 from cluster_core.common.hlc import wall_of
 from cluster_core.errors import HistoryCollected, InvalidRequest, Unavailable
-from cluster_core.graph.blocks import digest_of, first_node_block
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.events import Change, ClusterEvent, Event, EventType, Resolved, SlowReader
-from cluster_core.graph.records import VERTEX, first_record
+from cluster_core.graph.model.blocks import digest_of, first_node_block
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.events import (
+    Change,
+    ClusterEvent,
+    Event,
+    EventType,
+    Resolved,
+    SlowReader,
+)
+from cluster_core.graph.model.records import VERTEX, first_record
 from kotoba_server.gateway.main import Gateway
 from tests.app.asgi import Socket, http_scope
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase

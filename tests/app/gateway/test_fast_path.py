@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from cluster_core.common.hlc import format_timestamp
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.plan import Query
 from cluster_core.scan.results import QueryResult

@@ -14,7 +14,7 @@ from openapi_schema_validator import OAS31Validator
 from openapi_spec_validator import validate
 
 from cluster_core.errors import InvalidRequest, KotobaError, NotLeader, PreconditionFailed, TooLarge
-from cluster_core.graph.events import Change, ClusterEvent, Event, EventType, Resolved
+from cluster_core.graph.model.events import Change, ClusterEvent, Event, EventType, Resolved
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.openapi_export import PATH, openapi_text
 from kotoba_server.gateway.problems import ERRORS_BY_CODE, problem_document

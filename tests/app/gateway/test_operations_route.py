@@ -20,8 +20,9 @@ from cluster_core.errors import (
     StorageFailed,
     StorageFull,
 )
-from cluster_core.graph.cid import cid_bytes, cid_text
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.cid import cid_bytes, cid_text
+from cluster_core.graph.model.values import Link
+from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
     DeleteEdge,
@@ -30,7 +31,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.values import Link
 from kotoba_server.gateway.main import create_app
 from tests.app.fake_database import TIMESTAMP_TEXT, FakeDatabase, digest_of
 

@@ -10,7 +10,7 @@ from typing import Any
 import httpx
 import pytest
 
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.main import Gateway, create_api
 from kotoba_server.gateway.origin_checks import CACHED_MAX, OriginChecks
 from tests.app.asgi import http_scope, send_http

@@ -17,8 +17,8 @@ import pytest
 from cluster_core import ClusterConfig, KotobaCluster
 from cluster_core.common.config import LimitConfig
 from cluster_core.coordinator.read.read_index import ReadIndexBatcher
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode, UpdateNode
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode, UpdateNode
 from cluster_core.topology.membership import bootstrap
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from kotoba_server.gateway.access import digest_of

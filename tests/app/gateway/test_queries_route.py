@@ -14,9 +14,9 @@ import pytest
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.values import Link
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.values import Link
 from cluster_core.scan.plan import (
     AllOf,
     AnyOf,

@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from cluster_core.errors import Unavailable
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.values import ResponseModel

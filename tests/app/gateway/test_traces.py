@@ -8,7 +8,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import ReadableSpan
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.main import create_app
 from tests.app.fake_database import FakeDatabase, digest_of
 

@@ -8,8 +8,13 @@ import httpx
 import pytest
 
 from cluster_core.errors import Conflict, NotFound, PreconditionFailed
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, UpdateNode
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.requests.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    UpdateNode,
+)
 from tests.app.fake_database import TIMESTAMP_TEXT, FakeDatabase, digest_of
 
 TRANSACTIONS = "/v1/transactions"

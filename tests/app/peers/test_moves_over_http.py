@@ -14,7 +14,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import OutcomeUnknown, RetryError, StorageFull
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.rebalance.local_replicas import read_replica_record
 from cluster_core.scan.plan import Count
 from cluster_core.scan.results import CountRow

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, RaftConfig, ReplicationConfig
-from cluster_core.graph.operations import BatchOperation, CreateNode
+from cluster_core.graph.requests.operations import BatchOperation, CreateNode
 from cluster_core.scan.plan import Get
 from kotoba_server.peers.transport import HttpTransport
 from tests.app.peers.nodes import SECRET, free_addresses, until

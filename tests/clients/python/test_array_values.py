@@ -13,7 +13,7 @@ import polars as pl
 import pyarrow as pa
 import pytest
 
-from cluster_core.graph import values
+from cluster_core.graph.model import values
 from kotoba_client import CreateNode, Temporal
 from kotoba_client.array_values import Frame
 from kotoba_client.cypher import parameter_to_json, row_from_json

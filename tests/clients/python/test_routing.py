@@ -7,7 +7,7 @@ import random
 import pytest
 
 from cluster_core.common.types import partition_of as database_partition_of
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from kotoba_client.errors import (
     Conflict,
     NotFound,

@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from cluster_core.graph import values
+from cluster_core.graph.model import values
 from kotoba_client import Condition, CreateEdge, CreateNode, Link, Node, Temporal, UpdateNode, prop
 from kotoba_client.values import Value, properties_from_json, to_json, value_from_json
 

@@ -16,7 +16,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA
 from cluster_core.common.status import IndexStatus
 from cluster_core.errors import InvalidRequest, NotFound, TooLarge
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
     Operation,

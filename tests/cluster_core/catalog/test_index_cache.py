@@ -7,8 +7,8 @@ import random
 import pytest
 
 from cluster_core.catalog.index_cache import IndexCache
-from cluster_core.graph.indexes import IndexDefinition, IndexState, maintained
-from cluster_core.graph.unique import unique_indexes
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, maintained
+from cluster_core.graph.indexes.unique import unique_indexes
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 
 from cluster_core.cypher import comparison, operators
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
-from cluster_core.graph.temporal import Date
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.temporal import Date
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 LABELS = ("A", "B")
 TYPES = ("R", "S")

@@ -7,7 +7,7 @@ import math
 from hypothesis import strategies as st
 
 from cluster_core.cypher.values import Datum, Node, Path, Relationship
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.graph.strategies import scalars
 
 __all__ = ["EDGES", "data"]

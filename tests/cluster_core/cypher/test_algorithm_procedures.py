@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo import procedures
 from cluster_core.cypher.procedures.algo.options import Selection

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.algorithms import graph
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements import store
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo import from_cache
 from tests.cluster_core.cypher.town import rows_of

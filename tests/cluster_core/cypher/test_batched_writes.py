@@ -13,12 +13,13 @@ from unittest.mock import patch
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import snapshot_reader, write_overlay
-from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.reads import snapshot_reader
+from cluster_core.coordinator.statements.writes import write_overlay
 from cluster_core.cypher.planner import queries
 from cluster_core.cypher.planner.dependencies import Dependencies
-from cluster_core.cypher.runtime import expand
 from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.operators import expand
 from cluster_core.scan import pairs
 from cluster_core.scan.scatter_gather import ScatterGather
 from tests.cluster_core.cypher.test_shared_values import spy

@@ -7,7 +7,7 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import CypherError
-from cluster_core.graph.values import INT_MAX
+from cluster_core.graph.model.values import INT_MAX
 from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 

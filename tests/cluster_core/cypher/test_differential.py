@@ -13,10 +13,12 @@ import pytest
 from cluster_core.columns import adjacency, builder
 from cluster_core.columns.generation import Generation
 from cluster_core.common.config import ClusterConfig, StorageConfig
-from cluster_core.coordinator.statements import store
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.runtime import accumulators, evaluators, grouping, vectors
+from cluster_core.cypher.runtime import grouping, vectors
+from cluster_core.cypher.runtime.expressions import evaluators
+from cluster_core.cypher.runtime.operators import accumulators
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.cluster_core.cypher.brute_force import (
     LABELS,

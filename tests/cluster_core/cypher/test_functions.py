@@ -16,9 +16,9 @@ from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, FunctionContext
 from cluster_core.cypher.sizes import DEPTH_MAX, bounded
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.errors import TooLarge
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import from_text
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.cypher.data import EDGES
 
 CONTEXT = FunctionContext(1_709_208_000_000, random.Random(0), lambda _: bytes(32))

@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.graph.ordering import order_key
+from cluster_core.graph.model.ordering import order_key
 from cluster_core.scan.plan import AllOf, Comparison, FindNodes
 from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node

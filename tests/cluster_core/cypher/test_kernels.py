@@ -10,10 +10,10 @@ import pytest
 
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
-from cluster_core.cypher.runtime import closures, kernels
+from cluster_core.cypher.runtime.expressions import closures, kernels
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 BIG = 1 << 53
 VALUES = [

@@ -11,11 +11,11 @@ import pytest_asyncio
 
 from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import store
-from cluster_core.cypher.runtime import aggregation
-from cluster_core.cypher.runtime.accumulators import state_of
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.runtime.cached import var_length
 from cluster_core.cypher.runtime.grouping import DenseIds
+from cluster_core.cypher.runtime.operators import aggregation
+from cluster_core.cypher.runtime.operators.accumulators import state_of
 from cluster_core.cypher.runtime.vectors import RelationshipLists
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import TOWN, rows_of, value_of

@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import store
+from cluster_core.coordinator.statements.execution import store
 from tests.cluster_core.cypher.town import STORAGES, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 

@@ -10,9 +10,9 @@ from random import Random
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements import store
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.planner import selectors
-from cluster_core.cypher.runtime import select_paths
+from cluster_core.cypher.runtime.paths import select_paths
 from tests.cluster_core.cypher.path_patterns import NODES, Pattern, random_edges
 from tests.cluster_core.cypher.town import STORAGES, rows_of
 from tests.cluster_core.single_node import single_node

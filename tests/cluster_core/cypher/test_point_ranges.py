@@ -10,7 +10,7 @@ from hypothesis import given
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.parser.expressions import Binary, Call, Slot
 from cluster_core.cypher.planner.point_ranges import regions_in
-from cluster_core.graph.spatial import Point, distance
+from cluster_core.graph.model.spatial import Point, distance
 from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
 from tests.cluster_core.graph.strategies import points
 from tests.cluster_core.single_node import single_node

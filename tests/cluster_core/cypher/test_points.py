@@ -12,9 +12,9 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import AlreadyExists
-from cluster_core.graph.events import Change
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import Date
+from cluster_core.graph.model.events import Change
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import Date
 from cluster_core.scan.plan import Comparison, FindNodes
 from tests.cluster_core.cypher.town import STORAGES, rows_of, value_of
 from tests.cluster_core.single_node import single_node

@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements import store
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.context import ExecutionContext
 from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of

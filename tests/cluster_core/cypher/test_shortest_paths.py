@@ -7,8 +7,8 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.write_overlay import WriteOverlay
-from cluster_core.cypher.runtime import shortest_path
+from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
+from cluster_core.cypher.runtime.paths import shortest_path
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 

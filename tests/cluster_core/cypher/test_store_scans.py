@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.cypher.runtime import rows
+from cluster_core.cypher.runtime.operators import rows
 from tests.cluster_core.cypher.town import NO_CACHE, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 

@@ -9,8 +9,8 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import AlreadyExists
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.temporal import from_text
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.temporal import from_text
 from cluster_core.scan.plan import Comparison, FindNodes, OrderBy
 from tests.cluster_core.single_node import single_node
 

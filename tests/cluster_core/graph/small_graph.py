@@ -14,18 +14,18 @@ from cluster_core.common.types import (
     id_of,
     partition_of,
 )
-from cluster_core.graph.constraints import Constraints
-from cluster_core.graph.decompose import decompose
-from cluster_core.graph.entities import Entity
-from cluster_core.graph.evaluate import evaluate
-from cluster_core.graph.indexes import NO_INDEXES, IndexDefinition, Indexes
-from cluster_core.graph.nonces import home_partition
-from cluster_core.graph.operations import CreateEdge, CreateNode, Operation
-from cluster_core.graph.parts import Change, Outcome, Part
-from cluster_core.graph.records import decode_record, record_entity
-from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes
-from cluster_core.graph.validation import check_operation
-from cluster_core.graph.values import Value, encode_message, message_decoder
+from cluster_core.graph.evaluation.decompose import decompose
+from cluster_core.graph.evaluation.evaluate import evaluate
+from cluster_core.graph.evaluation.parts import Change, Outcome, Part
+from cluster_core.graph.indexes.constraints import Constraints
+from cluster_core.graph.indexes.definitions import NO_INDEXES, IndexDefinition, Indexes
+from cluster_core.graph.indexes.unique import NO_UNIQUE_INDEXES, UniqueIndexes
+from cluster_core.graph.model.entities import Entity
+from cluster_core.graph.model.records import decode_record, record_entity
+from cluster_core.graph.model.values import Value, encode_message, message_decoder
+from cluster_core.graph.requests.nonces import home_partition
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
+from cluster_core.graph.requests.validation import check_operation
 from cluster_core.storage import keys
 
 _decode_part = message_decoder(Part)

@@ -4,17 +4,8 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from cluster_core.graph.operations import (
-    CreateEdge,
-    CreateNode,
-    DeleteEdge,
-    DeleteNode,
-    Operation,
-    UpdateEdge,
-    UpdateNode,
-)
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import (
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import (
     Date,
     Duration,
     Instant,
@@ -23,9 +14,18 @@ from cluster_core.graph.temporal import (
     Time,
     placed,
 )
-from cluster_core.graph.temporal.days import DAYS_MAX, DAYS_MIN
-from cluster_core.graph.temporal.types import DAY_NS, OFFSET_S_MAX
-from cluster_core.graph.values import INT_MAX, INT_MIN, Link, Scalar, Value
+from cluster_core.graph.model.temporal.days import DAYS_MAX, DAYS_MIN
+from cluster_core.graph.model.temporal.types import DAY_NS, OFFSET_S_MAX
+from cluster_core.graph.model.values import INT_MAX, INT_MIN, Link, Scalar, Value
+from cluster_core.graph.requests.operations import (
+    CreateEdge,
+    CreateNode,
+    DeleteEdge,
+    DeleteNode,
+    Operation,
+    UpdateEdge,
+    UpdateNode,
+)
 
 digests = st.binary(min_size=32, max_size=32)
 

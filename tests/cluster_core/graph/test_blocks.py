@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.common.types import partition_of
-from cluster_core.graph.blocks import (
+from cluster_core.graph.model.blocks import (
     NODE_NONCE,
     decode_block,
     digest_of,
@@ -23,10 +23,10 @@ from cluster_core.graph.blocks import (
     next_block,
     steer,
 )
-from cluster_core.graph.cid import cid_bytes
-from cluster_core.graph.fingerprints import fingerprint
-from cluster_core.graph.operations import CreateEdge, CreateNode
-from cluster_core.graph.values import INT_MAX, INT_MIN, Link, Value
+from cluster_core.graph.model.cid import cid_bytes
+from cluster_core.graph.model.values import INT_MAX, INT_MIN, Link, Value
+from cluster_core.graph.requests.fingerprints import fingerprint
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from tests.cluster_core.graph.strategies import digests, exact, labels, names, properties
 
 NONCE = bytes(range(16))

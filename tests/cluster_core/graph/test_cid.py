@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.cid import (
+from cluster_core.graph.model.cid import (
     any_cid_text,
     cid_bytes,
     cid_text,

@@ -7,16 +7,8 @@ import pytest
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, id_of, partition_of
 from cluster_core.errors import InternalError, TooLarge
-from cluster_core.graph.decompose import decompose
-from cluster_core.graph.operations import (
-    CreateEdge,
-    CreateNode,
-    DeleteEdge,
-    DeleteNode,
-    UpdateEdge,
-    UpdateNode,
-)
-from cluster_core.graph.parts import (
+from cluster_core.graph.evaluation.decompose import decompose
+from cluster_core.graph.evaluation.parts import (
     ChangeEdge,
     ChangeVertex,
     DropEdge,
@@ -27,7 +19,15 @@ from cluster_core.graph.parts import (
     PutEdgeIn,
     PutVertex,
 )
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import (
+    CreateEdge,
+    CreateNode,
+    DeleteEdge,
+    DeleteNode,
+    UpdateEdge,
+    UpdateNode,
+)
 from tests.cluster_core.graph.small_graph import SmallGraph
 
 

@@ -20,10 +20,13 @@ from cluster_core.errors import (
     RequestError,
     TooLarge,
 )
-from cluster_core.graph.blocks import decode_block, digest_of, link_of
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.parts import Answer, Change, Outcome, PutEdge
+from cluster_core.graph.model.blocks import decode_block, digest_of, link_of
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.records import record_block
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
     DeleteEdge,
@@ -32,9 +35,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.parts import Answer, Change, Outcome, PutEdge
-from cluster_core.graph.records import record_block
-from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 from tests.cluster_core.graph.small_graph import SmallGraph
 

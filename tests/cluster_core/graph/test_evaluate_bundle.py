@@ -8,11 +8,11 @@ import pytest
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import KotobaError
-from cluster_core.graph.blocks import digest_of, first_edge_block, first_node_block
-from cluster_core.graph.evaluate import evaluate
-from cluster_core.graph.evaluate_bundle import evaluate_independent, locks_of_bundle
-from cluster_core.graph.evaluate_transaction import Evaluated, locks_of_parts
-from cluster_core.graph.parts import PutEdge, PutEdgeIn, PutVertex, guards_of
+from cluster_core.graph.evaluation.evaluate import evaluate
+from cluster_core.graph.evaluation.evaluate_bundle import evaluate_independent, locks_of_bundle
+from cluster_core.graph.evaluation.evaluate_transaction import Evaluated, locks_of_parts
+from cluster_core.graph.evaluation.parts import PutEdge, PutEdgeIn, PutVertex, guards_of
+from cluster_core.graph.model.blocks import digest_of, first_edge_block, first_node_block
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import MemoryEngine, keys
 

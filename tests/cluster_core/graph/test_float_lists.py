@@ -5,7 +5,7 @@ from __future__ import annotations
 import cbor2
 import pytest
 
-from cluster_core.graph.blocks import decode_properties, encode_content, encode_properties
+from cluster_core.graph.model.blocks import decode_properties, encode_content, encode_properties
 
 
 @pytest.mark.parametrize("last", [1.0, 5e-324, 1e308, 0.0, -0.0, 1, True, None])

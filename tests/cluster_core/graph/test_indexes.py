@@ -9,8 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.common.types import Digest
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     VALUE_BYTES_MAX,
     IndexDefinition,
     IndexState,
@@ -20,14 +19,15 @@ from cluster_core.graph.indexes import (
     maintained,
     value_key,
 )
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import (
     DeleteEdge,
     DeleteNode,
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.records import EDGE, VERTEX
-from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 from tests.cluster_core.graph.small_graph import SmallGraph
 

@@ -12,17 +12,19 @@ from hypothesis import strategies as st
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, GroupId, partition_of, partition_of_group
 from cluster_core.errors import HasEdges, InvalidRequest, KotobaError, NotFound, TooLarge
-from cluster_core.graph.decompose_transaction import (
+from cluster_core.graph.evaluation.decompose_transaction import (
     PlacedOperation,
     decompose_transaction,
     show,
     wanted,
 )
-from cluster_core.graph.entities import Edge
-from cluster_core.graph.evaluate_transaction import evaluate_transaction, locks_of_parts
-from cluster_core.graph.fingerprints import fingerprint_with_refs, transaction_fingerprint
-from cluster_core.graph.nonces import create
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.evaluate_transaction import evaluate_transaction, locks_of_parts
+from cluster_core.graph.evaluation.parts import ChangeVertex, DropVertex, Part
+from cluster_core.graph.model.entities import Edge
+from cluster_core.graph.model.records import decode_record
+from cluster_core.graph.requests.fingerprints import fingerprint_with_refs, transaction_fingerprint
+from cluster_core.graph.requests.nonces import create
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -32,9 +34,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.parts import ChangeVertex, DropVertex, Part
-from cluster_core.graph.records import decode_record
-from cluster_core.graph.update_folding import fold_updates
+from cluster_core.graph.requests.update_folding import fold_updates
 from cluster_core.storage import keys
 from tests.cluster_core.graph.small_graph import SmallGraph
 

@@ -11,16 +11,17 @@ from hypothesis import strategies as st
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import partition_of
 from cluster_core.errors import DependencyFailed, InvalidRequest, TooLarge
-from cluster_core.graph.blocks import digest_of
-from cluster_core.graph.fingerprints import fingerprint
-from cluster_core.graph.nonces import (
+from cluster_core.graph.model.blocks import digest_of
+from cluster_core.graph.model.values import Link, encode_message, message_decoder
+from cluster_core.graph.requests.fingerprints import fingerprint
+from cluster_core.graph.requests.nonces import (
     create,
     entity_nonce,
     home_partition,
     keyed_partition,
     place_creation,
 )
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -34,8 +35,7 @@ from cluster_core.graph.operations import (
     encode_result,
     resolve_refs,
 )
-from cluster_core.graph.validation import check_batch, check_operation, work_of
-from cluster_core.graph.values import Link, encode_message, message_decoder
+from cluster_core.graph.requests.validation import check_batch, check_operation, work_of
 from tests.cluster_core.graph.strategies import creations, exact, operations
 
 LIMITS = LimitConfig(

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 
 from cluster_core.common.types import id_of
-from cluster_core.graph.parts import (
+from cluster_core.graph.evaluation.parts import (
     LARGE_DETACH,
     Change,
     ChangeEdge,
@@ -25,7 +25,7 @@ from cluster_core.graph.parts import (
     guards_of,
     locks_of,
 )
-from cluster_core.graph.values import Value, encode_message, message_decoder
+from cluster_core.graph.model.values import Value, encode_message, message_decoder
 from tests.cluster_core.graph.small_graph import SmallGraph
 from tests.cluster_core.graph.strategies import digests, exact, labels, properties
 

@@ -3,8 +3,8 @@
 import cbor2
 from hypothesis import example, given
 
-from cluster_core.graph.blocks import decode_properties, encode_properties
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.blocks import decode_properties, encode_properties
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.graph.strategies import exact, properties
 
 

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.coordinator.statements.read_tracker import ReadTracker
-from cluster_core.graph.nonces import create
-from cluster_core.graph.operations import CreateNode
-from cluster_core.graph.read_set import ReadSet, ReadSetMatcher
-from cluster_core.graph.records import VERTEX, first_record
+from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
+from cluster_core.graph.evaluation.read_set import ReadSet, ReadSetMatcher
+from cluster_core.graph.model.records import VERTEX, first_record
+from cluster_core.graph.requests.nonces import create
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 from cluster_core.scan.predicates import compile_where
 from cluster_core.storage import keys

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from cluster_core.common.types import id_of
 from cluster_core.errors import StorageFailed
-from cluster_core.graph.blocks import (
+from cluster_core.graph.model.blocks import (
     decode_block,
     digest_of,
     first_edge_block,
@@ -17,8 +17,8 @@ from cluster_core.graph.blocks import (
     next_edge_block,
     next_node_block,
 )
-from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.records import (
+from cluster_core.graph.model.entities import Edge, Entity, Vertex
+from cluster_core.graph.model.records import (
     EDGE,
     VERTEX,
     decode_record,
@@ -32,7 +32,7 @@ from cluster_core.graph.records import (
     record_labels,
     record_version,
 )
-from cluster_core.graph.values import Value, encode_message, message_decoder
+from cluster_core.graph.model.values import Value, encode_message, message_decoder
 from tests.cluster_core.graph.strategies import digests, exact, labels, names, properties
 
 timestamps = st.integers(1, (1 << 64) - 1)

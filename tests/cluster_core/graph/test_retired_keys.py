@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from cluster_core.errors import AlreadyExists, Conflict
-from cluster_core.graph.indexes import IndexState
-from cluster_core.graph.key_ownership import evaluate_ownership
-from cluster_core.graph.parts import ChangeKey
+from cluster_core.graph.evaluation.key_ownership import evaluate_ownership
+from cluster_core.graph.evaluation.parts import ChangeKey
+from cluster_core.graph.indexes.definitions import IndexState
 
 
 @pytest.mark.parametrize(

@@ -10,10 +10,10 @@ from cbor2 import dumps
 from hypothesis import given
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.blocks import decode_properties, encode_properties, first_node_block
-from cluster_core.graph.point_gate import check_blocks_for_points
-from cluster_core.graph.spatial import EARTH_RADIUS_M, Point, distance, is_within_box
-from cluster_core.graph.values import Value, message_decoder, value_from_json
+from cluster_core.graph.model.blocks import decode_properties, encode_properties, first_node_block
+from cluster_core.graph.model.point_gate import check_blocks_for_points
+from cluster_core.graph.model.spatial import EARTH_RADIUS_M, Point, distance, is_within_box
+from cluster_core.graph.model.values import Value, message_decoder, value_from_json
 from cluster_core.jobs.archive.rows import are_properties
 from tests.cluster_core.graph.strategies import points
 

@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.blocks import decode_properties, encode_properties
-from cluster_core.graph.temporal import Date, Temporal, from_stored_text, from_text
-from cluster_core.graph.temporal.days import DAYS_MAX, DAYS_MIN, civil, days_of
-from cluster_core.graph.values import Value, value_from_json
+from cluster_core.graph.model.blocks import decode_properties, encode_properties
+from cluster_core.graph.model.temporal import Date, Temporal, from_stored_text, from_text
+from cluster_core.graph.model.temporal.days import DAYS_MAX, DAYS_MIN, civil, days_of
+from cluster_core.graph.model.values import Value, value_from_json
 from cluster_core.scan.plan import Comparison
 from cluster_core.scan.predicates import compile_where
 from tests.cluster_core.graph.strategies import temporals

@@ -7,14 +7,12 @@ import pytest
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import partition_of
 from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest, KeyMoved
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.decompose_transaction import (
+from cluster_core.graph.evaluation.decompose_transaction import (
     FetchedState,
     PlacedOperation,
     decompose_transaction,
 )
-from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.keyed_operations import (
+from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     MergeEdge,
     MergeNode,
@@ -24,10 +22,17 @@ from cluster_core.graph.keyed_operations import (
     node_creation,
     node_update,
 )
-from cluster_core.graph.operations import CreateNode, DeleteNode, UpdateNode
-from cluster_core.graph.parts import ChangeKey, KeepKey
-from cluster_core.graph.unique import partition_of_key, unique_indexes, unique_key, unique_keys
-from cluster_core.graph.values import Value
+from cluster_core.graph.evaluation.parts import ChangeKey, KeepKey
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
+from cluster_core.graph.indexes.unique import (
+    partition_of_key,
+    unique_indexes,
+    unique_key,
+    unique_keys,
+)
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import CreateNode, DeleteNode, UpdateNode
 from tests.cluster_core.graph.small_graph import SmallGraph
 
 LIMITS = LimitConfig()

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.values import (
+from cluster_core.graph.model.values import (
     Link,
     Value,
     check_value,

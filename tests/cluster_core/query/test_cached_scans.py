@@ -9,9 +9,9 @@ import pytest
 from msgspec import structs
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import column_cache
+from cluster_core.coordinator import column_cache
 from cluster_core.errors import KotobaError
-from cluster_core.graph.temporal import from_stored_text
+from cluster_core.graph.model.temporal import from_stored_text
 from cluster_core.query import cached_scans
 from cluster_core.query.cached_scans import CachedGather
 from cluster_core.scan.plan import (

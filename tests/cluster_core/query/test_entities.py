@@ -12,8 +12,8 @@ from cluster_core.errors import (
     HistoryCollected,
     NotFound,
 )
-from cluster_core.graph.blocks import digest_of
-from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.model.blocks import digest_of
+from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.scan import scatter_gather
 from cluster_core.scan.plan import (
     Blocks,

@@ -19,10 +19,10 @@ from msgspec import structs
 
 from cluster_core.common.types import Digest
 from cluster_core.errors import NotFound
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.graph.values import Value
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.values import Value
 from cluster_core.query import paths, traverse
 from cluster_core.scan.ordering import order_key
 from cluster_core.scan.plan import (

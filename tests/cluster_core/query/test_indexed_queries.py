@@ -10,7 +10,7 @@ from msgspec import structs
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import TooLarge
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 from cluster_core.scan import local_index
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.plan import (

@@ -11,8 +11,8 @@ from cluster_core.errors import (
     InvalidRequest,
     TooLarge,
 )
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.scan.plan import (
     Comparison,
     Count,

@@ -8,8 +8,8 @@ from typing import Any, cast
 import pytest
 
 from cluster_core.common.types import ID_BYTES, Digest, id_of
-from cluster_core.graph import blocks
-from cluster_core.graph.entities import Edge
+from cluster_core.graph.model import blocks
+from cluster_core.graph.model.entities import Edge
 from cluster_core.scan.plan import FindEdges, OrderBy, ShortestPath, Traverse
 from cluster_core.scan.results import GraphRow, PathRow, TraversedEdge
 from tests.cluster_core.query.two_nodes import TwoNodes

@@ -11,7 +11,7 @@ from cluster_core.errors import (
     InvalidRequest,
     OutcomeUnknown,
 )
-from cluster_core.graph.entities import Vertex
+from cluster_core.graph.model.entities import Vertex
 from cluster_core.scan.cursor import cursor_timestamp
 from cluster_core.scan.plan import (
     Comparison,

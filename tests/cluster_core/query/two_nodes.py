@@ -26,15 +26,7 @@ from cluster_core.common.types import (
     partition_of,
 )
 from cluster_core.errors import HistoryCollected
-from cluster_core.graph.blocks import (
-    decode_block,
-    digest_of,
-    first_edge_block,
-    first_node_block,
-    next_block,
-)
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     PRESENT,
     IndexDefinition,
     Indexes,
@@ -44,7 +36,15 @@ from cluster_core.graph.indexes import (
     entry_keys,
     maintained,
 )
-from cluster_core.graph.records import (
+from cluster_core.graph.model.blocks import (
+    decode_block,
+    digest_of,
+    first_edge_block,
+    first_node_block,
+    next_block,
+)
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.records import (
     EDGE,
     VERTEX,
     first_record,
@@ -54,7 +54,7 @@ from cluster_core.graph.records import (
     record_kind,
     record_version,
 )
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 from cluster_core.query.execute import execute
 from cluster_core.replication import mvcc_gc
 from cluster_core.scan.host import ReadPoint

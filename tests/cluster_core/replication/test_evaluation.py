@@ -7,7 +7,7 @@ import random
 import pytest
 
 from cluster_core.common.ports import DATA
-from cluster_core.graph.indexes import PRESENT
+from cluster_core.graph.indexes.definitions import PRESENT
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine

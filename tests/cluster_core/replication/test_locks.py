@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.graph.parts import LockKind
+from cluster_core.graph.evaluation.parts import LockKind
 from cluster_core.replication.intents import WIDE_HOLDERS_MAX, WIDE_LOCKS_MIN
 from cluster_core.replication.locks import LockTable
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import Timestamp, id_of
-from cluster_core.graph.records import VERTEX, is_first_version, next_record, record_version
+from cluster_core.graph.model.records import VERTEX, is_first_version, next_record, record_version
 from cluster_core.replication import mvcc_gc
 from cluster_core.replication.mvcc_gc import GcPass, VersionFilter, kept_pairs
 from cluster_core.storage import keys, mvcc

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.scan.access_path import choose_access, explain
 from cluster_core.scan.plan import (
     GROUP_BY_LABEL,

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.graph.cid import cid_bytes
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.temporal import Temporal
-from cluster_core.graph.values import Link, Value
+from cluster_core.graph.model.cid import cid_bytes
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.temporal import Temporal
+from cluster_core.graph.model.values import Link, Value
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import OrderBy
 from tests.cluster_core.graph.strategies import points, temporals

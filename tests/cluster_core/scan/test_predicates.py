@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.graph.cid import cid_bytes
-from cluster_core.graph.values import Link, Value
+from cluster_core.graph.model.cid import cid_bytes
+from cluster_core.graph.model.values import Link, Value
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Operator, Where
 from cluster_core.scan.predicates import SMALL_BYTES_MAX, compile_where, encode_where, predicate
 

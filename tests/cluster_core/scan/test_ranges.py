@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster_core.graph.indexes import VALUE_BYTES_MAX, entry_value, value_key
-from cluster_core.graph.values import Link, Value
+from cluster_core.graph.indexes.definitions import VALUE_BYTES_MAX, entry_value, value_key
+from cluster_core.graph.model.values import Link, Value
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Operator, Where
 from cluster_core.scan.predicates import compile_where
 from cluster_core.scan.ranges import RANGES_MAX, bounds_of, composite_ranges, is_single_value

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.graph import records
+from cluster_core.graph.model import records
 from cluster_core.scan import scans, task_context
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.plan import Comparison, FindEdges, FindNodes, OrderBy

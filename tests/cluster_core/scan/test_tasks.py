@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from cluster_core.graph.records import EDGE
+from cluster_core.graph.model.records import EDGE
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.tasks import Budget, CountTask, TaskRequest, decode_request, encode_request
 

@@ -13,7 +13,7 @@ from cluster_core.errors import (
     PreconditionFailed,
     StorageFull,
 )
-from cluster_core.graph.parts import Answer, DropVertex
+from cluster_core.graph.evaluation.parts import Answer, DropVertex
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.records import RecordState, TransactionRecord, decode_transaction
 

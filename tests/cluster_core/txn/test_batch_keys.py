@@ -14,10 +14,10 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import partition_of
 from cluster_core.coordinator.write import writes
 from cluster_core.errors import IdempotencyKeyReused, KotobaError, NotFound, Overloaded
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.fingerprints import request_name
-from cluster_core.graph.keyed_operations import FindingOperation, NodeKey
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, NodeKey
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.fingerprints import request_name
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -13,8 +13,8 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import Digest, group_of, id_of, partition_of
 from cluster_core.errors import NotFound, PreconditionFailed, TooLarge
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.errors import DependencyFailed, KotobaError, NotFound, TooLarge
-from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, NodeKey
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge, NodeKey
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -16,7 +16,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import Digest, EntityId, id_of, partition_of
-from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.segments import SegmentIndex, is_complete
 from cluster_core.storage import MemoryDisk, MemoryEngine, keys, mvcc

@@ -20,10 +20,10 @@ from cluster_core.errors import (
     InvalidRequest,
     NotFound,
 )
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.fingerprints import fingerprint, request_name
-from cluster_core.graph.keyed_operations import MergeNode
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import MergeNode
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.fingerprints import fingerprint, request_name
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

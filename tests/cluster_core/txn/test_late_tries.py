@@ -10,7 +10,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest, partition_of
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
     DeleteEdge,

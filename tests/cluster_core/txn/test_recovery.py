@@ -11,7 +11,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, ReplicationConfig
 from cluster_core.common.types import Digest, GroupId, NodeId, partition_of
 from cluster_core.errors import NoLeader, NotFound
-from cluster_core.graph.operations import BatchOperation, CreateNode, DeleteNode
+from cluster_core.graph.requests.operations import BatchOperation, CreateNode, DeleteNode
 from cluster_core.replication.intents import Intent, decode_stored_intent, encode_intent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router

@@ -9,7 +9,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.errors import Conflict, StorageFull
-from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteEdge, DeleteNode
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteEdge, DeleteNode
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.cluster_core.single_node import single_node

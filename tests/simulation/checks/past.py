@@ -11,7 +11,7 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import HistoryCollected
-from cluster_core.graph.operations import OperationResult
+from cluster_core.graph.requests.operations import OperationResult
 from cluster_core.scan.plan import Get
 from tests.simulation.checks import models
 from tests.simulation.clients.workload import History

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.common.types import GroupId
-from cluster_core.graph.indexes import IndexState
+from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.replication.log_store import LogStore
 from cluster_core.server.server import Server
 from cluster_core.topology.placement.table import GroupTable

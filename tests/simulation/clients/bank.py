@@ -22,8 +22,8 @@ from typing import Any, Final
 
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import HistoryCollected, InvalidRequest, PreconditionFailed
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

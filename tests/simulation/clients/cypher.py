@@ -22,8 +22,8 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.errors import Conflict, TooLarge
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import CreateEdge, CreateNode, Operation, UpdateNode
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation, UpdateNode
 from tests.simulation.checks.replay import Happened, replay
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
 from tests.simulation.harness.world import SimNode, World

@@ -13,7 +13,8 @@ from typing import Any, Final
 
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import HistoryCollected, InvalidRequest, NotFound
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -21,7 +22,6 @@ from cluster_core.graph.operations import (
     TransactionResult,
     UpdateEdge,
 )
-from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Count, FindEdges, FindNodes, Get, Query, Traverse
 from cluster_core.scan.results import CountRow, QueryResult
 from tests.simulation.clients.workload import Client, NotExecuted, Unsure

@@ -17,9 +17,9 @@ from typing import Any, Final
 
 from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError, NotFound, RetryError
-from cluster_core.graph.entities import Edge
-from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge
+from cluster_core.graph.model.entities import Edge
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

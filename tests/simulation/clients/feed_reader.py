@@ -15,8 +15,8 @@ from typing import Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import HistoryCollected, KotobaError
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.events import Change, Event, Resolved, SlowReader
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.events import Change, Event, Resolved, SlowReader
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import World
 

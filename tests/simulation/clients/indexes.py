@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from cluster_core.errors import HistoryCollected, InvalidRequest, NotFound
-from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.scan.ordering import order_key
 from cluster_core.scan.plan import (
     AllOf,

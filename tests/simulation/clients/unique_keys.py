@@ -13,10 +13,15 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cluster_core.errors import AlreadyExists, HasEdges, NotFound
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode, NodeKey
-from cluster_core.graph.operations import CreateNode, DeleteNode, UpdateNode
-from cluster_core.graph.values import Value
+from cluster_core.graph.evaluation.keyed_operations import (
+    FindingOperation,
+    MergeEdge,
+    MergeNode,
+    NodeKey,
+)
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import CreateNode, DeleteNode, UpdateNode
 from tests.simulation.checks.invariants.unique_ownership import ONLY
 from tests.simulation.checks.linearizability import REJECTED, UNKNOWN, Rejected
 from tests.simulation.clients.workload import Client, Unsure

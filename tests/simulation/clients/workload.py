@@ -32,9 +32,9 @@ from cluster_core.errors import (
     StorageFailed,
     Unreachable,
 )
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.keyed_operations import FindingOperation
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
     DeleteEdge,

@@ -8,8 +8,9 @@ from contextlib import contextmanager
 import pytest
 
 from cluster_core.columns import builder
+from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.read import version_source
-from cluster_core.coordinator.statements import column_cache, store
+from cluster_core.coordinator.statements.execution import store
 
 __all__ = ["eager_cache"]
 

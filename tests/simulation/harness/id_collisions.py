@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from cluster_core.common.types import ID_BYTES
-from cluster_core.graph import blocks
+from cluster_core.graph.model import blocks
 
 __all__ = ["few_ids"]
 

@@ -14,9 +14,9 @@ import pytest
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import wall_of
-from cluster_core.coordinator.statements import retry, write_sets
-from cluster_core.coordinator.statements.context import StatementContext
-from cluster_core.coordinator.statements.deletion import Deletion
+from cluster_core.coordinator.statements.execution import retry, write_sets
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.deletion import Deletion
 from cluster_core.coordinator.write import paged_items
 from cluster_core.replication import host
 from cluster_core.txn import read_validation

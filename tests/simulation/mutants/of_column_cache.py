@@ -10,9 +10,9 @@ import pytest
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.read_log import ReadRecorder
 from cluster_core.columns.table import Table
+from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.version_source import PartitionState, VersionSource
-from cluster_core.coordinator.statements.column_cache import ColumnCache
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Break, Mutant, Whole
 from tests.simulation.runs import Plan

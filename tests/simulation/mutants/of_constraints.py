@@ -9,8 +9,8 @@ import pytest
 
 from cluster_core.catalog import partition_indexes
 from cluster_core.catalog.partition_indexes import PartitionIndexes
-from cluster_core.coordinator.statements.edge_uniqueness import EdgeUniqueness
-from cluster_core.graph import (
+from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
+from cluster_core.graph.evaluation import (
     evaluate,
     evaluate_bundle,
     evaluate_transaction,
@@ -18,9 +18,9 @@ from cluster_core.graph import (
     key_ownership,
     parts,
 )
-from cluster_core.graph.constraints import Constraints, constraints_by_label
-from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.parts import LacksKey, Lock, Part
+from cluster_core.graph.evaluation.parts import LacksKey, Lock, Part
+from cluster_core.graph.indexes.constraints import Constraints, constraints_by_label
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.replication import evaluation
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules import constraints

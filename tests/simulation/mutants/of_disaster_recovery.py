@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.disaster_recovery import planning
 from cluster_core.jobs.disaster_recovery.catalog_state import Pairs, carried_over
 from cluster_core.jobs.disaster_recovery.survivors import SurvivingGroup

@@ -7,9 +7,9 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.graph.evaluate_bundle import evaluate_independent
-from cluster_core.graph.operations import CreateEdge
-from cluster_core.graph.parts import PutEdge
+from cluster_core.graph.evaluation.evaluate_bundle import evaluate_independent
+from cluster_core.graph.evaluation.parts import PutEdge
+from cluster_core.graph.requests.operations import CreateEdge
 from cluster_core.txn import edge_batches, participant, two_phase_commit
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.edge_batches import Bundled, _Edge, _EdgeDependencies

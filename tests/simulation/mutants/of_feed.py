@@ -12,7 +12,7 @@ from cluster_core.coordinator.changefeed import feed
 from cluster_core.coordinator.changefeed.bus import Subscription
 from cluster_core.coordinator.changefeed.feed import Feed, Portion
 from cluster_core.coordinator.changefeed.sources import Sources
-from cluster_core.graph.events import Change
+from cluster_core.graph.model.events import Change
 from cluster_core.replication import closed_timestamps
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.replica import Replica

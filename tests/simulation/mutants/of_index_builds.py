@@ -10,8 +10,8 @@ from cluster_core.catalog import key_claims
 from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
 from cluster_core.catalog.partition_indexes import PartitionIndexes
-from cluster_core.graph import key_ownership
-from cluster_core.graph.parts import ChangeKey, Outcome, View
+from cluster_core.graph.evaluation import key_ownership
+from cluster_core.graph.evaluation.parts import ChangeKey, Outcome, View
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules import index_builds

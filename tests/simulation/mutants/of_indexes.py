@@ -7,8 +7,9 @@ from collections.abc import Iterable
 import pytest
 
 from cluster_core.catalog.partition_indexes import PartitionIndexes
-from cluster_core.graph import evaluate, indexes
-from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.evaluation import evaluate
+from cluster_core.graph.indexes import definitions as indexes
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.replication.evaluation import Evaluation
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan

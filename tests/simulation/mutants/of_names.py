@@ -11,10 +11,11 @@ from cluster_core.common.ports import DATA, Batch
 from cluster_core.common.types import ID_BYTES, Digest, Timestamp
 from cluster_core.coordinator.write import assembly, delivery
 from cluster_core.errors import Conflict, NameTaken
-from cluster_core.graph import evaluate, evaluate_transaction, nonces
-from cluster_core.graph.nonces import Creation, create
-from cluster_core.graph.operations import CreateEdge, CreateNode
-from cluster_core.graph.parts import Lock, Part, PutEdge, locks_of
+from cluster_core.graph.evaluation import evaluate, evaluate_transaction
+from cluster_core.graph.evaluation.parts import Lock, Part, PutEdge, locks_of
+from cluster_core.graph.requests import nonces
+from cluster_core.graph.requests.nonces import Creation, create
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from cluster_core.replication.command import Command
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica

@@ -16,9 +16,10 @@ from cluster_core.coordinator.write import writes
 from cluster_core.coordinator.write.assembly import Assembler
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import RequestError
-from cluster_core.graph import decompose, evaluate
-from cluster_core.graph.fingerprints import fingerprint_with_refs, transaction_fingerprint
-from cluster_core.graph.nonces import (
+from cluster_core.graph.evaluation import decompose, evaluate
+from cluster_core.graph.evaluation.parts import Outcome, PutEdge, PutEdgeIn, View
+from cluster_core.graph.requests.fingerprints import fingerprint_with_refs, transaction_fingerprint
+from cluster_core.graph.requests.nonces import (
     Creation,
     create,
     entity_nonce,
@@ -26,8 +27,7 @@ from cluster_core.graph.nonces import (
     keyed_partition,
     place_creation,
 )
-from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, Operation
-from cluster_core.graph.parts import Outcome, PutEdge, PutEdgeIn, View
+from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, CreateNode, Operation
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.mvcc_gc import GcPass
 from cluster_core.replication.replica import Replica

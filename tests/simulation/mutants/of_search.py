@@ -10,7 +10,7 @@ import pytest
 from cluster_core.coordinator.search.feed import Position, VersionFeed
 from cluster_core.coordinator.search.local_index import LocalIndex
 from cluster_core.coordinator.search.prefetch import Prefetch
-from cluster_core.coordinator.statements.index_search import IndexSearch
+from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
 from tests.simulation.mutants.hunt import Break, Mutant, Whole

@@ -1,9 +1,9 @@
-"""Mutants of speculative writes (``coordinator/statements/speculation.py``)."""
+"""Mutants of speculative writes (``coordinator/statements/execution/speculation.py``)."""
 
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.coordinator.statements import retry
-from cluster_core.coordinator.statements.read_tracker import ReadTracker
-from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.execution import retry
+from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules import speculation
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.graph.derived import Pair
+from cluster_core.graph.indexes.derived import Pair
 from cluster_core.jobs.standby import driver, partitions, primary, restart_fence
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.primary import Primary

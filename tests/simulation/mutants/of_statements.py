@@ -13,14 +13,19 @@ import pytest
 from cluster_core.catalog import index_progress
 from cluster_core.catalog.index_progress import IndexProgress
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import batch_commit, retry, statements, transactions
-from cluster_core.coordinator.statements.activity import Activity
-from cluster_core.coordinator.statements.batches import Batches
-from cluster_core.coordinator.statements.read_tracker import ReadTracker
-from cluster_core.coordinator.statements.retry import RetryLoop
-from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.coordinator.statements.execution import (
+    batch_commit,
+    retry,
+    statements,
+    transactions,
+)
+from cluster_core.coordinator.statements.execution.batches import Batches
+from cluster_core.coordinator.statements.execution.retry import RetryLoop
+from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.errors import Outdated
-from cluster_core.graph.read_set import ReadSet
+from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.replication import evaluation
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import encode_intent

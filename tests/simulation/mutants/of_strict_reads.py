@@ -17,7 +17,7 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.coordinator.read.point_reads import PointReads
 from cluster_core.coordinator.read.read_index import ReadIndex
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
-from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.raft import Ready
 from cluster_core.replication.ack_barrier import AckBarrier, Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here

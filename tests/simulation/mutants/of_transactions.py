@@ -12,9 +12,9 @@ import pytest
 from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.graph import evaluate as evaluation
-from cluster_core.graph.evaluate_transaction import locks_of_parts
-from cluster_core.graph.parts import ChangeVertex, Lock, LockKind, Part, locks_of
+from cluster_core.graph.evaluation import evaluate as evaluation
+from cluster_core.graph.evaluation.evaluate_transaction import locks_of_parts
+from cluster_core.graph.evaluation.parts import ChangeVertex, Lock, LockKind, Part, locks_of
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.locks import LockTable

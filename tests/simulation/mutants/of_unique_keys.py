@@ -13,10 +13,9 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import id_of
 from cluster_core.coordinator.write import delivery, merges
 from cluster_core.errors import OutcomeUnknown, RetryError
-from cluster_core.graph import decompose_transaction, evaluate, key_ownership, parts, unique
-from cluster_core.graph.decompose_transaction import PlacedOperation, StateRequest
-from cluster_core.graph.indexes import value_key
-from cluster_core.graph.parts import (
+from cluster_core.graph.evaluation import decompose_transaction, evaluate, key_ownership, parts
+from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation, StateRequest
+from cluster_core.graph.evaluation.parts import (
     ChangeKey,
     ChangeVertex,
     DropVertex,
@@ -26,7 +25,9 @@ from cluster_core.graph.parts import (
     PutVertex,
     View,
 )
-from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes, UniqueKey
+from cluster_core.graph.indexes import unique
+from cluster_core.graph.indexes.definitions import value_key
+from cluster_core.graph.indexes.unique import NO_UNIQUE_INDEXES, UniqueIndexes, UniqueKey
 from cluster_core.replication.evaluation import Draft
 from cluster_core.storage import keys
 from cluster_core.txn import atomic, executor, key_owners

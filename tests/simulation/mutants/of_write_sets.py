@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from cluster_core.graph import evaluate_transaction, evaluate_write_set
-from cluster_core.graph.parts import ChangeKey, Outcome, View
+from cluster_core.graph.evaluation import evaluate_transaction, evaluate_write_set
+from cluster_core.graph.evaluation.parts import ChangeKey, Outcome, View
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Everywhere, Mutant

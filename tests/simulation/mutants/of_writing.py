@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.common.types import group_of
 from cluster_core.errors import KotobaError, NoLeader
-from cluster_core.graph.parts import Outcome
+from cluster_core.graph.evaluation.parts import Outcome
 from cluster_core.raft.messages import Entry
 from cluster_core.replication import replica, rpc
 from cluster_core.replication.evaluation import Draft, Evaluation

@@ -10,7 +10,7 @@ import pytest
 
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.graph.parts import Lock, Part, View
+from cluster_core.graph.evaluation.parts import Lock, Part, View
 from cluster_core.txn import executor, participant
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.resolution import Committed, IntentResolver

@@ -21,7 +21,7 @@ from cluster_core.errors import (
     TooLarge,
     Unavailable,
 )
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.archive.segments import decode_page

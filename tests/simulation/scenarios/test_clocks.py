@@ -8,7 +8,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import AHEAD_MS_MAX, COUNTER_BITS, wall_of
-from cluster_core.graph.events import Change
+from cluster_core.graph.model.events import Change
 from cluster_core.scan.plan import Count
 from cluster_core.server.health import health_of, readiness_of
 from tests.simulation.checks.watch import Watch

@@ -16,11 +16,12 @@ import pytest
 from cluster_core.columns import generation
 from cluster_core.columns.view import GraphView
 from cluster_core.common.ports import DATA
+from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.read import version_source
 from cluster_core.coordinator.read.version_source import VersionSource
-from cluster_core.coordinator.statements import column_cache, store
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.query import cached_scans
 from cluster_core.scan.plan import FindNodes, OrderBy
 from cluster_core.storage import keys, mvcc

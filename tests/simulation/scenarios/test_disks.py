@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.common.types import GroupId
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, StorageFailed, StorageFull
-from cluster_core.graph.operations import CreateNode, OperationResult
+from cluster_core.graph.requests.operations import CreateNode, OperationResult
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import (

@@ -14,10 +14,10 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.errors import HistoryCollected, InvalidRequest
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.events import Change, Event, Resolved, SlowReader
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.events import Change, Event, Resolved, SlowReader
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

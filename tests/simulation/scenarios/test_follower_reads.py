@@ -16,7 +16,7 @@ from cluster_core.common.ports import DATA
 from cluster_core.common.types import id_of
 from cluster_core.coordinator.read import queries
 from cluster_core.errors import HistoryCollected, KotobaError
-from cluster_core.graph.operations import DeleteNode, UpdateNode
+from cluster_core.graph.requests.operations import DeleteNode, UpdateNode
 from cluster_core.query.execute import execute as execute_query
 from cluster_core.scan.plan import Count, FindNodes, Get, History, OrderBy
 from cluster_core.scan.results import QueryResult

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.standby import partitions
 from cluster_core.scan.plan import AllOf, Comparison, FindNodes
 from tests.simulation.checks.watch import Watch

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.coordinator.statements import retry, write_sets
+from cluster_core.coordinator.statements.execution import retry, write_sets
 from cluster_core.coordinator.write import paged_items
 from cluster_core.txn import read_validation
 from tests.simulation.harness.world import play

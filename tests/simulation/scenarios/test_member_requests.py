@@ -14,8 +14,8 @@ from cluster_core.errors import (
     OutcomeUnknown,
     Unavailable,
 )
-from cluster_core.graph.events import ClusterEvent, EventType
-from cluster_core.graph.operations import BatchOperation, CreateNode
+from cluster_core.graph.model.events import ClusterEvent, EventType
+from cluster_core.graph.requests.operations import BatchOperation, CreateNode
 from tests.simulation.harness.world import SimNode, World, play
 
 pytestmark = [pytest.mark.simulation]

@@ -17,7 +17,7 @@ import pytest
 
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Refused, Unavailable
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.rebalance.replica_mover import MOVES_MAX
 from cluster_core.topology.membership.members import Member
 from tests.simulation.checks.watch import Watch

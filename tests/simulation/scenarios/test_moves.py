@@ -12,7 +12,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.ports import RAFT
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
-from cluster_core.graph.events import ClusterEvent
+from cluster_core.graph.model.events import ClusterEvent
 from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, read_replica_record
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import keys

@@ -10,9 +10,14 @@ import pytest
 from cluster_core.common.ports import Protocols
 from cluster_core.common.versions import POINTS
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.keyed_operations import MergeNode
-from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, UpdateNode
-from cluster_core.graph.spatial import Point
+from cluster_core.graph.evaluation.keyed_operations import MergeNode
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.requests.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    UpdateNode,
+)
 from cluster_core.scan import scans
 from cluster_core.scan.plan import Comparison, FindNodes
 from cluster_core.topology.membership.handshake import SPOKEN

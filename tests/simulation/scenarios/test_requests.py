@@ -10,7 +10,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.errors import NoLeader, OutcomeUnknown
-from cluster_core.graph.operations import UpdateNode
+from cluster_core.graph.requests.operations import UpdateNode
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.steps import (
     CLOSED_S,

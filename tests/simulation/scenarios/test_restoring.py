@@ -13,7 +13,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound
-from cluster_core.graph.blocks import first_node_block
+from cluster_core.graph.model.blocks import first_node_block
 from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row

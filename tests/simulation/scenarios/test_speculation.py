@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
-from cluster_core.coordinator.statements.speculation import SCANNED_MAX
-from cluster_core.graph.cid import cid_text
+from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX
+from cluster_core.graph.model.cid import cid_text
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import speculation
 from tests.simulation.schedules.steps import at_home, leading

@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
-from cluster_core.graph.operations import BatchOperation, CreateNode, UpdateNode
+from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.standby import protocol

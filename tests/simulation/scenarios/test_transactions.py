@@ -18,8 +18,8 @@ from cluster_core.errors import (
     NotFound,
     PreconditionFailed,
 )
-from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.entities import Edge, Entity, Vertex
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.graph.operations import UpdateNode
+from cluster_core.graph.requests.operations import UpdateNode
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.schedules.steps import at_home, execute, read, update
 

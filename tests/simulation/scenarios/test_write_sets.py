@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.coordinator.statements import write_sets
+from cluster_core.coordinator.statements.execution import write_sets
 from tests.simulation.harness.world import play
 from tests.simulation.runs import run
 from tests.simulation.schedules import write_sets as schedules

@@ -10,14 +10,14 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.graph.blocks import (
+from cluster_core.graph.model.blocks import (
     decode_block,
     digest_of,
     first_edge_block,
     first_node_block,
     next_block,
 )
-from cluster_core.graph.records import VERTEX
+from cluster_core.graph.model.records import VERTEX
 from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, hash_of, home_of, sum_of

@@ -16,8 +16,8 @@ from cluster_core.common.ports import DATA
 from cluster_core.common.status import BackupJobStatus, BackupStatus
 from cluster_core.common.types import META_GROUP, Digest
 from cluster_core.errors import KotobaError, StorageFull, Unavailable
-from cluster_core.graph.operations import CreateEdge, DeleteNode, OperationResult
-from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.graph.model.records import VERTEX, record_kind
+from cluster_core.graph.requests.operations import CreateEdge, DeleteNode, OperationResult
 from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.jobs.archive.repository import BackupRepository

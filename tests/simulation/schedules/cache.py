@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.graph.operations import CreateEdge, DeleteEdge, DeleteNode
+from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode
 from cluster_core.scan.plan import Traverse
 from cluster_core.scan.results import CountRow
 from tests.simulation.checks.watch import Watch

@@ -15,7 +15,7 @@ from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import Conflict, ConstraintViolated, KotobaError
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

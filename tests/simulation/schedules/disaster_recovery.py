@@ -18,7 +18,7 @@ from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import META_GROUP, Digest, GroupId, NodeName, Timestamp, group_of
 from cluster_core.errors import KotobaError
-from cluster_core.graph.operations import CreateEdge, UpdateNode
+from cluster_core.graph.requests.operations import CreateEdge, UpdateNode
 from cluster_core.jobs.disaster_recovery import (
     RecoveryPlan,
     StoreInspection,

@@ -9,7 +9,7 @@ from typing import Any
 
 from cluster_core.common.types import Digest, GroupId
 from cluster_core.errors import KotobaError, NotFound, OutcomeUnknown
-from cluster_core.graph.operations import BatchOperation, CreateEdge, OperationResult
+from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, OperationResult
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.id_collisions import few_ids

@@ -17,8 +17,13 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.errors import HistoryCollected
-from cluster_core.graph.events import Change, Resolved
-from cluster_core.graph.operations import BatchOperation, CreateNode, OperationResult, UpdateNode
+from cluster_core.graph.model.events import Change, Resolved
+from cluster_core.graph.requests.operations import (
+    BatchOperation,
+    CreateNode,
+    OperationResult,
+    UpdateNode,
+)
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.feed_reader import FeedReader
 from tests.simulation.clients.workload import Client, History

@@ -17,9 +17,9 @@ from cluster_core.catalog.index_progress import ASKED_MAX, IndexProgress
 from cluster_core.catalog.key_claims import KeyClaims
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
-from cluster_core.coordinator.statements.write_sets import CHANGES_MIN
+from cluster_core.coordinator.statements.execution.write_sets import CHANGES_MIN
 from cluster_core.errors import AlreadyExists, KotobaError, RequestError, Unavailable
-from cluster_core.graph.operations import DeleteNode, UpdateNode
+from cluster_core.graph.requests.operations import DeleteNode, UpdateNode
 from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History

@@ -13,9 +13,16 @@ from typing import Any, Final
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.common.types import group_of
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, OutcomeUnknown
-from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode, NodeKey
-from cluster_core.graph.nonces import create
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import (
+    FindingOperation,
+    MergeEdge,
+    MergeNode,
+    NodeKey,
+)
+from cluster_core.graph.indexes.unique import partition_of_key, unique_key
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.nonces import create
+from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
     DeleteNode,
@@ -23,8 +30,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.unique import partition_of_key, unique_key
-from cluster_core.graph.values import Value
 from cluster_core.scan.plan import FindEdges, FindNodes
 from cluster_core.txn.key_owners import KeyOwners
 from tests.simulation.checks.invariants.unique_ownership import ONLY

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from cluster_core.common.types import ID_BYTES, Digest
 from cluster_core.errors import Conflict, KotobaError, NotFound, OutcomeUnknown
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -10,7 +10,7 @@ import asyncio
 from contextlib import suppress
 
 from cluster_core.errors import KotobaError, OutcomeUnknown
-from cluster_core.graph.operations import UpdateNode
+from cluster_core.graph.requests.operations import UpdateNode
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import World
 from tests.simulation.schedules.steps import (

@@ -26,8 +26,9 @@ from cluster_core.errors import (
     NotFound,
     NotLeader,
 )
-from cluster_core.graph.keyed_operations import FindingOperation, NodeKey
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, NodeKey
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -38,7 +39,6 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Blocks, FindNodes
 from cluster_core.storage import keys
 from tests.held import hold_back

@@ -27,9 +27,9 @@ from cluster_core.errors import (
     RetryError,
     Unavailable,
 )
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.events import Change
-from cluster_core.graph.operations import DeleteEdge
+from cluster_core.graph.model.entities import Edge, Vertex
+from cluster_core.graph.model.events import Change
+from cluster_core.graph.requests.operations import DeleteEdge
 from cluster_core.jobs.archive.manifests import ArchivedKey, encode_manifest
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, sum_of_digests

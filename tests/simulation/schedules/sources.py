@@ -14,7 +14,7 @@ from typing import Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.standby.protocol import decode_asked
 from cluster_core.jobs.standby.restart_fence import PATIENCE_S
 from cluster_core.scan.plan import FindNodes

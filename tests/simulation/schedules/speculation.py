@@ -6,8 +6,8 @@ another way.
 
 import asyncio
 
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import UpdateNode
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.requests.operations import UpdateNode
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.schedules.steps import (

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from cluster_core.errors import KotobaError
-from cluster_core.graph.entities import Vertex
+from cluster_core.graph.model.entities import Vertex
 from cluster_core.scan.plan import FindNodes, Get
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import CLOSED_S, ask, create, set_links, settle, update

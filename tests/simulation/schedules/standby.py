@@ -27,8 +27,8 @@ from cluster_core.errors import (
     ReadOnly,
     Unreachable,
 )
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -19,8 +19,8 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import AlreadyExists, Conflict
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

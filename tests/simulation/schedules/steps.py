@@ -15,9 +15,9 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, group_of
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.events import ClusterEvent
-from cluster_core.graph.operations import (
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.events import ClusterEvent
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateNode,
     Operation,

@@ -17,7 +17,7 @@ from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.types import META_GROUP, Digest
 from cluster_core.coordinator.read.snapshot_rounds import QUIET_ROUNDS
 from cluster_core.errors import KotobaError
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.raft import Role
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director

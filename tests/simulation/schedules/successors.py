@@ -13,7 +13,7 @@ from typing import Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -24,7 +24,7 @@ from cluster_core.errors import (
     OutcomeUnknown,
     Refused,
 )
-from cluster_core.graph.entities import Vertex
+from cluster_core.graph.model.entities import Vertex
 from cluster_core.raft.messages import SnapshotOffer
 from cluster_core.replication.rpc import REQUEST
 from cluster_core.replication.snapshots import SNAPSHOT

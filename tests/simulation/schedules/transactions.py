@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cluster_core.errors import Conflict, KotobaError
-from cluster_core.graph.operations import UpdateNode
+from cluster_core.graph.requests.operations import UpdateNode
 from cluster_core.storage import keys
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World

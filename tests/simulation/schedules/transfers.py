@@ -17,7 +17,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig, RaftConfig, ReplicationConfig
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.errors import KotobaError
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.replication.snapshots.messages import Chunk, decode_request, encode
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import keys

@@ -13,10 +13,12 @@ from cluster_core.common.ports import DATA
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, Digest, Partition, group_of
 from cluster_core.errors import AlreadyExists, Conflict, NotFound, RetryError
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.graph.keyed_operations import FindingOperation, MergeNode, NodeKey
-from cluster_core.graph.operations import (
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeNode, NodeKey
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.indexes.unique import partition_of_key, unique_key
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
@@ -24,8 +26,6 @@ from cluster_core.graph.operations import (
     OperationResult,
     UpdateNode,
 )
-from cluster_core.graph.unique import partition_of_key, unique_key
-from cluster_core.graph.values import Value
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.plan import Get

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any, Final
 from unittest.mock import patch
 
-from cluster_core.coordinator.statements.context import StatementContext
-from cluster_core.coordinator.statements.read_tracker import ReadTracker
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.errors import AlreadyExists
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History

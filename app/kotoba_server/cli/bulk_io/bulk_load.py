@@ -18,7 +18,8 @@ from typing import Any, Final, NamedTuple
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.errors import RequestError
-from cluster_core.graph.blocks import (
+from cluster_core.graph.indexes.unique import UniqueIndexes, unique_keys
+from cluster_core.graph.model.blocks import (
     NONCE_BYTES,
     encode_columns,
     encode_label,
@@ -26,11 +27,8 @@ from cluster_core.graph.blocks import (
     first_edge_block,
     first_node_block,
 )
-from cluster_core.graph.operations import CreateEdge, CreateNode
-from cluster_core.graph.records import edge_form, vertex_form
-from cluster_core.graph.unique import UniqueIndexes, unique_keys
-from cluster_core.graph.validation import check_operation, check_size
-from cluster_core.graph.values import (
+from cluster_core.graph.model.records import edge_form, vertex_form
+from cluster_core.graph.model.values import (
     Value,
     are_all_scalar,
     are_simple,
@@ -38,6 +36,8 @@ from cluster_core.graph.values import (
     properties_from_json,
     value_from_json,
 )
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode
+from cluster_core.graph.requests.validation import check_operation, check_size
 from cluster_core.jobs.archive import rows as archived
 from cluster_core.jobs.archive.segments import PAGE_ROWS_MAX, pages_of_firsts
 from kotoba_server.cli.bulk_io.create_operations import Creations, unknown

@@ -23,10 +23,10 @@ from functools import partial
 from typing import Any, Final, Literal
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.cid import parse_any_cid
-from cluster_core.graph.spatial import Point, system_named
-from cluster_core.graph.temporal import TEMPORAL_TYPES, from_text
-from cluster_core.graph.values import INT_MAX, INT_MIN, value_to_json
+from cluster_core.graph.model.cid import parse_any_cid
+from cluster_core.graph.model.spatial import Point, system_named
+from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
+from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
 from kotoba_server.cli.bulk_io.notations import (
     BOOLEANS,
     NULL_MARKERS,

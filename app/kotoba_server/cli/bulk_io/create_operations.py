@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.cid import cid_text, parse_cid
+from cluster_core.graph.model.cid import cid_text, parse_cid
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
 from kotoba_server.cli.bulk_io.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row
 

@@ -22,10 +22,10 @@ from http import HTTPStatus
 from typing import Any, BinaryIO, Final, Literal, NamedTuple
 
 from cluster_core.common.types import Digest
-from cluster_core.graph.blocks import decode_block, link_of, linked_digest
-from cluster_core.graph.car import CarWriter, archived_blocks
-from cluster_core.graph.cid import cid_text, parse_cid
-from cluster_core.graph.values import Link
+from cluster_core.graph.model.blocks import decode_block, link_of, linked_digest
+from cluster_core.graph.model.car import CarWriter, archived_blocks
+from cluster_core.graph.model.cid import cid_text, parse_cid
+from cluster_core.graph.model.values import Link
 from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.connection.api import Api, one_ahead, together
 from kotoba_server.command_errors import CommandFailed

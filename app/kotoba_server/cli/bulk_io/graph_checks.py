@@ -14,8 +14,8 @@ from typing import Any, Final, NamedTuple
 
 import orjson
 
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.values import INT_MAX
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.values import INT_MAX
 from kotoba_server.cli.bulk_io.rows import EdgeRow, NodeRow
 from kotoba_server.cli.bulk_io.sources import Kind
 from kotoba_server.cli.connection.api import Api

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from typing import Any, Final
 
-from cluster_core.graph.temporal import from_text
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from kotoba_server.cli.bulk_io.columns import Column
 from kotoba_server.cli.bulk_io.formats.content import BadSource, Table
 from kotoba_server.cli.bulk_io.headers import column_of

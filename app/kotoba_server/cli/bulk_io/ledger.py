@@ -24,7 +24,7 @@ from itertools import repeat
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.cli.bulk_io.rows import Key, Names
 
 __all__ = ["Counts", "FileProgress", "FileRecord", "Ledger", "LedgerFailed", "Place", "RowError"]

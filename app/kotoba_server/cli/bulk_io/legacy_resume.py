@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cluster_core.graph.temporal import TEMPORAL_TYPES, from_text
+from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
 from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
 from kotoba_server.cli.bulk_io.formats.content import BadSource, Cells, Documents, Table
 from kotoba_server.cli.bulk_io.headers import column_of, columns_of

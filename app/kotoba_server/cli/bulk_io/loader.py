@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple, Protocol
 import msgspec
 import orjson
 
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.cli.bulk_io.create_operations import Creations
 from kotoba_server.cli.bulk_io.derived import Identified, Input, chunks_of, file_of
 from kotoba_server.cli.bulk_io.ledger import Counts, FileProgress, Ledger, RowError

@@ -14,8 +14,8 @@ from typing import Any, Final
 import orjson
 
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.unique import unique_key
-from cluster_core.graph.values import value_from_json
+from cluster_core.graph.indexes.unique import unique_key
+from cluster_core.graph.model.values import value_from_json
 from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
 from kotoba_server.cli.bulk_io.create_operations import cid_of_end, repeated, same_id, unknown
 from kotoba_server.cli.bulk_io.ledger import Ledger, RowError

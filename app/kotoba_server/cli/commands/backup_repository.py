@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 from cluster_core.common.hlc import first_of_ms, format_timestamp, parse_timestamp, rfc3339
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.values import properties_to_json
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.values import properties_to_json
 from cluster_core.jobs.archive.chains import links, of_cluster, stretches
 from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.repository import BackupRepository, Catalogue

@@ -11,7 +11,7 @@ from typing import BinaryIO
 
 import orjson
 
-from cluster_core.graph.car import BadBlock
+from cluster_core.graph.model.car import BadBlock
 from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.connection.api import Api

@@ -119,7 +119,7 @@ def events(
     ``cluster`` selects only cluster events; ``entities`` adds the node or edge after each change.
     """
     if cluster:
-        from cluster_core.graph.events import EventType
+        from cluster_core.graph.model.events import EventType
 
         types = ",".join(EventType)
     asyncio.run(_follow(url, types, since, entities=entities, as_json=as_json))

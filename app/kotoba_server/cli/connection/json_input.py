@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import orjson
 
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 __all__ = ["BadJson", "read_json"]
 

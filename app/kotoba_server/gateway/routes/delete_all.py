@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import msgspec
 from fastapi import APIRouter, Depends, Query, Response
 
-from cluster_core.coordinator.statements import delete_all
+from cluster_core.coordinator.statements.execution import delete_all
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once
 from kotoba_server.gateway.entity_reads import timeout_of
 from kotoba_server.gateway.ports import Database

@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Depends, Query, Request, Response
 
 from cluster_core.errors import NotFound
-from cluster_core.graph import entities
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model import entities
+from cluster_core.graph.model.cid import parse_cid
 from cluster_core.scan.plan import Blocks, History, Neighbours
 from cluster_core.scan.results import VersionRow
 from kotoba_server.gateway.conditional import unless_cached

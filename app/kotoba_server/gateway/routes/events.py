@@ -24,7 +24,7 @@ from starlette.websockets import WebSocketState
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest, KotobaError
-from cluster_core.graph.events import ClusterEvent, Event, EventType, Resolved, SlowReader
+from cluster_core.graph.model.events import ClusterEvent, Event, EventType, Resolved, SlowReader
 from kotoba_server.gateway.ports import Database, EventSubscription
 from kotoba_server.gateway.problems import invalid, presentable
 from kotoba_server.gateway.rendering import entity_json

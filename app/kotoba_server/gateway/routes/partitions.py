@@ -8,7 +8,7 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Query, Response
 from pydantic import BaseModel, ConfigDict
 
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering import json_response, to_fastapi

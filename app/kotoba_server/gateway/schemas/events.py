@@ -11,7 +11,7 @@ from fastapi.encoders import jsonable_encoder
 from pydantic import Field, TypeAdapter, WithJsonSchema
 from typing_extensions import TypeAliasType
 
-from cluster_core.graph.events import EventType
+from cluster_core.graph.model.events import EventType
 from kotoba_server.gateway.schemas.entities import Entity
 from kotoba_server.gateway.schemas.values import (
     CidText,

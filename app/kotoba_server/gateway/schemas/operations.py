@@ -9,9 +9,9 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, WithJsonSchema
 from typing_extensions import TypeAliasType
 
 from cluster_core.common.types import Digest
-from cluster_core.graph import keyed_operations
-from cluster_core.graph import operations as core
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.evaluation import keyed_operations
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.requests import operations as core
 from kotoba_server.gateway.schemas.problems import Problem
 from kotoba_server.gateway.schemas.values import (
     CID_EXAMPLE,

@@ -9,9 +9,9 @@ from typing_extensions import TypeAliasType
 
 from cluster_core.common import types
 from cluster_core.common.types import Digest
-from cluster_core.graph import keyed_operations
-from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.values import value_from_json
+from cluster_core.graph.evaluation import keyed_operations
+from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.values import value_from_json
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan import plan
 from cluster_core.scan.plan import LIMIT_DEFAULT, ORDER_BY_MAX

@@ -7,7 +7,7 @@ from typing import Annotated
 from pydantic import BaseModel, ConfigDict, Field
 
 from cluster_core.common.types import Digest
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model.cid import parse_cid
 from cluster_core.scan.plan import LIMIT_DEFAULT, Blocks
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.operations import TimeoutMs, TimeoutParameter

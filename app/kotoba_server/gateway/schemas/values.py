@@ -1,7 +1,7 @@
 """API schemas for values, CIDs and timestamps, and the base classes of all models.
 
-:mod:`cluster_core.graph.values` defines the JSON form of values, and :mod:`cluster_core.common.hlc`
-the text form of timestamps.
+:mod:`cluster_core.graph.model.values` defines the JSON form of values, and
+:mod:`cluster_core.common.hlc` the text form of timestamps.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from typing_extensions import TypeAliasType
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.validation import check_items
-from cluster_core.graph.values import (
+from cluster_core.graph.model.values import (
     INT_MAX,
     INT_MIN,
     Value,
     properties_to_json,
     value_from_json,
 )
+from cluster_core.graph.requests.validation import check_items
 from kotoba_server.gateway.problems import ERRORS_LISTED_MAX, invalid_request
 
 __all__ = [

@@ -19,8 +19,8 @@ from cluster_core.cypher.functions.signatures import FunctionContext, Meter
 from cluster_core.cypher.functions.strings import random_uuid
 from cluster_core.cypher.sizes import DEPTH_MAX, ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 __all__ = ["TABLE", "type_name"]
 

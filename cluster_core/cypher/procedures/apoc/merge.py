@@ -11,7 +11,7 @@ from cluster_core.cypher.procedures.arguments import present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Kind, Node
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 
 __all__ = ["TABLE"]
 

@@ -14,7 +14,7 @@ from cluster_core.cypher.procedures.arguments import elements_of, option, storab
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.sizes import bounded
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 
 __all__ = ["TABLE"]
 

@@ -11,10 +11,10 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.traversal import SIDES, Hops, Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
-from cluster_core.cypher.runtime.evaluators import Evaluator
-from cluster_core.cypher.runtime.hops import HopSpec, key_of, refuse_unless_null
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.vectorized import satisfying
+from cluster_core.cypher.runtime.operators.hops import HopSpec, key_of, refuse_unless_null
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
-from cluster_core.cypher.runtime.vectorized import satisfying
 from cluster_core.cypher.runtime.vectors import (
     Nodes,
     Numbers,

@@ -27,8 +27,8 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.context import READ_WORK
 from cluster_core.cypher.runtime.input_order import in_input_order
+from cluster_core.cypher.runtime.operators.scans import ScanSpec, Seek, paired
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
-from cluster_core.cypher.runtime.scans import ScanSpec, Seek, paired
 from cluster_core.cypher.runtime.vectors import Nodes, Relationships, Scalar
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element

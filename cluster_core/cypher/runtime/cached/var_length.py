@@ -15,11 +15,11 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
+from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.input_order import in_input_order
+from cluster_core.cypher.runtime.paths.var_length import is_on_cycle
 from cluster_core.cypher.runtime.pipeline import Batches
-from cluster_core.cypher.runtime.var_length import is_on_cycle
-from cluster_core.cypher.runtime.vectorized import satisfying
 from cluster_core.cypher.runtime.vectors import Nodes, RelationshipLists, Relationships
 
 __all__ = ["CachedReach", "CachedTrails"]

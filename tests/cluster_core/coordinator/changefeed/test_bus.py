@@ -8,7 +8,14 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
-from cluster_core.graph.events import Change, ClusterEvent, Event, EventType, Resolved, SlowReader
+from cluster_core.graph.model.events import (
+    Change,
+    ClusterEvent,
+    Event,
+    EventType,
+    Resolved,
+    SlowReader,
+)
 
 BYTES = 10_000
 

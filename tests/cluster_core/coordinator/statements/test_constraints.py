@@ -7,7 +7,7 @@ import pytest
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import AlreadyExists, ConstraintViolated, InvalidRequest
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -9,11 +9,11 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import Digest
-from cluster_core.coordinator.statements import delete_all
-from cluster_core.coordinator.statements.delete_all import Cleared
+from cluster_core.coordinator.statements.execution import delete_all
+from cluster_core.coordinator.statements.execution.delete_all import Cleared
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.entities import Vertex
-from cluster_core.graph.operations import CreateEdge, CreateNode, Operation, UpdateNode
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation, UpdateNode
 from cluster_core.scan.plan import Count, Get
 from cluster_core.scan.results import CountRow
 from tests.cluster_core.single_node import count as count_of

@@ -10,7 +10,8 @@ from dataclasses import replace
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import cid_assignment, read_tracker, write_memory
+from cluster_core.coordinator.statements.reads import read_tracker
+from cluster_core.coordinator.statements.writes import cid_assignment, write_memory
 from cluster_core.cypher.batched_form import batched_form
 from cluster_core.errors import AlreadyExists, Overloaded, TooLarge
 from cluster_core.replication.evaluation import Draft

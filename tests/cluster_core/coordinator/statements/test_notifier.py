@@ -6,8 +6,8 @@ import pytest
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements import notifier
-from cluster_core.coordinator.statements.notifier import Notifier
+from cluster_core.coordinator.statements.execution import notifier
+from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.errors import NoLeader
 from tests.cluster_core.single_node import single_node
 

@@ -1,6 +1,6 @@
 """Tests of the prediction of speculative writes."""
 
-from cluster_core.coordinator.statements.speculation import (
+from cluster_core.coordinator.statements.execution.speculation import (
     CHANGES_MAX,
     SCANNED_MAX,
     TEXTS_MAX,

@@ -13,7 +13,8 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import partition_of
-from cluster_core.coordinator.statements import read_tracker, transactions
+from cluster_core.coordinator.statements.execution import transactions
+from cluster_core.coordinator.statements.reads import read_tracker
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.statements import Effects
 from cluster_core.errors import (
@@ -25,7 +26,7 @@ from cluster_core.errors import (
     Overloaded,
     TooLarge,
 )
-from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.model.cid import parse_cid
 from cluster_core.scan.plan import Get, History
 from cluster_core.txn import read_validation
 from cluster_core.txn.participant import Participant

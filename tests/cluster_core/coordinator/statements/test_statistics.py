@@ -9,7 +9,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.store import GraphStatistics, Store
-from cluster_core.graph.operations import CreateEdge, CreateNode
+from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from cluster_core.scan.plan import Comparison
 from tests.cluster_core.coordinator.statements.programs import perform
 from tests.cluster_core.single_node import count, execute

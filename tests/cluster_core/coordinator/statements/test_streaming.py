@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements import streaming
-from cluster_core.coordinator.statements.column_cache import ColumnCache
-from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.statements.execution import streaming
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.errors import (

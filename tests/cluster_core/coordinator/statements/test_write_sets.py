@@ -9,15 +9,15 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.statements import retry, transactions, write_sets
-from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.execution import retry, transactions, write_sets
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.store import Search
 from cluster_core.errors import AlreadyExists, TooLarge
-from cluster_core.graph import write_set_builder
-from cluster_core.graph.decompose_transaction import decompose_transaction, show, wanted
-from cluster_core.graph.evaluate_transaction import evaluate_transaction, locks_of_parts
-from cluster_core.graph.parts import guards_of
-from cluster_core.graph.records import EDGE
+from cluster_core.graph.evaluation import write_set_builder
+from cluster_core.graph.evaluation.decompose_transaction import decompose_transaction, show, wanted
+from cluster_core.graph.evaluation.evaluate_transaction import evaluate_transaction, locks_of_parts
+from cluster_core.graph.evaluation.parts import guards_of
+from cluster_core.graph.model.records import EDGE
 from tests.cluster_core.coordinator.statements.programs import found, perform
 from tests.cluster_core.single_node import single_node
 

@@ -44,11 +44,11 @@ from cluster_core.errors import (
     OutcomeUnknown,
     Overloaded,
 )
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import TransactionResult
-from cluster_core.graph.parts import LockKind
-from cluster_core.graph.unique import lock_of, partition_of_key, unique_key
-from cluster_core.graph.values import Value
+from cluster_core.graph.evaluation.parts import LockKind
+from cluster_core.graph.indexes.unique import lock_of, partition_of_key, unique_key
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import TransactionResult
 
 TWINS_S = 60
 CONTENDED_MS = 60_000

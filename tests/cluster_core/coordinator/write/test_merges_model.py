@@ -22,7 +22,7 @@ from cluster_core import (
     Vertex,
 )
 from cluster_core.common.config import ClusterConfig
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.cluster_core.coordinator.write.test_merges import until
 from tests.cluster_core.single_node import single_node

@@ -18,8 +18,8 @@ from cluster_core.coordinator.write.vertex_placement import (
     StickyPlacement,
     window_of,
 )
-from cluster_core.graph.nonces import Creation, create
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.nonces import Creation, create
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.replication.router import Router
 from tests.simulation.harness.loop import SimLoop
 

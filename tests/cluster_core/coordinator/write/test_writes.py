@@ -12,7 +12,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import NoLeader
-from cluster_core.graph.operations import (
+from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from cluster_core.common.types import id_of
-from cluster_core.graph.blocks import (
+from cluster_core.graph.model.blocks import (
     decode_block,
     digest_of,
     first_edge_block,
     first_node_block,
     next_block,
 )
-from cluster_core.graph.records import next_record
+from cluster_core.graph.model.records import next_record
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, home_of, record_of, row_of, sum_of

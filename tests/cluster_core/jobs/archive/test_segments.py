@@ -12,14 +12,14 @@ from msgspec import msgpack
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import id_of
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.blocks import (
+from cluster_core.graph.model.blocks import (
     digest_of,
     encode_content,
     first_edge_block,
     first_node_block,
     link_of,
 )
-from cluster_core.graph.car import archive, archived_blocks
+from cluster_core.graph.model.car import archive, archived_blocks
 from cluster_core.jobs.archive import segments
 from cluster_core.jobs.archive.rows import (
     Ends,

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.cid import cid_text
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.jobs.archive.repository import BackupRepository

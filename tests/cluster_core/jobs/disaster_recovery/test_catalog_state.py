@@ -8,7 +8,7 @@ from cluster_core.catalog.indexes import LAST_INDEX_STATE
 from cluster_core.catalog.initial_placement import INITIAL_CLUSTER
 from cluster_core.catalog.members import MEMBERS
 from cluster_core.common.types import META_GROUP
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     SearchSchema,

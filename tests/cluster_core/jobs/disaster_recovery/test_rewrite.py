@@ -7,7 +7,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import HistoryLost, InvalidRequest
-from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.disaster_recovery import RecoveryPlan, inspect, plan, rewrite
 from cluster_core.scan.plan import Count
 from tests.cluster_core.jobs.disaster_recovery.stores import CONFIG, Store, found

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from cluster_core.common.ports import GATHERED
 from cluster_core.errors import StorageFailed
-from cluster_core.graph.derived import Pair
+from cluster_core.graph.indexes.derived import Pair
 from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.ingest import external_sort
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, chunks_of

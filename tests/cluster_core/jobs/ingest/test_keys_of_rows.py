@@ -14,7 +14,8 @@ import pytest
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import GroupId
 from cluster_core.errors import Conflict, StorageFailed
-from cluster_core.graph.blocks import (
+from cluster_core.graph.indexes.derived import Pair
+from cluster_core.graph.model.blocks import (
     encode_columns,
     encode_label,
     encode_labels,
@@ -22,10 +23,9 @@ from cluster_core.graph.blocks import (
     first_node_block,
     link_of,
 )
-from cluster_core.graph.derived import Pair
-from cluster_core.graph.records import VERTEX, edge_form, record_kind, vertex_form
-from cluster_core.graph.temporal import from_text
-from cluster_core.graph.values import are_all_scalar, are_simple
+from cluster_core.graph.model.records import VERTEX, edge_form, record_kind, vertex_form
+from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.values import are_all_scalar, are_simple
 from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of, sum_of_digests
 from cluster_core.jobs.archive.segments import FirstVersionBatch
 from cluster_core.jobs.ingest import key_buffer, partitions, verifier

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.graph.derived import Pair
+from cluster_core.graph.indexes.derived import Pair
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 
 HARD = st.sampled_from([b"\0", b"\1", b" ", b"E", b"\x80", b"\xff"])

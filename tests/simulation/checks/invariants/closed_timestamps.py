@@ -7,7 +7,7 @@ any replica applies. A restore is exempt: it does write there, but nothing befor
 from __future__ import annotations
 
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
-from cluster_core.graph.parts import Change, decode_change
+from cluster_core.graph.evaluation.parts import Change, decode_change
 from cluster_core.replication.closed_timestamps import Point
 from cluster_core.replication.intents import Intent, decode_intent
 from cluster_core.replication.mode import decode_mode, mode_key

@@ -18,7 +18,7 @@ from cluster_core.columns.generation import Generation
 from cluster_core.columns.traversal import Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp, group_of, partition_of
-from cluster_core.graph.records import VERTEX, record_kind, record_labels, split_edge
+from cluster_core.graph.model.records import VERTEX, record_kind, record_labels, split_edge
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 from tests.simulation.harness.world import World

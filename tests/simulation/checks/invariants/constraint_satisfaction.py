@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cluster_core.common.types import Timestamp, group_of
-from cluster_core.graph.blocks import decode_block
-from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition
-from cluster_core.graph.records import edge_ends, record_block
-from cluster_core.graph.unique import partition_of_key, unique_key
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, decode_definition
+from cluster_core.graph.indexes.unique import partition_of_key, unique_key
+from cluster_core.graph.model.blocks import decode_block
+from cluster_core.graph.model.records import edge_ends, record_block
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 

@@ -15,8 +15,7 @@ from typing import Any
 
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.graph.blocks import decode_block
-from cluster_core.graph.indexes import (
+from cluster_core.graph.indexes.definitions import (
     VALUE_BYTES_MAX,
     IndexDefinition,
     IndexState,
@@ -25,8 +24,9 @@ from cluster_core.graph.indexes import (
     is_constraint,
     value_key,
 )
-from cluster_core.graph.records import record_block, record_kind
-from cluster_core.graph.values import Value
+from cluster_core.graph.model.blocks import decode_block
+from cluster_core.graph.model.records import record_block, record_kind
+from cluster_core.graph.model.values import Value
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import group_of
-from cluster_core.graph.operations import OperationResult
+from cluster_core.graph.requests.operations import OperationResult
 from cluster_core.storage import keys
 from tests.simulation.checks.invariants.view import ReplicaView
 

@@ -6,7 +6,7 @@ A response without an entry would never be garbage-collected.
 
 from __future__ import annotations
 
-from cluster_core.graph.blocks import NONCE_BYTES
+from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_idempotency_record
 from tests.simulation.checks.invariants.view import ReplicaView

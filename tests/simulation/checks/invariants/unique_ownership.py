@@ -14,10 +14,10 @@ from collections import Counter
 from typing import Any
 
 from cluster_core.common.types import Timestamp
-from cluster_core.graph.blocks import decode_block
-from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition
-from cluster_core.graph.records import VERTEX, record_block, record_kind
-from cluster_core.graph.unique import unique_key
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, decode_definition
+from cluster_core.graph.indexes.unique import unique_key
+from cluster_core.graph.model.blocks import decode_block
+from cluster_core.graph.model.records import VERTEX, record_block, record_kind
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.csv_input.unpacking import Stream, unpacked
-from cluster_core.graph.spatial import Point
-from cluster_core.graph.values import value_to_json
+from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.values import value_to_json
 from kotoba_server.cli.bulk_io.formats import json_arrays, ndjson
 from kotoba_server.cli.bulk_io.formats.content import Batch, Document, Graph
 from kotoba_server.cli.bulk_io.formats.graph_rows import GraphRows

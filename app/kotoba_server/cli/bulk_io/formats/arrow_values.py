@@ -14,10 +14,10 @@ from typing import Any, Final, TypeAlias
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from cluster_core.graph.temporal import Date, Duration, LocalDateTime, LocalTime, zoned
-from cluster_core.graph.temporal.types import DAY_NS
-from cluster_core.graph.temporal.zones import zone_from_text
-from cluster_core.graph.values import INT_MAX, INT_MIN, value_to_json
+from cluster_core.graph.model.temporal import Date, Duration, LocalDateTime, LocalTime, zoned
+from cluster_core.graph.model.temporal.types import DAY_NS
+from cluster_core.graph.model.temporal.zones import zone_from_text
+from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
 from kotoba_server.cli.bulk_io.columns import BadValue
 from kotoba_server.cli.bulk_io.formats.typed_cells import finite
 

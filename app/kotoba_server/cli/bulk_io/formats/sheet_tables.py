@@ -14,8 +14,8 @@ from itertools import accumulate, islice, takewhile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cluster_core.csv_input.errors import Unreadable
-from cluster_core.graph.temporal import Duration, from_text
-from cluster_core.graph.values import value_to_json
+from cluster_core.graph.model.temporal import Duration, from_text
+from cluster_core.graph.model.values import value_to_json
 from kotoba_server.cli.bulk_io.columns import BadValue, Column
 from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.csv_footers import TOTAL_LABELS

@@ -1,0 +1,1 @@
+"""Running statements and transactions: admission control, listing and termination."""

@@ -1,0 +1,141 @@
+"""Cluster-wide listing and termination of Cypher transactions.
+
+Only its coordinating server knows a transaction, so every server is asked. This needs no quorum. A
+server that is down, slow, or of a release without these requests is reported as unreachable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, TypeVar
+
+import msgspec
+
+from cluster_core.common.activity import (
+    ClientInfo,
+    RunningTransaction,
+    RunningTransactions,
+    Termination,
+)
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import NodeId
+from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
+from cluster_core.errors import KotobaError
+from cluster_core.replication.rpc import PeerRpc, decoded
+from cluster_core.scan.scatter_gather import in_chunks
+
+__all__ = ["ClusterActivity"]
+
+log = logging.getLogger("kotoba.transactions")
+
+T = TypeVar("T")
+
+RESPONSE_S_MAX: Final = 2.0
+DESCRIBED_PER_TURN: Final = 100
+ID_CHARACTERS_MAX: Final = 64
+
+
+class _ActivityRequest(msgspec.Struct, array_like=True, frozen=True):
+    username: str
+    key_id: str | None
+    """Restricts the request to the transactions of this API key."""
+    ids: list[str] | None
+
+
+_encode: Final = msgspec.msgpack.encode
+_decode_request: Final = msgspec.msgpack.Decoder(_ActivityRequest).decode
+_decode_running: Final = msgspec.msgpack.Decoder(list[RunningTransaction]).decode
+_decode_terminations: Final = msgspec.msgpack.Decoder(list[Termination]).decode
+
+
+class ClusterActivity:
+    """Asks all ``members`` about their transactions, and answers for the ``local`` ones."""
+
+    def __init__(
+        self, local: ActivityRegistry, rpc: PeerRpc, members: Callable[[], Iterable[NodeId]]
+    ) -> None:
+        self.local: Final = local
+        self._rpc = rpc
+        self._members = members
+        rpc.handle("activity.list", self._serve_list)
+        rpc.handle("activity.terminate", self._serve_terminate)
+
+    async def running(
+        self, client: ClientInfo, ids: Sequence[str] | None = None
+    ) -> RunningTransactions:
+        request = _request(client, ids)
+        found, unreachable = await self._ask_peers("activity.list", request, _decode_running)
+        found += await self._describe(request)
+        return RunningTransactions(sorted(found, key=lambda one: -one.elapsed_ms), unreachable)
+
+    async def terminate(self, client: ClientInfo, ids: Sequence[str]) -> list[Termination]:
+        """Return a result for each distinct id. What the client may not see is not found."""
+        request, wanted = _request(client, ids), dict.fromkeys(ids)
+        found = self._terminate(request)
+        unreachable: list[NodeId] = []
+        if len(found) < len(wanted):
+            more, unreachable = await self._ask_peers(
+                "activity.terminate", request, _decode_terminations
+            )
+            found += more
+        by_id = {one.id: one for one in found}
+        return [
+            by_id.get(one) or Termination(one, None, "unknown" if unreachable else "not_found")
+            for one in wanted
+        ]
+
+    async def _ask_peers(
+        self, method: str, request: _ActivityRequest, decode: Callable[[bytes], list[T]]
+    ) -> tuple[list[T], list[NodeId]]:
+        body, deadline = _encode(request), within(RESPONSE_S_MAX)
+        found: list[T] = []
+        unreachable: list[NodeId] = []
+
+        async def ask(peer: NodeId) -> None:
+            try:
+                answer = await self._rpc.request(peer, method, body, deadline=deadline)
+                found.extend(decoded(answer, decode))
+            except KotobaError:
+                unreachable.append(peer)
+
+        await asyncio.gather(*map(ask, sorted(set(self._members()) - {self.local.node_id})))
+        return found, sorted(unreachable)
+
+    async def _serve_list(self, peer: NodeId, body: bytes) -> bytes:
+        return _encode(await self._describe(_decode_request(body)))
+
+    async def _serve_terminate(self, peer: NodeId, body: bytes) -> bytes:
+        return _encode(self._terminate(_decode_request(body)))
+
+    def _selected(self, request: _ActivityRequest) -> list[Activity]:
+        ids = None if request.ids is None else set(request.ids)
+        return [
+            one
+            for one in self.local.running.values()
+            if request.key_id in (None, one.client.key_id) and (ids is None or one.id in ids)
+        ]
+
+    async def _describe(self, request: _ActivityRequest) -> list[RunningTransaction]:
+        found: list[RunningTransaction] = []
+        for some in in_chunks(self._selected(request), DESCRIBED_PER_TURN):
+            found += [one.describe() for one in some]
+            await asyncio.sleep(0)
+        return found
+
+    def _terminate(self, request: _ActivityRequest) -> list[Termination]:
+        reason = f"by {request.username}" if request.username else "on request"
+        results = [
+            Termination(one.id, one.client.username, one.terminate(reason))
+            for one in self._selected(request)
+        ]
+        for result in results:
+            log.info("termination of %s %s: %s", result.id, reason, result.outcome)
+        return results
+
+
+def _request(client: ClientInfo, ids: Sequence[str] | None) -> _ActivityRequest:
+    if ids is not None:
+        ids = [one for one in ids if len(one) <= ID_CHARACTERS_MAX and one.isascii()]
+    return _ActivityRequest(client.username, None if client.is_admin else client.key_id, ids)

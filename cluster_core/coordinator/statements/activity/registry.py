@@ -1,0 +1,269 @@
+"""Activity registry: the Cypher transactions that run on this server, and the slow statement log.
+
+Registration stores references only. Identifiers, texts and progress are computed on request.
+
+Termination is cooperative. It cancels the code inside :meth:`Activity.in_time`, which only reads
+and buffers changes, and makes :meth:`Activity.begin_commit` fail. A commit runs outside such a
+block, so it is never interrupted and its client learns the true outcome. Schema commands are
+never cancelled either: ``CREATE CONSTRAINT`` polls for its termination, and undoes its work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+from hashlib import sha256
+from itertools import count, islice
+from math import isfinite
+from typing import Any, Final, Literal, NamedTuple
+
+from cluster_core.common.activity import (
+    DATABASE,
+    ClientInfo,
+    RunningTransaction,
+    TerminationOutcome,
+)
+from cluster_core.common.hlc import first_of_ms, rfc3339
+from cluster_core.common.ports import Clock
+from cluster_core.common.types import NodeId
+from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
+from cluster_core.cypher.statements import Program
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated
+
+__all__ = ["Activity", "ActivityRegistry", "Statement", "timed_out"]
+
+log = logging.getLogger("kotoba.slow_statements")
+
+STATEMENT_CHARACTERS_MAX: Final = 4_000
+VALUE_CHARACTERS_MAX: Final = 100
+VALUES_MAX: Final = 20
+"""Reported entries of the parameters, and of the metadata."""
+_URL: Final = re.compile(r"""(?<=')\w{1,10}://(?:[^'\\]|\\.)*|(?<=")\w{1,10}://(?:[^"\\]|\\.)*""")
+
+
+def _without_url_secrets(text: str) -> str:
+    """Remove the credentials and the query from each string literal that is a URL, as far as the
+    text is reported."""
+    return _URL.sub(
+        lambda it: name_of(it[0]), text[: STATEMENT_CHARACTERS_MAX + URL_CHARACTERS_MAX]
+    )
+
+
+class Statement(NamedTuple):
+    """A prepared statement with its parameters."""
+
+    text: str
+    program: Program
+    parameters: Mapping[str, Datum]
+    now_ms: int
+    integer_ids: bool = False
+
+
+def timed_out(kind: type[OutcomeUnknown] = OutcomeUnknown) -> OutcomeUnknown:
+    detail = (
+        "the statement did not finish within its timeout_ms; ask for a longer timeout, or raise "
+        "the server's cypher_timeout_ms"
+    )
+    return kind(detail, bound="timeout_ms")
+
+
+class ActivityRegistry:
+    """The running transactions of one server. ``incarnation`` differs for each start of it."""
+
+    def __init__(self, node_id: NodeId, incarnation: int, clock: Clock, slow_ms: int) -> None:
+        self.node_id: Final = node_id
+        self.clock: Final = clock
+        self.slow_ms: Final = slow_ms
+        self.running: Final[dict[int, Activity]] = {}
+        start = sha256(f"{node_id} {incarnation}".encode()).digest()[:7]
+        self.numbers: Final = count(int.from_bytes(start))
+        """It starts at a 56-bit hash, so ids differ between servers and restarts."""
+
+    def begin(self, client: ClientInfo, outer: Activity | None = None) -> Activity:
+        """Register a transaction, until :meth:`Activity.end`."""
+        activity = Activity(self, client, outer)
+        self.running[activity.number] = activity
+        return activity
+
+
+class Activity:
+    """A running transaction: its current statement, its progress and its termination."""
+
+    rows = 0
+    committed_batches = 0
+    committed_changes = 0
+    details = ""
+    """The progress of a wait, such as that for an index build."""
+    is_committing = False
+    """True if a commit has been sent and has not certainly failed."""
+    builds_constraint = False
+    """True while ``CREATE CONSTRAINT`` runs and will still check :attr:`reason`."""
+    on_terminate: Callable[[], None] | None = None
+    reason: str | None = None
+    """Why the transaction was terminated."""
+
+    def __init__(
+        self, registry: ActivityRegistry, client: ClientInfo, outer: Activity | None
+    ) -> None:
+        self.client: Final = client
+        self.number: Final = next(registry.numbers)
+        self._registry = registry
+        self._outer = outer
+        self._began_s = self._statement_began_s = registry.clock.steady_s()
+        self._statement: Statement | None = None
+        self._statement_number = 0
+        self._attempt: Callable[[], tuple[int, int]] | None = None
+        self._scope: asyncio.Timeout | None = None
+
+    @property
+    def id(self) -> str:
+        return f"{DATABASE}-transaction-{self.number}"
+
+    def track(self, attempt: Callable[[], tuple[int, int]]) -> None:
+        """Track a new attempt. ``attempt`` counts its scanned and its changed elements."""
+        self._attempt = attempt
+
+    def begin_statement(self, statement: Statement) -> None:
+        self._statement, self._statement_number = statement, next(self._registry.numbers)
+        self._statement_began_s = self._registry.clock.steady_s()
+
+    def end_statement(
+        self, statement: Statement, error: BaseException | None, elapsed_ms: float | None = None
+    ) -> None:
+        """Log the statement if it was slow. An error's message may quote values, and is omitted."""
+        if elapsed_ms is None:
+            elapsed_ms = self._ms_since(self._statement_began_s)
+        if 0 < self._registry.slow_ms <= elapsed_ms:
+            failure = error.code if isinstance(error, KotobaError) else "interrupted"
+            log.warning(
+                "slow statement: %d ms, %s, %s, user %r, %d scanned, %d changes: %r",
+                elapsed_ms,
+                "ok" if error is None else failure,
+                self.id,
+                self.client.username,
+                *self._progress(),
+                _abridged(_without_url_secrets(statement.text), STATEMENT_CHARACTERS_MAX),
+            )
+        if self._statement is statement:
+            self._statement, self.details = None, ""
+
+    def end(self) -> None:
+        self._registry.running.pop(self.number, None)
+        self._attempt = self.on_terminate = None  # both refer back to this object
+
+    # Termination.
+
+    def terminate(self, reason: str) -> TerminationOutcome:
+        is_schema = self._statement is not None and self._statement.program.access == "schema"
+        if is_schema and not self.builds_constraint:
+            return "schema_command"  # a single change of the catalog, like a commit
+        if self.reason is None:
+            if not is_schema:
+                self.reschedule(0)
+            self.reason = reason
+            if self.on_terminate is not None:
+                self.on_terminate()
+        return "committing" if self.is_committing else "terminated"
+
+    def error(self) -> Terminated:
+        return Terminated(f"the transaction was terminated {self.reason}")
+
+    def require_alive(self) -> None:
+        if self.reason is not None:
+            raise self.error() from None
+
+    def begin_commit(self) -> None:
+        """Pass the point after which termination has no effect. Raises Terminated."""
+        self.require_alive()
+        self.is_committing = True
+
+    @asynccontextmanager
+    async def in_time(self, deadline: float) -> AsyncIterator[None]:
+        """Cancel the block at ``deadline`` with OutcomeUnknown, or earlier with Terminated."""
+        self.require_alive()
+        try:
+            async with asyncio.timeout_at(deadline) as self._scope:
+                yield
+        except TimeoutError:
+            self.require_alive()
+            raise timed_out() from None
+        finally:
+            self._scope = None
+
+    def reschedule(self, deadline: float | None) -> None:
+        """Move the deadline of the running :meth:`in_time` block. None suspends it."""
+        if self._scope is not None and self.reason is None and not self._scope.expired():
+            self._scope.reschedule(deadline)
+
+    # Reporting.
+
+    def describe(self) -> RunningTransaction:
+        client, owner = self.client, self._outer or self
+        statement, (scanned, changes) = owner._statement, self._progress()
+        return RunningTransaction(
+            id=self.id,
+            outer_id=None if self._outer is None else self._outer.id,
+            server=self._registry.node_id,
+            username=client.username,
+            protocol=client.protocol,
+            client_address="{}:{}".format(*client.address) if client.address else "",
+            connection_id=client.connection_id,
+            metadata=_abridged_map(client.metadata or {}),
+            state=self._state(),
+            details=self.details,
+            started_at=self._instant(self._began_s),
+            elapsed_ms=self._ms_since(self._began_s),
+            statement_id=f"query-{owner._statement_number}" if statement else None,
+            statement=_abridged(statement.text, STATEMENT_CHARACTERS_MAX) if statement else None,
+            parameters=_abridged_map(statement.parameters) if statement else {},
+            statement_started_at=self._instant(owner._statement_began_s) if statement else None,
+            statement_elapsed_ms=self._ms_since(owner._statement_began_s) if statement else None,
+            scanned=scanned,
+            rows=self.rows,
+            changes=changes,
+            committed_batches=self.committed_batches,
+        )
+
+    def _state(self) -> Literal["running", "idle", "committing", "terminated"]:
+        if self.is_committing:
+            return "committing"
+        if self.reason is not None:
+            return "terminated"
+        return "running" if self._statement or self._outer else "idle"
+
+    def _progress(self) -> tuple[int, int]:
+        """Return the entries scanned and the elements changed."""
+        if self._attempt is None:
+            return 0, self.committed_changes
+        scanned, changes = self._attempt()
+        return scanned, self.committed_changes + changes
+
+    def _ms_since(self, steady_s: float) -> int:
+        return int((self._registry.clock.steady_s() - steady_s) * 1000)
+
+    def _instant(self, steady_s: float) -> str:
+        return rfc3339(first_of_ms(self._registry.clock.wall_ms() - self._ms_since(steady_s)))
+
+
+def _abridged(text: str, most: int) -> str:
+    return text[:most].encode(errors="replace").decode() + "…" * (len(text) > most)
+
+
+def _abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        _abridged(name, VALUE_CHARACTERS_MAX): _abridged_value(value)
+        for name, value in islice(values.items(), VALUES_MAX)
+    }
+
+
+def _abridged_value(value: Any) -> Any:
+    if isinstance(value, str):
+        return _abridged(value, VALUE_CHARACTERS_MAX)
+    is_integer = type(value) in (bool, int) and value.bit_length() < 64
+    return (
+        value if value is None or is_integer or (type(value) is float and isfinite(value)) else "…"
+    )

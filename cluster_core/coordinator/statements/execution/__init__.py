@@ -1,0 +1,1 @@
+"""Statement execution: auto-commit and explicit transactions, batches, commit and retry."""

@@ -1,0 +1,157 @@
+"""Batched transactions: ``CALL { … } IN TRANSACTIONS``.
+
+The clauses before the call read one snapshot, however long they take. Each batch of rows is a
+transaction with its own snapshot. Committed batches stay committed, so the statement as a whole is
+never retried, and after the first commit no error claims that nothing was written.
+
+The timeout applies to each batch, and to each stretch in which no batch runs. A batch runs in a
+task of its own and commits with a new deadline, and the statement waits for all these tasks before
+it fails. Neither a timeout nor a termination therefore leaves the number of commits in doubt.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import cache, partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.supervision import spawn
+from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.statements.activity.registry import Activity, Statement
+from cluster_core.coordinator.statements.execution.batch_commit import commit_batch
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.retry import RetryLoop, run_once, writable
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.results import load_record, stamp
+from cluster_core.coordinator.statements.writes.elements import is_new
+from cluster_core.cypher.errors import StatementTimedOut
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.store import BatchOutcome, BatchWork
+from cluster_core.errors import (
+    Conflict,
+    KotobaError,
+    OutcomeUnknown,
+    RequestError,
+    RetryError,
+    Terminated,
+)
+from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+from cluster_core.txn.items import TransactionItem
+
+__all__ = ["Batches"]
+
+
+class Batches:
+    """Runs one statement whose subquery commits in batches."""
+
+    def __init__(self, context: StatementContext, timeout_ms: int, activity: Activity) -> None:
+        self._context = context
+        self._timeout_ms = timeout_ms
+        self._activity = activity
+        self._running: dict[Activity, asyncio.Task[BatchOutcome]] = {}
+        self._has_written = False
+        self._in_doubt = 0
+        """Commits that were sent, and whose outcome could not be learned."""
+        self._latest: Timestamp = 0
+        snapshot_reader = context.snapshot_reader(track_reads=False, lasting=True)
+        snapshot_reader.begin(in_ms(timeout_ms))
+        self._store = SnapshotStore(context, snapshot_reader, cache(context.origin), self._start)
+        self._store.report_to(activity)
+        activity.on_terminate = self._terminate_batches
+
+    async def run(self, statement: Statement) -> CypherResult:
+        try:
+            async with self._activity.in_time(self._store.snapshot_reader.deadline):
+                result = await run_once(self._context, statement, self._store)
+        except KotobaError as error:
+            await self._drain()
+            raise self._with_count(error) from None
+        finally:
+            self._terminate_batches()
+        assert not self._running
+        assert not self._store.changes.touched
+        return replace(result, timestamp=max(result.timestamp, self._latest))
+
+    def _terminate_batches(self) -> None:
+        for batch in self._running:
+            batch.terminate(self._activity.reason or "with its statement")
+
+    async def _drain(self) -> None:
+        """Roll back the running batches, and wait for those that are committing."""
+        self._terminate_batches()
+        if self._running:
+            await asyncio.wait(self._running.values())
+
+    def _with_count(self, error: KotobaError) -> KotobaError:
+        count = self._activity.committed_batches
+        detail, extra = error.detail, {**error.extra, "committed": count}
+        if count or self._in_doubt:
+            detail += f"; {count} of its transactions are committed"
+        if self._in_doubt:
+            detail += f", and {self._in_doubt} more may be"
+            return OutcomeUnknown(detail, committed=count, in_doubt=self._in_doubt)
+        if isinstance(error, OutcomeUnknown):
+            return (OutcomeUnknown if self._has_written else StatementTimedOut)(detail, **extra)
+        if isinstance(error, RetryError) and self._has_written:
+            return OutcomeUnknown(detail, committed=count)
+        error.detail, error.extra = detail, extra
+        return error
+
+    def _start(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+        self._activity.require_alive()
+        batch = self._context.activity.local.begin(self._activity.client, self._activity)
+        task = self._running[batch] = spawn(self._run_batch(batch, work, rows))
+        self._restart_timeout()
+        return asyncio.shield(task)
+
+    def _restart_timeout(self) -> None:
+        deadline = in_ms(self._timeout_ms)
+        self._store.snapshot_reader.prolong(deadline)
+        self._activity.reschedule(None if self._running else deadline)
+
+    async def _run_batch(self, batch: Activity, work: BatchWork, rows: int) -> BatchOutcome:
+        async def whole(store: SnapshotStore) -> Any:
+            return await work(store), await store.finish()
+
+        attempts = RetryLoop(self._context, in_ms(self._timeout_ms), batch)
+        make_store, end = partial(writable, self._context), partial(self._end_batch, batch)
+        try:
+            return BatchOutcome(batch.id, await attempts.until_done(make_store, whole, end))
+        except KotobaError as error:
+            self._in_doubt += batch.is_committing
+            is_fatal = batch.is_committing or isinstance(error, Terminated)
+            is_own = isinstance(error, RequestError | Conflict | StatementTimedOut)
+            return BatchOutcome(batch.id, None, error, is_own and not is_fatal)
+        finally:
+            batch.end()
+            del self._running[batch]
+            self._activity.rows += rows
+            self._restart_timeout()
+
+    async def _end_batch(
+        self, batch: Activity, store: SnapshotStore, done: Any, item: TransactionItem | None
+    ) -> Any:
+        output, effects = done
+        timestamp = store.snapshot_reader.timestamp
+        if item is not None:
+            deadline = in_ms(max(self._timeout_ms, self._context.limits.timeout_ms))
+            timestamp = await commit_batch(self._context, batch, store, item, deadline)
+            self._has_written = True
+        self._activity.committed_batches += 1
+        self._activity.committed_changes += len(store.changes.touched)
+        self._latest = max(self._latest, timestamp)
+        self._store.add(effects, store.scanned)
+        await _attach_records(store, timestamp)
+        return output
+
+
+async def _attach_records(store: SnapshotStore, timestamp: Timestamp) -> None:
+    """Attach committed records to created elements, so that other stores can identify them."""
+    for some in in_chunks(filter(is_new, store.changes.touched.values()), CHUNK):
+        for element in some:
+            load_record(element, store.cids.record_of(element))
+            stamp(element, timestamp)
+        await asyncio.sleep(0)

@@ -1,0 +1,101 @@
+"""Statement context: the server's subsystems that a Cypher statement uses."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from weakref import WeakSet
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.deployment import Deployment
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Random
+from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.read.queries import Queries
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.search.indexes import SearchIndexes
+from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
+from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.reads.statistics import Sampler
+from cluster_core.coordinator.statements.writes.cid_assignment import Origin
+from cluster_core.coordinator.statements.writes.write_memory import MemoryAccount
+from cluster_core.coordinator.write.writes import Writes
+from cluster_core.csv_input.files import CsvFiles
+from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.replication.router import Router
+from cluster_core.scan.results import ServedConsistency
+
+__all__ = ["StatementContext"]
+
+
+@dataclass(frozen=True)
+class StatementContext:
+    reads: Reads
+    queries: Queries
+    writes: Writes
+    indexes: IndexTable
+    router: Router
+    sampler: Sampler
+    clock: HybridClock
+    random: Random
+    limits: LimitConfig
+    columns: ColumnCache
+    activity: ClusterActivity
+    csv_files: CsvFiles
+    deployment: Deployment
+    searches: SearchIndexes
+    governor: ResourceGovernor = field(default_factory=ResourceGovernor)
+    accounts: WeakSet[MemoryAccount] = field(default_factory=WeakSet)
+    """The memory accounts of the large write transactions."""
+
+    def snapshot_reader(
+        self,
+        freshness: Freshness = Freshness(),  # noqa: B008 (it is frozen)
+        as_of: Timestamp | None = None,
+        *,
+        track_reads: bool,
+        lasting: bool = False,
+    ) -> SnapshotReader:
+        """Create a reader that waits for its snapshot no longer than the default request
+        timeout.
+        """
+
+        async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
+            soon = min(deadline, in_ms(self.limits.timeout_ms))
+            return await self.queries.lasting(freshness, as_of, soon)
+
+        return SnapshotReader(
+            self.reads, self.indexes, self.limits, take, track_reads=track_reads, lasting=lasting
+        )
+
+    def speculative_reader(self) -> SnapshotReader | None:
+        """Create a reader for a small write on a closed snapshot, if there is a recent one."""
+        if (snapshot := self.queries.speculative()) is None:
+            return None
+
+        async def take(_deadline: float) -> tuple[Snapshot, ServedConsistency]:
+            return snapshot, "strong"
+
+        return SnapshotReader(
+            self.reads, self.indexes, self._speculative_limits, take, track_reads=True
+        )
+
+    @cached_property
+    def _speculative_limits(self) -> LimitConfig:
+        most = min(self.limits.query_scanned_max, SCANNED_MAX)
+        return replace(self.limits, query_scanned_max=most)
+
+    def origin(self, partition: int | None = None) -> Origin:
+        """Return a new origin. The default partition is one that this server leads, if any."""
+        if partition is None:
+            partition = self.writes.partition_here()
+        if partition is None:
+            partition = self.random.randrange(0, self.reads.partition_count)
+        _, unique = self.indexes.cache().maintained()
+        return Origin(self.random.randbytes(16), partition, unique)

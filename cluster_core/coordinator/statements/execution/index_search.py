@@ -1,0 +1,209 @@
+"""Searches of a statement in a vector or full-text index: its snapshot, plus its own writes.
+
+The rows of the elements that the transaction has changed are hidden, and their new content is
+searched as extra entries. A search reads every element with the labels of the index, since any of
+them can displace a hit or change a score.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import aclosing
+from functools import partial
+from typing import Any, Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, compute
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.types import ID_BYTES, Timestamp
+from cluster_core.coordinator.search.local_index import Content
+from cluster_core.coordinator.search.prefetch import Prefetch
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
+from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
+from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
+from cluster_core.cypher.errors import ProcedureCallFailed
+from cluster_core.cypher.store import IndexQuery
+from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import InvalidRequest, Unavailable
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.records import EDGE
+from cluster_core.scan.host import ReadPoint
+from cluster_core.search.structure import Hits
+
+__all__ = ["IndexSearch"]
+
+FIRST_HITS: Final = 16
+"""A search without a limit first asks for this many hits, since its statement may need no more."""
+GROWTH: Final = 16
+PAGE_MAX: Final = 256
+_HIT_BYTES: Final = 32
+_ENTRIES_PER_TURN: Final = 100
+_EXTRA_US: Final = 50
+
+_Page = list[tuple[Element, float]]
+
+
+class IndexSearch:
+    """One search. Implements ``Store.search``."""
+
+    def __init__(
+        self,
+        context: StatementContext,
+        reader: SnapshotReader,
+        elements: Elements,
+        changes: WriteBuffer,
+    ) -> None:
+        self._context = context
+        self._reader = reader
+        self._elements = elements
+        self._changes = changes
+        self._own: list[Element] = []
+        """The elements of the extra entries."""
+        self._changed: frozenset[bytes] = frozenset()
+        """The snapshot's elements that had changed when the search began."""
+        self._prefetch: Prefetch | None = None
+
+    async def pages(
+        self, query: IndexQuery, keep: Callable[[int], None]
+    ) -> AsyncGenerator[_Page, None]:
+        definition = await self._definition(query)
+        self._track(definition, query)
+        point = await self._point(definition, query)
+        if point.skip_intents:
+            raise Unavailable("this server has no snapshot for a search yet; try again")
+        content = await self._context.searches.of(definition).at(point)
+        self._context.searches.metrics.searches += 1
+        skip, left = query.skip, query.limit
+        with content.rows.pinned(point.timestamp):
+            ranked = self._ranked(definition, content, point.timestamp, query, keep)
+            async with aclosing(ranked):
+                async for hits in ranked:
+                    found = await self._resolved(content, hits, query)
+                    page, skip = found[skip:][:left], max(skip - len(found), 0)
+                    if page:
+                        yield page
+                    if left is not None and not (left := left - len(page)):
+                        return
+
+    async def _definition(self, query: IndexQuery) -> IndexDefinition:
+        """Programs match the start of these messages, which is therefore Neo4j's."""
+        found = await self._context.indexes.search_named(query.name, self._reader.deadline)
+        if found is None or found.kind != query.kind:
+            raise ProcedureCallFailed(
+                f"There is no such {query.kind} schema index: {query.name:.256}. "
+                f"SHOW {query.kind.upper()} INDEXES lists them."
+            )
+        if found.for_relationships != (query.of == "edges"):
+            noun = "Relationships" if found.for_relationships else "Nodes"
+            raise ProcedureCallFailed(
+                f"The index `{query.name}` is on {noun.lower()}: "
+                f"use db.index.{query.kind}.query{noun}()"
+            )
+        return found
+
+    def _track(self, definition: IndexDefinition, query: IndexQuery) -> None:
+        assert definition.search is not None
+        if (tracker := self._reader.read_tracker) is not None:
+            for label in definition.search.labels:
+                tracker.search(KINDS[query.of], (label,), None)
+
+    async def _point(self, definition: IndexDefinition, query: IndexQuery) -> ReadPoint:
+        """Return the read point. If a snapshot must be taken for it, search meanwhile."""
+        index = self._context.searches.local.get(definition.id)
+        if index is None or self._reader.snapshot is not None or self._changes.touched:
+            return await self._reader.point()
+        self._prefetch = Prefetch(index, query, _first_count(query))
+        try:
+            return await self._reader.point()
+        finally:
+            self._prefetch.cancel()
+
+    async def _own_entries(self, definition: IndexDefinition, content: Content) -> list[Any]:
+        """Return the entries of the changed elements, and remember whose they are."""
+        assert definition.search is not None
+        if not self._changes.touched:
+            return []
+        self._changed = frozenset(self._changes.superseded)
+        kind = Relationship if definition.for_relationships else Node
+        with_label = await self._changes.indexes.by_label(kind)
+        changed = {
+            identity_of(it): it for label in definition.search.labels for it in with_label(label)
+        }
+        entries, time_slice = [], TimeSlice(_ENTRIES_PER_TURN)
+        for element in changed.values():
+            if (entry := content.structure.entry_of(element.current_properties())) is not None:
+                entries.append(entry)
+                self._own.append(element)
+            await time_slice.spend(1)
+        return entries
+
+    async def _ranked(
+        self,
+        definition: IndexDefinition,
+        content: Content,
+        timestamp: Timestamp,
+        query: IndexQuery,
+        keep: Callable[[int], None],
+    ) -> AsyncGenerator[Hits, None]:
+        """Yield all hits in pages. When they are used up, search again for more."""
+        structure, workers = content.structure, self._context.searches.workers
+        extra = await self._own_entries(definition, content)
+        is_visible = content.rows.visible_without(timestamp, self._changed)
+        done = None if self._prefetch is None else self._prefetch.result_for(is_visible)
+        parsed, hits = (_parsed(content, query), None) if done is None else (done.parsed, done.hits)
+        most = len(is_visible) + len(extra)
+        wanted = min(_first_count(query), most)
+        seen, ceiling = EMPTY, np.inf
+        while wanted:
+            if hits is None:
+                cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
+                search = partial(structure.search, parsed, wanted, is_visible, extra)
+                hits = await workers.foreground(search, cost_us)
+            keep(_HIT_BYTES * len(hits.rows))
+            new = hits
+            if len(seen):
+                # Concurrent changes may have shifted the scores, which must keep descending.
+                is_new = await compute(wanted, partial(np.isin, hits.rows, seen, invert=True))
+                new = Hits(hits.rows[is_new], hits.scores[is_new].clip(max=ceiling))
+            for page in _pages_of(new):
+                yield page
+                ceiling = page.scores[-1]
+            if len(hits.rows) < wanted or wanted == most:
+                return
+            seen, wanted = np.concatenate([seen, new.rows]), min(wanted * GROWTH, most)
+            hits = None
+
+    async def _resolved(self, content: Content, hits: Hits, query: IndexQuery) -> _Page:
+        """Return the elements of hits, without those that the transaction has superseded."""
+        rows = hits.rows.tolist()
+        stored = {row: content.rows.identity(row) for row in rows if row >= 0}
+        stored = {row: it for row, it in stored.items() if it not in self._changed}
+        elements: dict[int, Element] = {row: self._own[~row] for row in rows if row < 0}
+        if query.of == "nodes":
+            elements.update(zip(stored, map(self._elements.node, stored.values()), strict=True))
+        else:
+            ids = [it[:ID_BYTES] for it in stored.values()]
+            sources = [it[ID_BYTES:] for it in stored.values()]
+            edges = zip(stored, await self._reader.entities(EDGE, ids, sources), strict=True)
+            elements.update((row, self._elements.of(it)) for row, it in edges if it is not None)
+        found = zip(map(elements.get, rows), hits.scores.tolist(), strict=True)
+        return [(it, score) for it, score in found if it is not None and not it.deleted]
+
+
+def _first_count(query: IndexQuery) -> int:
+    limit = FIRST_HITS if query.limit is None else query.limit
+    return query.skip + limit if limit else 0
+
+
+def _parsed(content: Content, query: IndexQuery) -> Any:
+    try:
+        return content.structure.parse(query.query, query.analyzer)
+    except InvalidRequest as error:
+        raise ProcedureCallFailed(error.detail) from None
+
+
+def _pages_of(hits: Hits) -> Iterator[Hits]:
+    for at in range(0, len(hits.rows), PAGE_MAX):
+        yield Hits(hits.rows[at : at + PAGE_MAX], hits.scores[at : at + PAGE_MAX])

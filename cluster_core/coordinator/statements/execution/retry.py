@@ -1,0 +1,336 @@
+"""Optimistic retry loop: runs a statement, commits it, and runs it again after a conflict."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from functools import cache, partial
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.hlc import wall_of
+from cluster_core.coordinator.statements.activity.registry import Activity, Statement
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.execution.write_sets import as_operations, commit_item
+from cluster_core.coordinator.statements.results import (
+    decode_stored_result,
+    elements_in,
+    encode_stored_result,
+    stamp,
+)
+from cluster_core.coordinator.statements.writes.uniqueness import name_duplicate
+from cluster_core.coordinator.write.delivery import unknown
+from cluster_core.cypher.engine import prepare
+from cluster_core.cypher.errors import CypherError, StatementTimedOut
+from cluster_core.cypher.functions.signatures import FunctionContext
+from cluster_core.cypher.sizes import limiting_values
+from cluster_core.cypher.statements import CypherResult, Table
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import (
+    AlreadyExists,
+    Conflict,
+    HistoryCollected,
+    KotobaError,
+    NameTaken,
+    NoLeader,
+    OutcomeUnknown,
+    Outdated,
+    RequestError,
+    RetryError,
+    Terminated,
+)
+from cluster_core.graph.requests.operations import TransactionResult
+from cluster_core.replication.router import RETRY_DELAY_S
+from cluster_core.scan.host import ReadAgain
+from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+from cluster_core.txn.items import StoredResponse, TransactionItem
+from cluster_core.txn.segmentation import needs_segments, segmented
+
+__all__ = [
+    "RetryLoop",
+    "committed",
+    "conflict",
+    "execute",
+    "prepare_statement",
+    "result_of",
+    "run_once",
+    "writable",
+]
+
+T = TypeVar("T")
+U = TypeVar("U")
+
+PAUSE_S: Final = 0.002
+"""The longest backoff after the first conflict. It doubles with each further conflict."""
+PAUSE_S_MAX: Final = 0.05
+"""A backoff much longer than an attempt would let newly arrived statements starve this one."""
+
+
+def conflict(cause: KotobaError | None = None) -> Conflict:
+    """Return the client's error for a failed validation. It names a limit that was the cause."""
+    if isinstance(cause, Outdated) and "limit" in cause.extra:
+        return Conflict(cause.detail, **cause.extra)
+    return Conflict("a concurrent transaction changed data that this one had read; try again")
+
+
+async def prepare_statement(
+    context: StatementContext,
+    text: str,
+    parameters: Mapping[str, Datum] | None,
+    *,
+    integer_ids: bool,
+) -> Statement:
+    """Parse and bind ``text``. Errors carry their position in it."""
+    try:
+        program = await prepare(text, context.limits)
+    except CypherError as error:
+        raise error.locate(text) from None
+    now_ms = wall_of(context.clock.beyond(margin=0, lead=0))
+    return Statement(text, program, parameters or {}, now_ms, integer_ids)
+
+
+async def run_once(
+    context: StatementContext, statement: Statement, store: SnapshotStore
+) -> CypherResult:
+    """Run the statement without committing. The result has the timestamp of its snapshot."""
+    begin_s = context.reads.steady_s()
+    table = await execute(context, statement, store)
+    return await result_of(context, statement, store, table, begin_s)
+
+
+async def execute(
+    context: StatementContext, statement: Statement, store: SnapshotStore, *, stream: bool = False
+) -> Table:
+    functions = FunctionContext(
+        statement.now_ms, context.random, store.digest_of, statement.integer_ids
+    )
+    try:
+        with limiting_values(context.limits):
+            return await statement.program.run(
+                store, statement.parameters, functions, context.governor, stream=stream
+            )
+    except CypherError as error:
+        raise error.locate(statement.text) from None
+
+
+async def result_of(
+    context: StatementContext,
+    statement: Statement,
+    store: SnapshotStore,
+    table: Table,
+    begin_s: float,
+) -> CypherResult:
+    """Load the elements of ``table``, and add the statement's counters."""
+    try:
+        effects = await store.finish()
+        rows = await store.presented(table.rows)
+    except CypherError as error:
+        raise error.locate(statement.text) from None
+    return CypherResult(
+        columns=table.columns,
+        rows=rows,
+        access=statement.program.access,
+        timestamp=store.snapshot_reader.timestamp or context.clock.latest,
+        effects=effects,
+        bound=table.bound,
+        plan=table.plan,
+        explained_access=table.explained_access,
+        scanned=store.scanned,
+        elapsed_ms=(context.reads.steady_s() - begin_s) * 1000,
+        consistency=store.snapshot_reader.consistency,
+    )
+
+
+class RetryLoop:
+    """The attempts of one transaction, with backoff, until ``deadline``."""
+
+    def __init__(self, context: StatementContext, deadline: float, activity: Activity) -> None:
+        self._context = context
+        self.cluster_version = context.router.cluster_version
+        self.activity: Final = activity
+        self.deadline = deadline
+        self._pause_s = PAUSE_S
+        self._conflict: Conflict | None = None
+        self._is_in_doubt = False
+        """True if a commit under an Idempotency-Key got no response and may still take effect."""
+
+    async def until_done(
+        self,
+        make_store: Callable[[], SnapshotStore],
+        work: Callable[[SnapshotStore], Awaitable[T]],
+        end: Callable[[SnapshotStore, T, TransactionItem | None], Awaitable[U]],
+        *,
+        is_present: bool = True,
+    ) -> U:
+        """Run ``work`` on a new store and pass its commit item to ``end``, until an attempt
+        succeeds.
+
+        No result or error is returned from an unconfirmed snapshot. A commit needs no confirmation,
+        because its read set is validated against the current state.
+        """
+        try:
+            while True:
+                store = make_store()
+                with store.account:
+                    done = await self._try(store, work, is_present)
+                    if done is None:
+                        continue
+                    try:
+                        return await end(store, *done)
+                    except RequestError as error:
+                        if _may_be_stale(error, store):
+                            continue
+                        if not isinstance(error, Outdated | NameTaken):
+                            raise
+                        await self.pause(error)
+        except RetryError as error:
+            raise self.client_error(error) from None
+
+    def client_error(self, error: RetryError) -> KotobaError:
+        """Return the error for the client, which is OutcomeUnknown if an earlier attempt is in
+        doubt.
+        """
+        return unknown() if self._is_in_doubt else error
+
+    async def _try(
+        self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
+    ) -> tuple[T, TransactionItem | None] | None:
+        store.snapshot_reader.begin(self.deadline)
+        snapshot_due = in_ms(self._context.limits.timeout_ms)
+        store.report_to(self.activity)
+        try:
+            async with self.activity.in_time(self.deadline):
+                outcome = await work(store)
+                item = await commit_item(self._context, store)
+        except ReadAgain as again:
+            self._context.clock.merge(again.timestamp)
+        except (NoLeader, HistoryCollected) as error:
+            # A replica has moved, or the snapshot has fallen below the GC threshold.
+            is_final = isinstance(error, HistoryCollected) and not is_present
+            # Without any snapshot the cluster is unavailable, which must not take long to report.
+            until = self.deadline if store.snapshot_reader.timestamp else snapshot_due
+            if is_final or not self._context.router.may_try_again(min(until, self.deadline)):
+                raise
+            await asyncio.sleep(RETRY_DELAY_S)
+        except OutcomeUnknown as error:
+            if self._conflict is not None:
+                raise self._conflict from None
+            # A schema command takes effect as it runs. Its store has no read tracker.
+            if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
+                raise
+            raise StatementTimedOut(error.detail, **error.extra) from None
+        except Terminated:
+            raise
+        except KotobaError:
+            if await store.snapshot_reader.stands():
+                raise
+        else:
+            if item is not None or await store.snapshot_reader.stands():
+                return outcome, item
+        return None
+
+    async def pause(self, cause: KotobaError) -> None:
+        """Back off after a conflict. Raises Conflict if there is no time for another attempt."""
+        self._conflict = conflict(cause)
+        await asyncio.sleep(self._context.random.uniform(0, self._pause_s))
+        self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
+        if not self._context.router.may_try_again(self.deadline):
+            raise self._conflict
+
+    async def commit(
+        self,
+        store: SnapshotStore,
+        item: TransactionItem | None,
+        keyed: TransactionItem | None = None,
+    ) -> TransactionResult:
+        """Commit ``item``. ``keyed`` gives the home partition and the response to store
+        there. Raises Outdated or Terminated.
+        """
+        read_tracker = store.snapshot_reader.read_tracker
+        assert read_tracker is not None
+        limits, since = self._context.limits, store.snapshot_reader.timestamp
+        has_long_lists = False
+        while True:
+            sent = _under_key(item, keyed)
+            if item is not None:
+                changes = len(store.changes.touched) if item.write_sets else 0
+                sent = replace(sent, read_set=read_tracker.read_set(since, changes))
+            if sent.write_sets and (has_long_lists or needs_segments(sent, limits)):
+                sent = segmented(sent, limits)
+            self.activity.begin_commit()
+            try:
+                return await self._context.writes.statement(sent, self.deadline)
+            except RetryError:
+                self.activity.is_committing = self._is_in_doubt
+                raise
+            except RequestError as error:
+                self._is_in_doubt |= error.extra.pop("unsure", False)
+                self.activity.is_committing = self._is_in_doubt
+                error.extra.pop("index", None)  # refers to an operation that the client never saw
+                if isinstance(error, AlreadyExists):
+                    name_duplicate(error, store.changes.touched.values())
+                has_long_lists = error.extra.get("wide", False)
+                if error.extra.get("other_indexes"):
+                    if not store.snapshot_reader.is_lasting and any(store.cids.unread_deletions()):
+                        raise  # loading them could restart the statement, so run it again
+                    item = await as_operations(store)
+                    if store.cids.is_large:
+                        raise
+                elif not (has_long_lists and (sent.write_sets or read_tracker.widen())):
+                    raise
+
+
+def _may_be_stale(error: RequestError, store: SnapshotStore) -> bool:
+    """A commit can be refused before its read set is validated, as for two equal unique keys."""
+    return store.snapshot_reader.is_speculative and not isinstance(error, Terminated)
+
+
+def _under_key(item: TransactionItem | None, keyed: TransactionItem | None) -> TransactionItem:
+    if item is not None and keyed is not None:
+        return replace(
+            keyed, operations=item.operations, write_sets=item.write_sets, hubs=item.hubs
+        )
+    either = item or keyed
+    assert either is not None
+    return either
+
+
+def writable(
+    context: StatementContext, partition: int | None = None, *, speculative: bool = False
+) -> SnapshotStore:
+    reader = context.speculative_reader() if speculative else None
+    return SnapshotStore(
+        context,
+        reader or context.snapshot_reader(track_reads=True),
+        cache(partial(context.origin, partition)),
+    )
+
+
+async def committed(
+    attempts: RetryLoop,
+    keyed: TransactionItem | None,
+    store: SnapshotStore,
+    result: CypherResult,
+    item: TransactionItem | None,
+) -> CypherResult:
+    """Commit and return ``result``, or the response stored earlier under the same key."""
+    if keyed is not None:
+        read_at = 0 if item else result.timestamp
+        answer = encode_stored_result(result, attempts.cluster_version(), read_at)
+        keyed = replace(keyed, answer=answer)
+    elif item is None:
+        return result
+    done = await attempts.commit(store, item, keyed)
+    if isinstance(done, StoredResponse):
+        return decode_stored_result(done.answer, done.timestamp)
+    if item is None:
+        return result
+    for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):
+        if number:
+            await asyncio.sleep(0)
+        for element in some:
+            stamp(element, done.timestamp)
+    return replace(result, timestamp=done.timestamp)

@@ -1,0 +1,190 @@
+"""Schema commands: named indexes and constraints. Creating a constraint waits until it holds."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.deadlines import left_ms
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.coordinator.search.indexes import SearchIndexes
+from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.cypher.errors import SchemaError
+from cluster_core.cypher.store import Index
+from cluster_core.errors import NotFound, OutcomeUnknown, Terminated
+from cluster_core.graph.indexes.definitions import (
+    IndexDefinition,
+    IndexState,
+    has_rule,
+    is_constraint,
+    name_of,
+    properties_of,
+)
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.values import invalid
+
+__all__ = ["Schema", "build_progress"]
+
+NAME_MAX: Final = 256
+"""The longest name, in characters. It enters the log of every partition."""
+_INDEXES_PER_TURN: Final = 1_000
+POLL_INTERVAL_S: Final = 0.05
+LAST_POLL_MS: Final = 250
+"""A wait for a constraint ends this long before its deadline, to report the build's progress."""
+SMALL_BUILD_S: Final = 1.0
+"""The creation of a search index waits this long for its build on this server."""
+
+
+class Schema:
+    """Adapts the cluster's index table to Cypher's view of indexes."""
+
+    def __init__(self, table: IndexTable, searches: SearchIndexes) -> None:
+        self._table = table
+        self._searches = searches
+
+    def ready(self, labels: Iterable[str]) -> list[Index]:
+        """Return the ready indexes on ``labels`` that this server knows."""
+        return list(map(_as_index, self._table.ready_on(labels)))
+
+    async def declared(self, deadline: float) -> list[Index]:
+        indexes, time_slice = [], TimeSlice(_INDEXES_PER_TURN)
+        for one, status in await self._table.declared(deadline):
+            if one.state < IndexState.DROPPING and one.search is not None:
+                state, percent, failure = self._searches.population(one)
+                indexes.append(_as_index(one, state, percent)._replace(failure=failure))
+            elif one.state < IndexState.DROPPING:
+                indexes.append(_as_index(one, status.state, status.population_percent))
+            await time_slice.spend(1)
+        return indexes
+
+    async def named(self, name: str, deadline: float) -> list[Index]:
+        """Like :meth:`declared` for one name, without asking the partitions for their progress."""
+        named = (one for one in await self._table.newest(deadline) if name_of(one) == name)
+        return [_as_index(one) for one in named if one.state < IndexState.DROPPING]
+
+    async def create(self, index: Index, deadline: float, activity: Activity) -> Index | None:
+        """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
+        if len(index.name) > NAME_MAX:
+            raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
+        activity.builds_constraint = index.is_constraint
+        try:
+            declared, is_new = await self._table.declare(
+                index.label,
+                index.properties,
+                deadline,
+                unique=index.unique,
+                name=index.name,
+                for_relationships=index.for_relationships,
+                kind=_stored_kind(index),
+                property_type=index.property_type,
+                search=index.search,
+            )
+            violation = None
+            if is_constraint(declared):
+                violation = await self._await_build(declared, deadline, activity)
+            elif is_new and declared.search is not None:
+                await self._await_small_build(declared, deadline)
+        finally:
+            activity.builds_constraint = False
+        if activity.reason is not None:
+            error = activity.error()
+            # A client that lost its connection may be waiting for the same build elsewhere.
+            if is_new and not activity.client.is_gone and not await self._undo(declared, deadline):
+                error = Terminated(f"{error.detail}, but its constraint was built and stays")
+            raise error
+        if violation:
+            if is_new:
+                await self.drop(index, deadline)
+            raise _creation_failed(violation)
+        return None if is_new else _as_index(declared)
+
+    async def _await_build(
+        self, declared: IndexDefinition, deadline: float, activity: Activity
+    ) -> str | None:
+        """Wait until a constraint is ready or ``activity`` is terminated, or describe the data
+        that violates it. Raises SchemaError if it is dropped.
+        """
+        current: IndexDefinition | None = declared
+        while activity.reason is None:
+            if current is None:
+                raise _creation_failed("it was dropped while it was being built")
+            if current.state is IndexState.READY:
+                break
+            status = await self._table.status(current)
+            if status.violation:
+                return status.violation
+            if status.twins:
+                first, second = map(cid_text, status.twins[0])
+                noun = "relationships" if current.for_relationships else "nodes"
+                return f"{noun} {first} and {second} have the same {' and '.join(current.unique)}"
+            building = _as_index(current, status.state, status.population_percent)
+            activity.details = build_progress([building])
+            if left_ms(deadline) < LAST_POLL_MS:
+                done = f"{status.partitions_done} of {status.partition_count} partitions are done"
+                raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
+            await asyncio.sleep(POLL_INTERVAL_S)
+            current = await self._table.current(declared, deadline)
+        return None
+
+    async def _await_small_build(self, declared: IndexDefinition, deadline: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(SMALL_BUILD_S, left_ms(deadline) / 2_000)):
+                while self._searches.population(declared).state == "building":  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_INTERVAL_S / 5)
+
+    async def _undo(self, declared: IndexDefinition, deadline: float) -> bool:
+        """Drop an index unless it is ready, and so relied on. Return True if it is gone."""
+        await self._table.cancel_build(declared, deadline)
+        return await self._table.current(declared, deadline) is None
+
+    async def drop(self, index: Index, deadline: float) -> bool:
+        with suppress(NotFound):
+            await self._table.drop(
+                index.label,
+                index.properties,
+                deadline,
+                unique=index.unique,
+                for_relationships=index.for_relationships,
+                kind=_stored_kind(index),
+                search=index.search,
+                wait=True,
+            )
+            return True
+        return False
+
+
+def build_progress(indexes: Iterable[Index]) -> str:
+    """Describe the running builds among ``indexes``, for SHOW TRANSACTIONS."""
+    building = [one for one in indexes if one.state == "building"]
+    if not building:
+        return ""
+    what = f"index {building[0].name}" if len(building) == 1 else f"{len(building):,} indexes"
+    percent = sum(one.population_percent for one in building) / len(building)
+    return f"Building {what}: {percent:.1f}%"
+
+
+def _creation_failed(cause: str) -> SchemaError:
+    return SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
+
+
+def _stored_kind(index: Index) -> str:
+    return "range" if index.kind == "unique" else index.kind
+
+
+def _as_index(definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
+    return Index(
+        definition.label,
+        properties_of(definition),
+        bool(definition.unique),
+        name_of(definition),
+        state,
+        definition.for_relationships,
+        percent,
+        "unique" if definition.unique and not has_rule(definition) else definition.kind,
+        definition.property_type,
+        id=definition.id,
+        search=definition.search,
+    )

@@ -1,0 +1,302 @@
+"""Execution of auto-commit Cypher statements on the coordinating server.
+
+A statement runs on one snapshot. If it writes, it commits as one transaction provided that its read
+set is still valid. Otherwise it is retried until its deadline.
+
+Attempts under one Idempotency-Key may produce different operations. The key alone therefore
+determines the transaction's home partition, where the response is stored with the commit. The
+response of an attempt that changed nothing or failed is stored too, because an earlier attempt may
+still be in flight. The first to arrive wins.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from hashlib import sha256
+
+from msgspec.structs import replace
+
+from cluster_core.common.activity import ClientInfo
+from cluster_core.common.deadlines import in_ms, left_ms
+from cluster_core.common.types import Timestamp
+from cluster_core.common.versions import TERMINATED_ERROR
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.statements.activity.admission import Admission
+from cluster_core.coordinator.statements.activity.registry import Activity, Statement
+from cluster_core.coordinator.statements.execution.batches import Batches
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.notifier import Notifier
+from cluster_core.coordinator.statements.execution.retry import (
+    RetryLoop,
+    committed,
+    prepare_statement,
+    run_once,
+    writable,
+)
+from cluster_core.coordinator.statements.execution.speculation import Speculation
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.execution.streaming import (
+    SuspendedStatement,
+    run_streaming,
+)
+from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
+from cluster_core.coordinator.statements.results import decode_stored_result, encode_stored_result
+from cluster_core.coordinator.statements.writes.size_advice import advising
+from cluster_core.coordinator.write.delivery import unknown
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import (
+    IdempotencyKeyReused,
+    InvalidRequest,
+    KotobaError,
+    OutcomeUnknown,
+    RefusedBefore,
+    RequestError,
+    RetryError,
+    Terminated,
+)
+from cluster_core.graph.model.values import encode_message, invalid
+from cluster_core.graph.requests.fingerprints import request_name
+from cluster_core.graph.requests.nonces import keyed_partition
+from cluster_core.txn.items import StoredResponse, TransactionItem
+
+__all__ = ["Statements"]
+
+
+class Statements:
+    """The entry point for Cypher: prepares and runs statements, and begins transactions."""
+
+    def __init__(self, context: StatementContext) -> None:
+        self._context = context
+        self._admission = Admission(context.limits)
+        self._notifier = Notifier(context)
+        self._speculation = Speculation()
+        self.columns = context.columns
+
+    async def prepare(
+        self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool = False
+    ) -> Statement:
+        return await prepare_statement(self._context, text, parameters, integer_ids=integer_ids)
+
+    def begin(
+        self,
+        freshness: Freshness,
+        *,
+        read_only: bool,
+        timeout_ms: int | None,
+        eager_constraints: bool,
+        integer_ids: bool,
+        stream: bool,
+        client: ClientInfo,
+    ) -> OpenTransaction:
+        return OpenTransaction(
+            self._context,
+            self._admission,
+            self._notifier,
+            freshness,
+            read_only=read_only,
+            timeout_ms=timeout_ms,
+            eager_constraints=eager_constraints,
+            integer_ids=integer_ids,
+            stream=stream,
+            client=client,
+        )
+
+    async def run(
+        self,
+        statement: Statement,
+        freshness: Freshness,
+        as_of: Timestamp | None,
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+        *,
+        stream: bool = False,
+        client: ClientInfo | None = None,
+    ) -> CypherResult:
+        access, begin_s = statement.program.access, self._context.reads.steady_s()
+        if access != "read":
+            _require_present(freshness, as_of)
+        activity = self._register(statement, client or ClientInfo(principal))
+        attempts = RetryLoop(self._context, deadline, activity)
+        try:
+            with self._admission.statement():
+                if access != "write":
+                    result = await self._read(statement, freshness, as_of, attempts, stream=stream)
+                elif idempotency_key is None:
+                    result = await self._write(statement, None, attempts)
+                else:
+                    result = await self._write_once(statement, idempotency_key, principal, attempts)
+        except BaseException as error:
+            activity.end_statement(statement, error)
+            activity.end()
+            raise
+        finally:
+            activity.client.on_gone = None
+        if isinstance(rest := result.rest, SuspendedStatement):
+            rest.on_end = lambda *_: activity.end()
+            activity.on_terminate = lambda: rest.close(activity.error())
+        else:
+            activity.end_statement(statement, None)
+            activity.end()
+        elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
+        if activity.client.wants_notifications:
+            result = await self._notifier.annotated(statement, result)
+        return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
+
+    def _register(self, statement: Statement, client: ClientInfo) -> Activity:
+        activity = self._context.activity.local.begin(client)
+        activity.begin_statement(statement)
+        client.on_gone = partial(activity.terminate, "because its client stopped waiting")
+        if client.is_gone:
+            client.on_gone()
+        return activity
+
+    async def _read(
+        self,
+        statement: Statement,
+        freshness: Freshness,
+        as_of: Timestamp | None,
+        attempts: RetryLoop,
+        *,
+        stream: bool,
+    ) -> CypherResult:
+        context = self._context
+
+        def make_store() -> SnapshotStore:
+            return SnapshotStore(
+                context,
+                context.snapshot_reader(freshness, as_of, track_reads=False),
+                context.origin,
+            )
+
+        async def end(_store: SnapshotStore, result: CypherResult, _none: object) -> CypherResult:
+            return result
+
+        if stream:
+            work = partial(run_streaming, context, self._admission, statement)
+        else:
+            work = partial(run_once, context, statement)
+        return await attempts.until_done(make_store, work, end, is_present=as_of is None)
+
+    # Writing.
+
+    async def _write(
+        self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
+    ) -> CypherResult:
+        is_batched = statement.program.in_transactions
+        with advising(statement.text, is_batched=is_batched):
+            if is_batched:
+                batches = Batches(self._context, left_ms(attempts.deadline), attempts.activity)
+                return await batches.run(statement)
+            return await self._write_atomically(statement, keyed, attempts)
+
+    async def _write_atomically(
+        self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
+    ) -> CypherResult:
+        speculation, text = self._speculation, statement.text
+        home = None if keyed is None else keyed.partition
+        store: SnapshotStore | None = None
+
+        def make_store() -> SnapshotStore:
+            nonlocal store
+            if store is not None and store.snapshot_reader.is_speculative:
+                speculation.note_attempt(text, has_committed=False)
+            speculative = store is None and speculation.should_try(text)
+            store = writable(self._context, home, speculative=speculative)
+            return store
+
+        work = partial(run_once, self._context, statement)
+        result = await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
+        assert store is not None
+        if store.snapshot_reader.is_speculative:
+            speculation.note_attempt(text, has_committed=True)
+        speculation.note_size(text, result.scanned, len(store.changes.touched))
+        return result
+
+    async def _write_once(
+        self, statement: Statement, key: str, principal: str, attempts: RetryLoop
+    ) -> CypherResult:
+        keyed = self._keyed(statement, key, principal)
+        try:
+            if statement.program.in_transactions:
+                ending = self._keyed(statement, f"{key}\0end", principal)
+                return await self._write_batches_once(statement, keyed, ending, attempts)
+            return await self._write_or_refuse(statement, keyed, attempts)
+        except RefusedBefore as before:
+            raise before.refusal from None
+        except RetryError as error:
+            raise attempts.client_error(error) from None
+
+    def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
+        asked = encode_message(["statement", statement.text, dict(statement.parameters)])
+        home = keyed_partition(principal, key, 0, self._context.reads.partition_count)
+        return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
+
+    async def _write_or_refuse(
+        self, statement: Statement, keyed: TransactionItem, attempts: RetryLoop
+    ) -> CypherResult:
+        """Write. Store an error under the key, unless an earlier attempt's response is there."""
+        is_batched = statement.program.in_transactions
+        try:
+            return await self._write(statement, keyed, attempts)
+        except (RefusedBefore, IdempotencyKeyReused):
+            raise
+        except RequestError as error:
+            fields = error.fields()
+            if isinstance(error, Terminated):
+                if attempts.activity.client.is_gone and not is_batched:
+                    raise unknown() from None  # not stored, so that the client's retry can run
+                if self._context.router.cluster_version() < TERMINATED_ERROR:
+                    fields["code"] = InvalidRequest.code
+            deadline = in_ms(self._context.limits.timeout_ms) if is_batched else attempts.deadline
+            earlier = await self._context.writes.statement(replace(keyed, refusal=fields), deadline)
+            if not isinstance(earlier, StoredResponse):
+                raise
+            return decode_stored_result(earlier.answer, earlier.timestamp)
+
+    async def _write_batches_once(
+        self,
+        statement: Statement,
+        keyed: TransactionItem,
+        ending: TransactionItem,
+        attempts: RetryLoop,
+    ) -> CypherResult:
+        """Run a batched statement at most once under a key.
+
+        Its commits cannot share one idempotency record. One record therefore claims the key for
+        this attempt, and a second one stores the outcome.
+        """
+        deliver, mark = self._context.writes.statement, self._context.random.randbytes(16)
+        deadline = attempts.deadline
+        begun = await deliver(replace(keyed, answer=mark), deadline)
+        if isinstance(begun, StoredResponse) and begun.answer != mark:
+            ended = await deliver(replace(ending, asks=True), deadline)
+            if not isinstance(ended, StoredResponse):
+                raise OutcomeUnknown(
+                    "a statement with this Idempotency-Key has started and not finished"
+                )
+            return decode_stored_result(ended.answer, ended.timestamp)
+        try:
+            result = await self._write_or_refuse(statement, ending, attempts)
+        except RetryError as error:
+            raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
+        deadline = in_ms(self._context.limits.timeout_ms)
+        answer = encode_stored_result(result, attempts.cluster_version())
+        try:
+            await deliver(replace(ending, answer=answer), deadline)
+        except KotobaError:
+            return result  # the statement has committed regardless
+        return result
+
+
+def _require_present(freshness: Freshness, as_of: Timestamp | None) -> None:
+    given = {
+        "consistency": freshness.consistency != "strong",
+        "as_of": as_of is not None,
+        "max_staleness_ms": freshness.max_staleness_ms is not None,
+    }
+    why = "applies only to read-only statements"
+    if any(given.values()):
+        raise invalid([{"where": name, "why": why} for name, is_given in given.items() if is_given])

@@ -1,0 +1,424 @@
+"""The ``cypher.store.Store`` of one transaction: a snapshot reader plus a write buffer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import (
+    AsyncGenerator,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import contextmanager
+from typing import Final
+
+from msgspec.structs import asdict
+
+from cluster_core.columns.arrays import Spend
+from cluster_core.columns.statistics import CacheStatistics
+from cluster_core.columns.view import GraphView
+from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
+from cluster_core.common.deadlines import left_ms
+from cluster_core.common.deployment import Deployment
+from cluster_core.common.types import Digest, EntityId, id_of
+from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.deletion import Deletion
+from cluster_core.coordinator.statements.execution.index_search import IndexSearch
+from cluster_core.coordinator.statements.execution.schema import Schema, build_progress
+from cluster_core.coordinator.statements.reads.snapshot_reader import (
+    KINDS,
+    PAGE_MAX,
+    SnapshotReader,
+)
+from cluster_core.coordinator.statements.results import (
+    are_scalars,
+    element_of,
+    elements_in,
+    with_elements,
+)
+from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, Origin
+from cluster_core.coordinator.statements.writes.constraint_check import check_constraints
+from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
+from cluster_core.coordinator.statements.writes.elements import Elements, is_new
+from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
+from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
+from cluster_core.coordinator.statements.writes.write_memory import MemoryAccount
+from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
+from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
+from cluster_core.csv_input.files import CsvChunk, CsvFormat
+from cluster_core.cypher.errors import NeedsImplicitTransaction
+from cluster_core.cypher.statements import Effects
+from cluster_core.cypher.store import (
+    BatchOutcome,
+    BatchWork,
+    GraphStatistics,
+    Index,
+    IndexQuery,
+    Links,
+    Of,
+    Search,
+)
+from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import InvalidRequest, TooLarge
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.values import Value
+from cluster_core.scan.plan import Direction, OrderBy
+from cluster_core.scan.scatter_gather import in_chunks
+
+__all__ = ["InnerTransaction", "SnapshotStore"]
+
+InnerTransaction = Callable[[BatchWork, int], asyncio.Future[BatchOutcome]]
+"""Starts work in a separate transaction."""
+
+CACHED_COST_MIN: Final = 60
+"""A cheaper statement, such as one lookup by key, reads the store. It then waits only for the
+partitions and the intents that it touches, while the cache waits for all.
+"""
+TRACKED_COST_MIN: Final = 1_000
+"""The same in a transaction that may write, where the cache's read set is the wider one."""
+COST_S: Final = 3e-6
+"""The time that a unit of the optimizer's cost takes on the store, in a typical scan or join."""
+PATIENCE_S_MIN: Final = 0.05
+"""A statement waits for the cache as long as it would take without it, and at least until an
+advance has run this long. On a busy server that is normal, and the store would be no faster. An
+advance that takes longer is probably held up by an intent that the store may not need.
+"""
+
+
+class SnapshotStore:
+    """The graph as one transaction sees it. It is writable if its reader tracks reads."""
+
+    def __init__(
+        self,
+        context: StatementContext,
+        snapshot_reader: SnapshotReader,
+        origin: Callable[[], Origin],
+        run_inner: InnerTransaction | None = None,
+        *,
+        eager_constraints: bool = False,
+    ) -> None:
+        self.activity: Activity | None = None
+        self.has_read_files = False
+        self._context = context
+        self._origin = origin
+        self._run_inner = run_inner
+        self._schema = Schema(context.indexes, context.searches)
+        self._effects = Effects()
+        """Effects of the current statement other than those in the write buffer."""
+        self._scanned_before = 0
+        self._attach(snapshot_reader)
+        self._uniqueness = (
+            UniquenessCheck(snapshot_reader, self.changes, self.digest_of)
+            if eager_constraints
+            else None
+        )
+        self._edge_uniqueness = self.edge_uniqueness() if eager_constraints else None
+
+    def edge_uniqueness(self) -> EdgeUniqueness:
+        """Return a new check of the relationships in the write buffer."""
+        catalog = self._context.indexes
+        return EdgeUniqueness(self.snapshot_reader, self.changes, catalog, self.digest_of)
+
+    def report_to(self, activity: Activity) -> None:
+        """Make this the store of the current attempt of ``activity``."""
+        self.activity = activity
+        activity.track(lambda: (self.scanned, len(self.changes.touched)))
+
+    def _attach(self, snapshot_reader: SnapshotReader) -> None:
+        limits, writes = self._context.limits, snapshot_reader.read_tracker is not None
+        self.snapshot_reader = snapshot_reader
+        self.account = MemoryAccount(self._context.accounts, limits.transaction_memory_bytes_max)
+        self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
+        self.changes = WriteBuffer(
+            self._elements, limits, self._context.router.cluster_version, allowed=writes
+        )
+        self.cids = CidAssigner(
+            self.changes, self._origin, limits, self._context.reads.partition_count
+        )
+        self._overlay = WriteOverlay(
+            snapshot_reader, self._elements, self.changes, self._context.sampler, limits
+        )
+        self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
+
+    @property
+    def scanned(self) -> int:
+        return self._scanned_before + self.snapshot_reader.scanned
+
+    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
+        sampler = self._context.sampler
+        nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
+        return GraphStatistics(nodes, edges, self._schema.ready([*labels, *types]))
+
+    def discard_statistics(self, label: str | None) -> None:
+        self._context.sampler.discard(label)
+
+    def steady_s(self) -> float:
+        return self._context.reads.steady_s()
+
+    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+        self.has_read_files = True
+        return self._context.csv_files.read(url, format)
+
+    # The column cache.
+
+    def wants_columns(self, cost: float) -> bool:
+        least = CACHED_COST_MIN if self.snapshot_reader.read_tracker is None else TRACKED_COST_MIN
+        return cost >= least and not self.changes.touched and self._context.columns.is_enabled
+
+    def cache_statistics(self) -> CacheStatistics | None:
+        generation = self._context.columns.latest
+        return None if generation is None else generation.statistics()
+
+    async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
+        reader, cache = self.snapshot_reader, self._context.columns
+        point = await reader.point()
+        least_s = PATIENCE_S_MIN - cache.advancing_s
+        patience_s = min(max(cost * COST_S, least_s), left_ms(reader.deadline) / 2_000)
+        if (generation := await cache.at(point, patience_s)) is None:
+            return None
+        log = reader.read_log()
+        reader.read_through(view := GraphView(generation, point.timestamp, names, spend, log))
+        return view
+
+    # Reading.
+
+    def scan(
+        self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
+    ) -> AsyncGenerator[Sequence[Element], None]:
+        return self._overlay.scan(search, first, order)
+
+    async def count(self, search: Search) -> int:
+        return await self._overlay.count(search)
+
+    async def count_by_label(self, of: Of) -> dict[str, int]:
+        return await self._overlay.count_by_label(of)
+
+    async def seek(
+        self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
+    ) -> list[list[Node]]:
+        return await self._overlay.seek(labels, names, wanted)
+
+    async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
+        named = self.cids.named
+        known = {one: named[one] for one in digests if one in named}
+        asked = [one for one in dict.fromkeys(digests) if one not in known]
+        if of == "nodes":
+            stored = await self.snapshot_reader.entities(VERTEX, asked, asked)
+        else:
+            stored = await self.snapshot_reader.edges(asked)
+        known |= {one.digest: self._elements.of(one) for one in stored if one is not None}
+        kind = Node if of == "nodes" else Relationship
+        found = map(known.get, digests)
+        return [one if isinstance(one, kind) and not one.deleted else None for one in found]
+
+    async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
+        kind = Node if of == "nodes" else Relationship
+        own = [
+            [one for one in self.cids.by_integer_id.get(number, ()) if type(one) is kind]
+            for number in ids
+        ]
+        unknown = [number for number, new in zip(ids, own, strict=True) if not new]
+        stored = await self.snapshot_reader.by_integer_id(KINDS[of], unknown)
+        found = (
+            new or map(self._elements.of, stored[number])
+            for number, new in zip(ids, own, strict=True)
+        )
+        return [[one for one in some if not one.deleted] for some in found]
+
+    def search(
+        self, query: IndexQuery, keep: Callable[[int], None]
+    ) -> AsyncGenerator[list[tuple[Element, float]], None]:
+        search = IndexSearch(self._context, self.snapshot_reader, self._elements, self.changes)
+        return search.pages(query, keep)
+
+    def expand(
+        self,
+        nodes: Iterable[EntityId],
+        direction: Direction,
+        types: tuple[str, ...] | None,
+        *,
+        typed: bool = False,
+        first: int = 8_192,
+    ) -> AsyncGenerator[Links, None]:
+        return self._overlay.expand(nodes, direction, types, typed, first)
+
+    async def between(
+        self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
+    ) -> list[list[Relationship]]:
+        return await self._overlay.between(pairs, types)
+
+    def node(self, id: EntityId) -> Node:
+        return self._elements.node(id)
+
+    def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
+        return self._elements.relationship(id, type, source, target)
+
+    async def load(self, elements: Iterable[Element]) -> None:
+        await self._elements.load(elements)
+
+    def digest_of(self, element: Element) -> Digest:
+        return self.cids.digest_of(element)
+
+    @contextmanager
+    def without_keeping(self) -> Iterator[None]:
+        """Add no elements to the identity map. Nothing may be written while they are in use."""
+        keeps, self._elements.keeps = self._elements.keeps, False
+        try:
+            yield
+        finally:
+            self._elements.keeps = keeps
+
+    # Writing.
+
+    def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
+        return self.changes.create_node(labels, properties)
+
+    def create_relationship(
+        self, type: str, source: Node, target: Node, properties: Mapping[str, Value]
+    ) -> Relationship:
+        return self.changes.create_relationship(type, source, target, properties)
+
+    def set_properties(
+        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+    ) -> bool:
+        return self.changes.set_properties(element, properties, replace=replace)
+
+    def set_labels(
+        self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
+    ) -> None:
+        self.changes.set_labels(node, add, remove)
+
+    async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
+        await self._deletion.delete(elements, detach=detach)
+
+    # CALL { … } IN TRANSACTIONS.
+
+    def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+        if self._run_inner is None:
+            raise NeedsImplicitTransaction
+        if self.changes.touched:
+            raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
+        return self._run_inner(work, rows)
+
+    def renew(self) -> None:
+        assert not self.changes.touched
+        snapshot_reader = self._context.snapshot_reader(track_reads=True, lasting=True)
+        snapshot_reader.begin(self.snapshot_reader.deadline)
+        self._scanned_before = self.scanned
+        self._attach(snapshot_reader)
+
+    def adopt(self, value: Datum) -> Datum:
+        return with_elements(value, self._adopted)
+
+    def _adopted(self, element: Element) -> Element:
+        if element.deleted or (is_new(element) and element.record is None):
+            return element
+        stored = element.id if element.record is None else id_of(element.record.digest)
+        if not isinstance(element, Relationship):
+            return self.node(stored)
+        self._elements.has_adopted_relationships = True
+        source, target = self.adopt([element.source, element.target])
+        return self.relationship(stored, element.type, source, target)
+
+    def add(self, effects: Effects, scanned: int) -> None:
+        """Add the counters of an inner transaction."""
+        self._effects.add(effects)
+        self._scanned_before += scanned
+
+    def batch_counters(self) -> dict[str, int]:
+        return asdict(self._effects)
+
+    def deployment(self) -> Deployment:
+        return self._context.deployment
+
+    # Transaction commands.
+
+    async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]:
+        return (await self._context.activity.running(self.client(), ids)).transactions
+
+    async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]:
+        return await self._context.activity.terminate(self.client(), ids)
+
+    def client(self) -> ClientInfo:
+        if self.activity is None:
+            raise InvalidRequest("a transaction command cannot be replayed")
+        return self.activity.client
+
+    # Indexes and constraints.
+
+    async def indexes(self) -> list[Index]:
+        declared = await self._schema.declared(self.snapshot_reader.deadline)
+        self._report(build_progress(declared))  # db.awaitIndexes polls this
+        return declared
+
+    async def indexes_named(self, name: str) -> list[Index]:
+        return await self._schema.named(name, self.snapshot_reader.deadline)
+
+    def _report(self, details: str) -> None:
+        if self.activity is not None:
+            self.activity.details = details
+
+    async def create_index(self, index: Index) -> Index | None:
+        if self.activity is None:
+            raise InvalidRequest("the creation of an index cannot be replayed")
+        existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
+        is_new = existing is None
+        self._effects.constraints_added += is_new and index.is_constraint
+        self._effects.indexes_added += is_new and not index.is_constraint
+        return existing
+
+    async def drop_index(self, index: Index) -> bool:
+        was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
+        self._effects.constraints_removed += was_there and index.is_constraint
+        self._effects.indexes_removed += was_there and not index.is_constraint
+        return was_there
+
+    # The end of a statement.
+
+    async def finish(self) -> Effects:
+        """End a statement and return its effects. Raises StillConnected or a constraint's error."""
+        self._effects.relationships_deleted += await self._deletion.finish()
+        effects, self._effects = self._effects, Effects()
+        if self.changes.touched:
+            await self.load(self.cids.unread_ends())
+            if self._uniqueness is not None:
+                catalog, deadline = self._context.indexes, self.snapshot_reader.deadline
+                await check_constraints(self.changes.changed(), catalog, self.digest_of, deadline)
+                await self._uniqueness.check_statement(catalog)
+            if self._edge_uniqueness is not None:
+                await self._edge_uniqueness.check(self.changes.changed())
+            effects.add(await self.changes.take_effects())
+        return effects
+
+    async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:
+        """Return ``rows`` with their elements loaded, and isolated from later changes."""
+        most, before = self._context.limits.query_bytes_max, self.snapshot_reader.loaded_bytes
+        presented: list[list[Datum]] = []
+        copies: dict[int, Element] = {}
+        for some in in_chunks(rows, PAGE_MAX):
+            if presented:
+                await asyncio.sleep(0)
+            if are_scalars(some):
+                presented += some
+                continue
+            await self.load(elements_in(some))
+            if self.snapshot_reader.loaded_bytes - before > most:
+                detail = f"the nodes and relationships of a result may take {most} bytes"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            await self._copy(elements_in(some), copies)
+            presented += with_elements(some, lambda one: copies[id(one)]) if copies else some
+        return presented
+
+    async def _copy(self, elements: Iterable[Element], copies: dict[int, Element]) -> None:
+        """Copy the elements of a result. A read-only store needs no copies."""
+        for number, element in enumerate(elements, 1):
+            if self.snapshot_reader.read_tracker is None:
+                self.cids.digest_of(element)  # raises if it was deleted
+            elif id(element) not in copies:
+                copies[id(element)] = element_of(self.cids.record_of(element))
+            if number % (CREATIONS_PER_TURN if is_new(element) else PAGE_MAX) == 0:
+                await asyncio.sleep(0)

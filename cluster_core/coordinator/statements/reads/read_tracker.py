@@ -1,0 +1,227 @@
+"""Read tracking: builds the read set of a writing statement (``graph/evaluation/read_set.py``).
+
+The read set is bounded. When there are too many individual reads, a predicate read that covers all
+of them takes their place.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from functools import cache
+from itertools import islice
+from typing import Final
+
+from cluster_core.common.types import (
+    ID_BYTES,
+    GroupId,
+    Name,
+    Partition,
+    Timestamp,
+    group_of,
+    partition_of,
+    partition_of_group,
+)
+from cluster_core.graph.evaluation.read_set import PredicateRead, Ranges, ReadSet
+from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key, unused_key
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Direction, Where
+from cluster_core.scan.ranges import bounds_of, covering
+from cluster_core.storage import keys
+
+__all__ = ["ReadTracker"]
+
+LISTED_MAX: Final = 20_000
+"""Limit on each of vertices with unique keys, edges and adjacency lists in the read set of a small
+transaction. Validation costs 4 µs each.
+"""
+LISTED_PER_CHANGE: Final = 8
+"""A larger transaction lists more, because a needless retry would cost more."""
+TRACKED_MAX: Final = 1_000_000
+"""The same limit while the transaction runs and its size is unknown, at 100 bytes each."""
+PREDICATES_MAX: Final = 16
+"""Limit on predicate reads. Every write is tested against them while they are locked."""
+PREDICATE_TERMS_MAX: Final = 3
+"""Limit on the labels, and on the properties, of one predicate read."""
+PREDICATE_BYTES_MAX: Final = 16 << 10
+"""Limit on the ranges of one predicate read, which enters the log of every partition."""
+
+_Shape = tuple[int, tuple[str, ...], tuple[str, ...]]
+"""Kind, labels and property names. Predicate reads of the same shape are merged."""
+
+
+class _Keys:
+    """A set of keys, by the prefix of their group."""
+
+    def __init__(self) -> None:
+        self.by_group: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
+        self.count = 0
+
+    def add(self, added: Iterable[bytes]) -> None:
+        by_group, count = self.by_group, 0
+        for key in added:
+            if key not in (known := by_group[key[:2]]):
+                known[key] = None
+                count += 1
+        self.count += count
+
+
+class ReadTracker:
+    """Records the keys, adjacency lists and predicates that one transaction has read."""
+
+    def __init__(self, partition_count: int) -> None:
+        self._partition_count = partition_count
+        self._entries = {VERTEX: _Keys(), EDGE: _Keys()}
+        self._lists = _Keys()
+        self._list_labels: dict[str | None, None] = {}
+        """The labels of all adjacency lists that were read. None stands for every label."""
+        self._predicates: dict[_Shape, dict[str, Ranges]] = {}
+        self._deferred: list[Callable[[], None]] = []
+
+    def defer(self, record: Callable[[], None]) -> None:
+        """Call ``record``, which records more reads, only if the read set is asked for."""
+        self._deferred.append(record)
+
+    def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
+        """Record point reads, whether or not they found an entity."""
+        prefixes = _prefixes(keys.ENTITY, self._partition_count)
+        self._enter(kind, [prefixes[home] + name[:ID_BYTES] for name, home in placed])
+
+    def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
+        """Record lookups of keys that have no owner."""
+        count = self._partition_count
+        prefixes = _prefixes(keys.UNIQUE, count)
+        self._enter(VERTEX, [prefixes[partition_of_key(key, count)] + key for key in wanted])
+
+    def unique_index(self, index: int, homes: Iterable[Partition]) -> None:
+        """Record lookups that found their owners, which the caller reads from ``homes``.
+
+        A key cannot lose its owner without a new version of that vertex, nor gain a second one
+        while its index is maintained. The key's partition thus need not take part in the commit.
+        The owner's checks the index instead, which it does for any key of it in the read set.
+        """
+        prefixes, key = _prefixes(keys.UNIQUE, self._partition_count), unused_key(index)
+        self._enter(VERTEX, [prefixes[home] + key for home in dict.fromkeys(homes)])
+
+    def _enter(self, kind: int, user_keys: list[bytes]) -> None:
+        if not self._covers_all(kind):
+            entries = self._entries[kind]
+            entries.add(user_keys)
+            if entries.count > TRACKED_MAX:
+                self._cover_all(kind)
+
+    def edges_of(
+        self, vertices: Iterable[Name], direction: Direction, labels: tuple[str, ...] | None
+    ) -> None:
+        prefixes = [keys.in_prefix] * (direction != "out") + [keys.out_prefix] * (direction != "in")
+        for label in (None,) if labels is None else labels:
+            for prefix in prefixes:
+                self._list(label, (prefix(self._group(one), one, label) for one in vertices))
+
+    def edges_between(self, pairs: Iterable[tuple[Name, Name]], label: str) -> None:
+        group = self._group
+        self._list(label, (keys.between(group(near), near, label, far) for near, far in pairs))
+
+    def _list(self, label: str | None, prefixes: Iterable[bytes]) -> None:
+        if self._covers_all(EDGE) or (EDGE, (label,), ()) in self._predicates:
+            return
+        self._list_labels[label] = None
+        self._lists.add(prefixes)
+        if self._lists.count > TRACKED_MAX:
+            self.widen()
+
+    def widen(self) -> bool:
+        """Replace all adjacency lists by predicate reads. Return False if there were none."""
+        labels, self._list_labels, self._lists = self._list_labels, {}, _Keys()
+        for label in labels:
+            self.search(EDGE, () if label is None else (label,), None)
+        return bool(labels)
+
+    def search(self, kind: int, labels: tuple[str, ...], where: Where | None) -> None:
+        """Record a scan as a predicate read."""
+        if self._covers_all(kind):
+            return
+        ranges = dict(islice(_ranges_of(where), PREDICATE_TERMS_MAX))
+        known = self._predicates.setdefault((kind, labels[:PREDICATE_TERMS_MAX], tuple(ranges)), {})
+        for name, wanted in ranges.items():
+            known[name] = covering([*known.get(name, ()), *wanted])
+        if len(self._predicates) > PREDICATES_MAX or not (labels or ranges):
+            self._cover_all(kind)
+
+    def _covers_all(self, kind: int) -> bool:
+        return (kind, (), ()) in self._predicates
+
+    def _cover_all(self, kind: int) -> None:
+        self._predicates = {
+            shape: one for shape, one in self._predicates.items() if shape[0] != kind
+        }
+        self._predicates[kind, (), ()] = {}
+        self._entries[kind] = _Keys()
+        if kind == EDGE:
+            self._lists, self._list_labels = _Keys(), {}
+
+    def _group(self, vertex: Name) -> GroupId:
+        return group_of(partition_of(vertex, self._partition_count))
+
+    def read_set(self, since: Timestamp, changes: int = 0) -> list[tuple[Partition, ReadSet]]:
+        """Return the read set of each partition, for a commit of so many ``changes`` as write sets.
+
+        A predicate read applies to all partitions.
+        """
+        while self._deferred:
+            self._deferred.pop(0)()
+        most = max(LISTED_MAX, LISTED_PER_CHANGE * changes)
+        for kind in (VERTEX, EDGE):
+            if self._entries[kind].count > most:
+                self._cover_all(kind)
+        if self._lists.count > most:
+            self.widen()
+        predicates = [
+            PredicateRead(kind, labels, ranges if _size_of(ranges) <= PREDICATE_BYTES_MAX else {})
+            for (kind, labels, _), ranges in self._predicates.items()
+        ]
+        found: dict[Partition, ReadSet] = {}
+
+        def of(partition: Partition) -> ReadSet:
+            if partition not in found:
+                found[partition] = ReadSet(since, [], [], predicates)
+            return found[partition]
+
+        for partition in range(self._partition_count if predicates else 0):
+            of(partition)
+        for entries in self._entries.values():
+            for group, user_keys in entries.by_group.items():
+                of(_partition_in(group)).entries.extend(user_keys)
+        for group, prefixes in self._lists.by_group.items():
+            of(_partition_in(group)).lists.extend(prefixes)
+        return list(found.items())
+
+
+@cache
+def _prefixes(table: bytes, partition_count: int) -> list[bytes]:
+    return [keys.table_prefix(group_of(partition), table) for partition in range(partition_count)]
+
+
+def _partition_in(key: bytes) -> Partition:
+    return partition_of_group(int.from_bytes(key[:2], "big"))
+
+
+def _size_of(ranges: dict[str, Ranges]) -> int:
+    bounds = (len(begin) + len(end) for some in ranges.values() for begin, end in some)
+    return sum(map(len, ranges)) + sum(bounds)
+
+
+def _ranges_of(where: Where | None) -> Iterator[tuple[str, Ranges]]:
+    """Yield the ranges to which ``where`` restricts the first few properties that it names."""
+    for name in list(dict.fromkeys(_names_in(where)))[: 2 * PREDICATE_TERMS_MAX]:
+        ranges = bounds_of(where, name).ranges
+        if ranges is not None:
+            yield name, ranges
+
+
+def _names_in(where: Where | None) -> Iterator[str]:
+    if isinstance(where, Comparison):
+        yield where.property
+    elif isinstance(where, AllOf | AnyOf):
+        for condition in where.conditions:
+            yield from _names_in(condition)

@@ -1,0 +1,456 @@
+"""Snapshot reads for a statement: complete results from one cluster-wide MVCC snapshot.
+
+The snapshot is taken on first use, so a statement that only creates takes none. In a writing
+statement every read enters the read set, whether or not it finds anything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final, TypeVar, cast
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.columns.read_log import ReadLog
+from cluster_core.columns.view import GraphView
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp
+from cluster_core.common.versions import PAIR_LOOKUPS
+from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
+from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.statements.reads.cached_reads import track_log
+from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
+from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
+from cluster_core.cypher.sizes import property_text_bytes
+from cluster_core.cypher.store import Links, Search
+from cluster_core.errors import HistoryCollected, NoLeader, OutcomeUnknown, TooLarge
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.indexes.unique import UniqueKey, unique_key
+from cluster_core.graph.model.entities import Entity, Vertex
+from cluster_core.graph.model.point_gate import are_points_allowed, check_points
+from cluster_core.graph.model.records import EDGE, VERTEX, record_entity, record_kind
+from cluster_core.graph.model.values import Value
+from cluster_core.scan import scans
+from cluster_core.scan.host import ReadAgain, ReadPoint
+from cluster_core.scan.pairs import Pair, edges_between
+from cluster_core.scan.plan import Count, FindEdges, FindNodes, OrderBy
+from cluster_core.scan.predicates import compile_where
+from cluster_core.scan.results import CountRow, ServedConsistency
+from cluster_core.scan.scatter_gather import (
+    CHUNK,
+    Entries,
+    Expansion,
+    Hop,
+    ScatterGather,
+    decode_chunk,
+    decode_rows,
+    in_chunks,
+    together,
+)
+from cluster_core.scan.task_context import PAUSE_AFTER
+from cluster_core.scan.tasks import Stored, Task
+
+__all__ = ["KINDS", "SnapshotReader", "Take"]
+
+R = TypeVar("R")
+
+Take = Callable[[float], Awaitable[tuple[Snapshot, ServedConsistency]]]
+"""Takes a snapshot before a deadline."""
+
+KINDS: Final = {"nodes": VERTEX, "edges": EDGE}
+
+PAGE_MAX: Final = 2_000
+"""Entities per page of a scan. A page is sorted without yielding to the event loop."""
+RANGES_AT_ONCE: Final = 32
+"""Concurrent range scans of a lookup by integer ids."""
+LOAD_SIZE_FACTOR: Final = 8
+"""Records that are loaded together may take this many times ``query_bytes_max``."""
+_MEASURED_BYTES_MIN: Final = 512
+"""The strings of a smaller record are not measured: that would slow down ordinary reads."""
+
+
+class _StatementGather(ScatterGather):
+    """Scatter-gather of one statement.
+
+    If ``is_lasting``, it keeps its snapshot when an intent turns out to be committed above it. This
+    is safe because no leader had acknowledged that transaction when it confirmed the snapshot.
+    """
+
+    is_lasting = False
+    view: GraphView | None = None
+    """The column cache, if the statement reads it. That counts toward no scan limit."""
+
+    scanned_earlier = 0
+    """The entries scanned under earlier budgets."""
+
+    def extend(self, deadline: float) -> None:
+        self._deadline = deadline
+
+    async def ask(
+        self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
+    ) -> R:
+        while True:
+            try:
+                return await super().ask(node, task, kind, bytes_left, scanned_max)
+            except ReadAgain:
+                if not self.is_lasting:  # else ask again: the resolved intent will be skipped
+                    raise
+
+
+class _SpeculativeGather(_StatementGather):
+    """Scatter-gather on a closed snapshot. It restarts the statement if a replica cannot serve it.
+
+    No round has confirmed that the other servers are alive, so it waits for them only briefly.
+    """
+
+    async def ask(
+        self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
+    ) -> R:
+        asking = super().ask(node, task, kind, bytes_left, scanned_max)
+        try:
+            if node == self.host.node_id:
+                return await asking
+            async with asyncio.timeout(ELSEWHERE_S):
+                return await asking
+        except (TimeoutError, OutcomeUnknown, NoLeader, HistoryCollected):
+            raise ReadAgain(self.point.timestamp) from None
+
+
+class SnapshotReader:
+    """Reads records and ids from one snapshot.
+
+    With ``lasting`` the snapshot is confirmed before its first use. That is needed when results
+    reach the client before all reads are done, so that the reads cannot restart.
+    """
+
+    def __init__(
+        self,
+        reads: Reads,
+        indexes: IndexTable,
+        limits: LimitConfig,
+        take: Take,
+        *,
+        track_reads: bool,
+        lasting: bool = False,
+    ) -> None:
+        self.read_tracker: Final = ReadTracker(reads.partition_count) if track_reads else None
+        self.snapshot: Snapshot | None = None
+        self.consistency: ServedConsistency = "strong"
+        self.is_lasting = lasting
+        self.deadline = 0.0
+        self.loaded_bytes = 0
+        """The total size of the records that were loaded by id."""
+        self._reads = reads
+        self._indexes = indexes
+        self._limits = limits
+        self._take = take
+        self._taking = asyncio.Lock()
+        self._gather: _StatementGather | None = None
+        self._read_log: ReadLog | None = None
+
+    def begin(self, deadline: float) -> None:
+        """Start the next statement, with its own deadline and budgets."""
+        self.deadline, self._gather = deadline, None
+
+    def prolong(self, deadline: float) -> None:
+        """Give the current statement, and its open scans, a new deadline and scan budget."""
+        self.deadline = deadline
+        if (gather := self._gather) is not None and not gather.exhausted:
+            gather.extend(deadline)
+            gather.scanned_earlier += gather.scanned
+            gather.scanned = 0
+
+    @property
+    def timestamp(self) -> Timestamp:
+        """The snapshot's timestamp, or 0 before the first read."""
+        return 0 if self.snapshot is None else self.snapshot.point.timestamp
+
+    @property
+    def is_speculative(self) -> bool:
+        """True if something was read from a snapshot that may be stale (``speculation.py``)."""
+        return self.snapshot is not None and self.snapshot.is_speculative
+
+    @property
+    def scanned(self) -> int:
+        if (gather := self._gather) is None:
+            return 0
+        cached = 0 if gather.view is None else gather.view.scanned
+        return gather.scanned_earlier + gather.scanned + cached
+
+    async def point(self) -> ReadPoint:
+        """Return the read point for the column cache or a search index.
+
+        A speculative attempt gets ReadAgain: the scan limit does not bound its work there, and a
+        search index that starts after its snapshot would be built a second time.
+        """
+        point = (await self._reading()).point
+        if self.is_speculative:
+            raise ReadAgain(point.timestamp)
+        return point
+
+    def read_through(self, view: GraphView) -> None:
+        """Count the reads of ``view`` as those of the current statement."""
+        assert self._gather is not None
+        self._gather.view = view
+
+    def read_log(self) -> ReadLog | None:
+        """Return the log of cached reads, if reads are tracked. All statements share it."""
+        if self._read_log is None and (tracker := self.read_tracker) is not None:
+            self._read_log = ReadLog()
+            tracker.defer(partial(track_log, self._read_log, tracker, self._reads.partition_count))
+        return self._read_log
+
+    async def stands(self) -> bool:
+        """Confirm the snapshot, so that what was read from it may be returned."""
+        return self.snapshot is None or await self._reads.stands(self.snapshot, self.deadline)
+
+    async def make_lasting(self) -> None:
+        """Confirm the snapshot in the middle of a statement, and keep it. Raises ReadAgain."""
+        gather = await self._reading()
+        if not await self.stands():
+            raise ReadAgain(self.timestamp)
+        self.is_lasting = gather.is_lasting = True
+
+    def suspend(self) -> Callable[[float], None]:
+        """Return a function that continues the current statement with a new deadline.
+
+        Other statements may run in between, so it restores all that :meth:`begin` resets.
+        """
+        gather = self._gather
+        assert gather is not None
+
+        def resume(deadline: float) -> None:
+            self.deadline, self._gather = deadline, gather
+            gather.extend(deadline)
+
+        return resume
+
+    async def _reading(self) -> _StatementGather:
+        if self._gather is None:
+            async with self._taking:
+                while self.snapshot is None:
+                    snapshot, self.consistency = await self._take(self.deadline)
+                    if not self.is_lasting or await self._reads.stands(snapshot, self.deadline):
+                        self.snapshot = snapshot
+            make = _SpeculativeGather if self.snapshot.is_speculative else _StatementGather
+            gather = make(self._reads, self.snapshot.point, self._limits, self.deadline)
+            gather.is_lasting = self.is_lasting
+            self._gather = self._gather or gather
+        self._require_whole(self._gather)
+        return self._gather
+
+    def _require_whole(self, gather: ScatterGather, bound: str | None = None) -> None:
+        if gather.exhausted or "scanned" in (bound, gather.bound):
+            most = self._limits.query_scanned_max
+            detail = f"a statement may scan {most} stored entries; narrow it, or add an index"
+            raise TooLarge.beyond("query_scanned_max", most, detail)
+
+    # Scans.
+
+    async def pages(
+        self, search: Search, first: int, order: OrderBy | None = None
+    ) -> AsyncIterator[list[Entity]]:
+        """Yield the pages of a scan. Some may be empty."""
+        gather = await self._searching(search)
+        order_by = () if order is None else (order,)
+        limit = max(1, min(first, PAGE_MAX))
+        where, holds = search.where, None
+        if where is not None and not are_points_allowed(where, self._reads.cluster_version()):
+            holds, where = compile_where(where), None  # an older server cannot decode it
+        query: FindNodes | FindEdges
+        if search.of == "nodes":
+            query = FindNodes(labels=search.labels, where=where, order_by=order_by, limit=limit)
+        else:
+            label = next(iter(search.labels), None)
+            query = FindEdges(label=label, where=where, order_by=order_by, limit=limit)
+        async for page in scans.stream(query, gather, PAGE_MAX):
+            self._require_whole(gather)
+            yield page if holds is None else [one for one in page if holds(one.properties)]
+        if gather.bound is not None:
+            self._require_whole(gather)
+
+    async def counts(self, search: Search, group_by: str | None = None) -> list[CountRow]:
+        check_points(search.where, self._reads.cluster_version())
+        gather = await self._searching(search)
+        if search.of == "nodes":
+            query = Count(labels=search.labels, where=search.where, group_by=group_by)
+        else:
+            label = next(iter(search.labels), None)
+            query = Count(of="edges", label=label, where=search.where, group_by=group_by)
+        answer = await scans.count(query, gather)
+        self._require_whole(gather, answer.bound)
+        return cast("list[CountRow]", answer.rows)
+
+    async def _searching(self, search: Search) -> ScatterGather:
+        if self.read_tracker is not None:
+            self.read_tracker.search(KINDS[search.of], search.labels, search.where)
+        return await self._reading()
+
+    async def indexes_on(self, labels: Sequence[str]) -> list[IndexDefinition]:
+        """Return the indexes on ``labels`` that were ready at the snapshot."""
+        timestamp = (await self._reading()).point.timestamp
+        return [one for one in self._indexes.ready_on(labels) if one.since <= timestamp]
+
+    async def owners(
+        self, index: IndexDefinition, wanted: Sequence[Sequence[Value]]
+    ) -> list[Vertex]:
+        """Return the vertices that have one of these values in a unique index."""
+        gather = await self._reading()
+        sought = list(dict.fromkeys(filter(None, map(partial(unique_key, index.id), wanted))))
+        found = await gather.owners(sought)
+        owners = [one for one in found if one is not None]
+        if (tracker := self.read_tracker) is not None:
+            tracker.unique_keys(key for key, one in zip(sought, found, strict=True) if one is None)
+            tracker.unique_index(index.id, gather.homes(owners))
+        vertices = await self.entities(VERTEX, owners, owners)
+        return [one for one in vertices if isinstance(one, Vertex)]
+
+    async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
+        """The owner of each unique key. Not added to the read set: the commit checks uniqueness."""
+        return await (await self._reading()).owners(wanted)
+
+    # Entities.
+
+    async def entities(
+        self, kind: int, names: Sequence[Name], sources: Sequence[Name]
+    ) -> list[Entity | None]:
+        """Load entities by id. Each is in the partition of its source; a vertex is its own
+        source.
+        """
+        if not names:
+            return []
+        gather = await self._reading()
+        found: list[Entity | None] = []
+        most, before = LOAD_SIZE_FACTOR * self._limits.query_bytes_max, self.loaded_bytes
+        while (at := len(found)) < len(names):
+            some, places = names[at : at + CHUNK], gather.homes(sources[at : at + CHUNK])
+            if self.read_tracker is not None:
+                self.read_tracker.entities(kind, zip(some, places, strict=True))
+            records = await gather.records(some, kind=kind, partitions=places)
+            decoded = await _decoded(records)
+            sizes = [len(one.record) for one in records if one is not None]
+            is_small = max(sizes, default=0) < _MEASURED_BYTES_MIN
+            self.loaded_bytes += sum(sizes if is_small else map(_loaded_bytes, records, decoded))
+            if self.loaded_bytes - before > most:
+                detail = f"a statement may read {most} bytes of records at a time"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            found += decoded
+        return found
+
+    async def edges(self, digests: Sequence[Digest]) -> list[Entity | None]:
+        """Load edges by CID. A CID does not reveal an edge's partition, so all are queried."""
+        gather = await self._reading()
+        records: list[Stored | None] = []
+        for digest in digests:
+            located = (await gather.locate([digest]))[0].get(digest)
+            self._require_whole(gather)
+            stored = None if located is None else located.version
+            is_it = stored is not None and _is_edge(stored, digest)
+            records.append(stored if is_it else None)
+            if self.read_tracker is not None:
+                everywhere = range(self._reads.partition_count)
+                places = [located.partition] if located and is_it else everywhere
+                self.read_tracker.entities(EDGE, ((digest, place) for place in places))
+        return await _decoded(records)
+
+    async def by_integer_id(self, kind: int, ids: Sequence[int]) -> dict[int, list[Entity]]:
+        """The entities with each of these integer ids."""
+        found: dict[int, list[Entity]] = {number: [] for number in ids}
+        if not found:
+            return found
+        gather, count = await self._reading(), self._reads.partition_count
+        ranges = (
+            (number, home) for number in found for home in candidate_partitions(number, count)
+        )
+        most, size = LOAD_SIZE_FACTOR * self._limits.query_bytes_max, 0
+        for some in in_chunks(ranges, RANGES_AT_ONCE):
+            scanned = await together(
+                [
+                    scans.id_range(gather, kind, home, *entity_id_range(number))
+                    for number, home in some
+                ]
+            )
+            self._require_whole(gather)
+            size += sum(len(one.record) for records in scanned for one in records)
+            if size > most:
+                detail = f"a statement may read {most} bytes of records at a time"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            for (number, home), records in zip(some, scanned, strict=True):
+                entities = [it for it in await decode_rows(records) if integer_id_of(it) == number]
+                found[number] += entities
+                if self.read_tracker is not None:
+                    self.read_tracker.entities(kind, ((one.digest, home) for one in entities))
+        if self.read_tracker is not None and not all(found.values()):
+            self.read_tracker.search(kind, (), None)  # a read set cannot hold a range of ids
+        return found
+
+    # Edges.
+
+    async def adjacent(
+        self, vertices: list[EntityId], hop: Hop, first: int
+    ) -> AsyncIterator[Links]:
+        gather = await self._reading()
+        if self.read_tracker is not None:
+            for some in in_chunks(vertices, CHUNK):
+                self.read_tracker.edges_of(some, hop.direction, hop.labels)
+                await gather.spend(len(some))
+        pieces: list[Entries] = []
+        expansion = Expansion(gather, vertices, hop, pieces.append, max(1, first))
+        more = True
+        while more:
+            more = await expansion.read()
+            self._require_whole(gather)
+            while pieces:
+                piece = pieces.pop(0)
+                found = piece.entries
+                yield Links(
+                    piece.vertices,
+                    found.counts,
+                    piece.outward,
+                    found.fars,
+                    found.edges,
+                    found.labels,
+                )
+
+    async def between(self, pairs: list[Pair], label: str) -> dict[Pair, list[EntityId]]:
+        """Return the edges from source to target, for the distinct ``pairs`` that have any."""
+        gather = await self._reading()
+        if self.read_tracker is not None:
+            self.read_tracker.edges_between(pairs, label)
+        batched = self._reads.cluster_version() >= PAIR_LOOKUPS
+        found = await edges_between(gather, pairs, label, batched=batched)
+        self._require_whole(gather)
+        return found
+
+
+def _is_edge(stored: Stored, digest: Digest) -> bool:
+    """Return whether ``stored`` is a live edge whose own CID, not a version's, is ``digest``."""
+    record = stored.record
+    return bool(record) and (record_kind(record), record_entity(stored.id, record)) == (
+        EDGE,
+        digest,
+    )
+
+
+def _loaded_bytes(stored: Stored | None, entity: Entity | None) -> int:
+    """The size of a record, or of its decoded strings, which can be four times as large."""
+    if stored is None or entity is None:
+        return 0
+    size = len(stored.record)
+    return size if size < _MEASURED_BYTES_MIN else max(size, property_text_bytes(entity.properties))
+
+
+async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
+    """Decode records, yielding to the event loop only between chunks."""
+    found: list[Entity | None] = []
+    for some in in_chunks(records, PAUSE_AFTER):
+        if found:
+            await asyncio.sleep(0)
+        live = decode_chunk([one for one in some if one is not None and one.record])
+        if len(live) == len(some):
+            found += live
+        else:
+            each = iter(live)
+            found += [next(each) if one is not None and one.record else None for one in some]
+    return found

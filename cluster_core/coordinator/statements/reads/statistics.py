@@ -1,0 +1,155 @@
+"""Planner statistics by sampling, at no cost to writes.
+
+Ids are hashes, so the first entries of a label in a partition are a uniform sample, and the
+position of the last one in the id space estimates their number (Bar-Yossef et al., Counting
+Distinct Elements in a Data Stream, 2002). Sixteen entries from each of 64 partitions are accurate
+to a few percent. A server samples its own replicas on demand and caches the result briefly.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final
+
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import ID_BYTES, META_GROUP, EntityId, GroupId
+from cluster_core.graph.model.ordering import order_key
+from cluster_core.graph.model.records import record_kind, record_properties
+from cluster_core.graph.model.values import Value
+from cluster_core.replication.host import ReplicationHost
+from cluster_core.scan.plan import Where
+from cluster_core.scan.predicates import compile_where
+from cluster_core.storage import keys, mvcc
+
+__all__ = ["Sample", "Sampler"]
+
+PER_PARTITION: Final = 16
+RECORDS_MAX: Final = 200
+RECORD_BYTES_MAX: Final = 128 << 10
+"""Limit on the total size of the records of one sample."""
+SAMPLES_MAX: Final = 256
+"""Limit on cached samples. One statement may use a quarter of them."""
+PARTITIONS_PER_TURN: Final = 16
+
+SAMPLE_TTL_S: Final = (1.0, 30.0)
+"""Bounds on a sample's lifetime: one second per hundred entities, as small counts change
+quickly.
+"""
+
+_IDS: Final = 1 << 8 * ID_BYTES
+
+
+class Sample:
+    """A ``cypher.store.Population``: an estimated count, and the properties of sampled entities."""
+
+    def __init__(self, count: float, drawn: list[dict[str, Value]]) -> None:
+        self.count: Final = count
+        self._drawn = drawn
+        self._per_value: dict[str, float] = {}
+
+    def matching(self, where: Where) -> float:
+        if not self._drawn:
+            return self.count
+        hits = sum(map(compile_where(where), self._drawn))
+        return self.count * (hits or 0.5) / len(self._drawn)
+
+    def per_value(self, name: str) -> float:
+        """Estimate the entities per value of a property, from the equal pairs in the sample."""
+        if name not in self._per_value:
+            values = Counter(order_key(one[name]) for one in self._drawn if name in one)
+            if not values:
+                return min(self.count, 1.0)
+            pairs = sum(count * (count - 1) for count in values.values())
+            others = pairs / (values.total() * max(1, len(self._drawn) - 1))
+            self._per_value[name] = 1 + max(0.0, self.count - 1) * others
+        return self._per_value[name]
+
+
+_UNKNOWN: Final = Sample(1_000.0, [])
+
+
+class Sampler:
+    """Samples the local replicas and caches the samples."""
+
+    def __init__(self, host: ReplicationHost, engine: Engine, partition_count: int) -> None:
+        self._host = host
+        self._engine = engine
+        self._partition_count = partition_count
+        self._known: dict[tuple[int, str | None], tuple[float, Sample]] = {}
+        """Each sample with its expiry, in event loop time."""
+
+    async def of_each(self, kind: int, labels: Iterable[str]) -> dict[str | None, Sample]:
+        """Return a sample per label, and under None the largest, which stands for all entities."""
+        found: dict[str | None, Sample] = {}
+        for label in dict.fromkeys((None, *labels)):
+            is_asked = len(found) < SAMPLES_MAX // 4 and "\0" not in (label or "")
+            found[label] = await self.of(kind, label) if is_asked else _UNKNOWN
+        found[None] = max(found.values(), key=lambda sample: sample.count)
+        return found
+
+    async def of(self, kind: int, label: str | None) -> Sample:
+        now = asyncio.get_running_loop().time()
+        until, sample = self._known.get((kind, label), (now, None))
+        if sample is None or until <= now:
+            if sample is not None:  # other statements use the old sample during the refresh
+                self._known[kind, label] = (now + SAMPLE_TTL_S[0], sample)
+            sample = await self._draw(kind, label)
+            ttl_s = min(max(SAMPLE_TTL_S[0], sample.count / 100), SAMPLE_TTL_S[1])
+            self._known.pop((kind, label), None)
+            self._known[kind, label] = (now + ttl_s, sample)
+            if len(self._known) > SAMPLES_MAX:
+                del self._known[next(iter(self._known))]
+        return sample
+
+    def discard(self, label: str | None) -> None:
+        """Forget the samples of ``label``, or all."""
+        self._known = {key: it for key, it in self._known.items() if label not in (None, key[1])}
+
+    async def _draw(self, kind: int, label: str | None) -> Sample:
+        count, seen = 0.0, 0
+        drawn: list[tuple[EntityId, GroupId]] = []
+        for group in sorted(self._host.replicas):
+            replica = self._host.replicas.get(group)
+            if group == META_GROUP or replica is None or replica.failed is not None:
+                continue
+            here, ids = self._first_of(group, kind, label)
+            count, seen = count + here, seen + 1
+            drawn += [(one, group) for one in ids]
+            if seen % PARTITIONS_PER_TURN == 0:
+                await asyncio.sleep(0)
+        if not seen:
+            return _UNKNOWN
+        return Sample(count * self._partition_count / seen, self._properties(sorted(drawn)))
+
+    def _first_of(self, group: GroupId, kind: int, label: str | None) -> tuple[float, list[bytes]]:
+        """Return a partition's estimated count and its first ids."""
+        if label is None:
+            prefix = keys.table_prefix(group, keys.ENTITY)
+        else:
+            prefix = keys.label_prefix(group, kind, label)
+        entries = mvcc.scan_newest(self._engine, prefix, keys.after(prefix), dead=True)
+        first = list(islice(entries, PER_PARTITION + 1))
+        ids = [
+            key[-ID_BYTES:]
+            for key, _, value in first[:PER_PARTITION]
+            if value and (label is not None or record_kind(value) == kind)
+        ]
+        if len(first) <= PER_PARTITION:
+            return len(ids), ids
+        share = (1 + int.from_bytes(first[-1][0][-ID_BYTES:], "big")) / _IDS
+        return len(ids) / share, ids
+
+    def _properties(self, drawn: list[tuple[EntityId, GroupId]]) -> list[dict[str, Value]]:
+        found: list[dict[str, Value]] = []
+        size = 0
+        for entity, group in drawn[:RECORDS_MAX]:
+            _, record = mvcc.newest(self._engine, keys.entity(group, entity)) or (0, b"")
+            size += len(record)
+            if size > RECORD_BYTES_MAX:
+                break
+            if record:
+                found.append(record_properties(record))
+        return found

@@ -1,0 +1,226 @@
+"""Identity map of a statement's nodes and relationships.
+
+A read-only statement creates a new object each time, which is freed with its row. A writing
+statement keeps one object per entity, so that every reference sees its changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from itertools import chain
+from typing import Final, Literal, cast
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import ID_BYTES, EntityId, id_of
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.results import load_record
+from cluster_core.coordinator.statements.writes.write_memory import ELEMENT_BYTES, MemoryAccount
+from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.sizes import property_text_bytes
+from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import TooLarge
+from cluster_core.graph.model.entities import Entity, Vertex
+from cluster_core.graph.model.float_lists import is_float_list
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import CreateNode
+from cluster_core.graph.requests.validation import values_in
+from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+
+__all__ = ["Elements", "identity_of", "is_new", "weight_of_all", "weight_of_short"]
+
+_DEFAULT_HELD_MAX: Final = LimitConfig().query_held_max
+"""``query_held_max`` applies to write transactions only if it is configured."""
+
+_WEIGHT_OF_WORK: Final = 8
+"""Ten values, 40 floats or 4 kB of text, take about as much memory as this many empty elements."""
+
+
+def weight_of(properties: dict[str, Value] | None) -> int:
+    """Estimate the memory of ``properties``, in units of one empty element."""
+    if not properties:
+        return 0
+    if are_short(properties.values()):
+        return weight_of_short(properties)
+    floats = sum(len(it) for it in properties.values() if type(it) is list and is_float_list(it))
+    values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
+    return _WEIGHT_OF_WORK * ((values - floats) // 10 + floats // 40 + text // 4096)
+
+
+def weight_of_short(properties: dict[str, Value]) -> int:
+    """Like :func:`weight_of`, but by the number of properties alone."""
+    return _WEIGHT_OF_WORK * (len(properties) // 10)
+
+
+def weight_of_all(maps: list[dict[str, Value]]) -> int:
+    """Return the total :func:`weight_of` of ``maps``."""
+    return sum(map(weight_of_short if _have_short_values(maps) else weight_of, maps))
+
+
+def _have_short_values(maps: list[dict[str, Value]]) -> bool:
+    return are_short(chain.from_iterable(map(dict.values, maps)))
+
+
+def is_new(element: Element) -> bool:
+    """Return whether the element was created by the transaction rather than read."""
+    return len(element.id) != ID_BYTES
+
+
+def identity_of(element: Element) -> bytes:
+    """Return a unique key for the element that hashes faster than the element itself."""
+    return element.id + element.source.id if type(element) is Relationship else element.id
+
+
+class Elements:
+    """Creates and loads elements. With ``kept`` it holds them, and charges ``account``."""
+
+    def __init__(
+        self,
+        snapshot_reader: SnapshotReader,
+        limits: LimitConfig,
+        account: MemoryAccount,
+        *,
+        kept: bool,
+    ) -> None:
+        self._snapshot_reader = snapshot_reader
+        self._limits = limits
+        self.keeps = kept
+        self.account: Final = account
+        self.deleted_hubs: Final[set[EntityId]] = set()
+        """Deleted nodes whose relationships count as deleted too (``deletion.py``)."""
+        self.has_adopted_relationships = False
+        """True if some come from another snapshot, and may not exist in this one."""
+        self._nodes: dict[EntityId, Node] = {}
+        self._relationships: dict[bytes, Relationship] = {}
+        self._weight = 0
+        account.owns(self._nodes.values(), self._relationships.values())
+
+    def node(self, id: EntityId) -> Node:
+        if not self.keeps:
+            return self._nodes.get(id) or Node(id)
+        return self._nodes.get(id) or self.keep_node(Node(id))
+
+    def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
+        known = self._relationships.get(id + source.id) if self._relationships else None
+        if self.deleted_hubs and not known and self.deleted_hubs & {source.id, target.id}:
+            known = Relationship(id, type, source, target)
+            known.deleted = True
+        if not self.keeps:
+            return known or Relationship(id, type, source, target)
+        return known or self.keep_relationship(Relationship(id, type, source, target))
+
+    def relationships(self) -> list[Relationship]:
+        return list(self._relationships.values())
+
+    def keep_node(self, node: Node) -> Node:
+        """Add a node to the map. The caller accounts for its properties."""
+        self.weigh(1)
+        self._nodes[node.id] = node
+        return node
+
+    def keep_relationship(self, relationship: Relationship) -> Relationship:
+        self.weigh(1)
+        self._relationships[identity_of(relationship)] = relationship
+        return relationship
+
+    def weigh(self, weight: int) -> None:
+        """Account for more retained memory. Raises TooLarge or Overloaded."""
+        self.account.add(weight * ELEMENT_BYTES)
+        self._weight += weight
+        if self._weight > (most := self._limits.query_held_max) and most != _DEFAULT_HELD_MAX:
+            detail = (
+                f"a write transaction can hold at most {most} nodes and relationships, "
+                "or fewer large ones; read less, or use a read-only transaction"
+            )
+            raise TooLarge.beyond("query_held_max", most, detail)
+
+    def weigh_properties(self, properties: dict[str, Value], sign: Literal[1, -1] = 1) -> None:
+        """Account for retaining ``properties``, or with a ``sign`` of -1 for dropping them."""
+        if weight := weight_of(properties):
+            self.weigh(sign * weight)
+            if not are_short(properties.values()):  # a weight has only half of the text
+                self.account.add(sign * (property_text_bytes(properties) // 2))
+
+    def of(self, entity: Entity) -> Element:
+        """Return the element for a record of the snapshot."""
+        element: Element
+        if isinstance(entity, Vertex):
+            element = self.node(entity.digest[:ID_BYTES])
+        else:
+            source, target = self.node(id_of(entity.source)), self.node(id_of(entity.target))
+            element = self.relationship(id_of(entity.digest), entity.label, source, target)
+        if element.record is None:
+            self._read(element, entity)
+        return element
+
+    def of_page(self, entities: list[Entity]) -> list[Element]:
+        """Like :meth:`of` for entities of one kind; faster for nodes."""
+        if not (entities and isinstance(entities[0], Vertex)):
+            return list(map(self.of, entities))
+        nodes: list[Element] = []
+        known, new = self._nodes, list[dict[str, Value]]()
+        for vertex in cast("list[Vertex]", entities):
+            if (name := vertex.digest[:ID_BYTES]) in known:
+                nodes.append(self.of(vertex))
+                continue
+            nodes.append(node := Node(name, vertex.labels, vertex.properties))
+            node.record = vertex
+            if self.keeps:
+                known[name] = node
+                new.append(vertex.properties)
+        if new:
+            self._weigh_loaded(new)
+        return nodes
+
+    def _weigh_loaded(self, maps: list[dict[str, Value]]) -> None:
+        """Account for one kept element with each of these properties."""
+        if _have_short_values(maps):
+            self.weigh(len(maps) + sum(map(weight_of_short, maps)))
+            return
+        for properties in maps:
+            self.weigh(1)
+            self.weigh_properties(properties)
+
+    def _read(self, element: Element, entity: Entity | None) -> None:
+        if entity is None:
+            element.deleted = True  # it comes from an earlier snapshot
+            return
+        if self.keeps:
+            self.weigh_properties(entity.properties)
+        load_record(element, entity)
+
+    async def load(self, elements: Iterable[Element]) -> None:
+        """Load the unloaded elements. A deleted element gets its last record."""
+        nodes: dict[bytes, list[Element]] = {}
+        relationships: dict[bytes, list[Element]] = {}
+        for number, some in enumerate(in_chunks(elements, CHUNK)):
+            if number:
+                await asyncio.sleep(0)
+            for one in some:
+                if one.properties is None:
+                    if type(one) is Node:
+                        nodes.setdefault(one.id, []).append(one)
+                    else:
+                        relationships.setdefault(identity_of(one), []).append(one)
+        if nodes:
+            await self._load(VERTEX, nodes)
+        if relationships:
+            await self._load(EDGE, relationships)
+
+    async def _load(self, kind: int, unread: dict[bytes, list[Element]]) -> None:
+        ids, sources = [one[:ID_BYTES] for one in unread], [one[-ID_BYTES:] for one in unread]
+        found = zip(
+            unread.values(), await self._snapshot_reader.entities(kind, ids, sources), strict=True
+        )
+        for number, some in enumerate(in_chunks(found, CHUNK)):
+            if number:
+                await asyncio.sleep(0)
+            for same, entity in some:
+                for element in same:
+                    if element.properties is not None:
+                        continue
+                    if entity is None or self.keeps:
+                        self._read(element, entity)
+                    else:
+                        element.read(entity)  # type: ignore[attr-defined]  # it is of this kind

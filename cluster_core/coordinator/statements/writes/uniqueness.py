@@ -1,0 +1,103 @@
+"""Early check of uniqueness constraints, after each statement of an explicit transaction.
+
+Neo4j reports a violation from the statement that causes it, and its clients handle it only there.
+This check sees the snapshot and the transaction's own changes. The commit remains the authority: it
+also detects duplicates that concurrent transactions created.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
+from typing import Final
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.types import Digest, id_of
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
+from cluster_core.cypher.values import Element, Node
+from cluster_core.errors import AlreadyExists
+from cluster_core.graph.evaluation.key_ownership import key_taken
+from cluster_core.graph.indexes.unique import (
+    UniqueIndexes,
+    UniqueKey,
+    describe_key,
+    index_of,
+    unique_indexes,
+    unique_keys,
+)
+from cluster_core.scan.scatter_gather import in_chunks
+
+__all__ = ["UniquenessCheck", "name_duplicate"]
+
+_NODES_PER_TURN: Final = 250
+
+
+class UniquenessCheck:
+    """Tracks the unique keys of the nodes that one transaction has changed."""
+
+    def __init__(
+        self,
+        snapshot_reader: SnapshotReader,
+        changes: WriteBuffer,
+        digest_of: Callable[[Element], Digest],
+    ) -> None:
+        self._snapshot_reader = snapshot_reader
+        self._changes = changes
+        self._digest_of = digest_of
+        self._claims: dict[UniqueKey, Node] = {}
+        """The last changed node that had each key. It may have lost the key since."""
+
+    async def check_statement(self, catalog: IndexTable) -> None:
+        """Raise AlreadyExists if the current statement left a duplicate under a ready index."""
+        nodes = [one for one in self._changes.changed() if isinstance(one, Node)]
+        written = {label for node in nodes for label in node.labels or ()}
+        labels = [one.label for one in catalog.ready_on(written) if one.unique]
+        if not labels:
+            return  # without taking a snapshot
+        definitions = {one.id: one for one in await self._snapshot_reader.indexes_on(labels)}
+        indexes = unique_indexes(definitions.values())
+        for some in in_chunks(nodes, _NODES_PER_TURN):
+            if duplicate := await self._find_duplicate(some, indexes):
+                key, owner = duplicate
+                error = key_taken(owner, definitions[index_of(key)])
+                name_duplicate(error, [self._claims[key]])
+                raise error
+            await asyncio.sleep(0)
+
+    async def _find_duplicate(
+        self, nodes: Sequence[Node], indexes: UniqueIndexes
+    ) -> tuple[UniqueKey, Digest] | None:
+        """A key of ``nodes`` that another node has too, and that node."""
+        unclaimed: list[UniqueKey] = []
+        for node in nodes:
+            for key in sorted(_keys_of(node, indexes)):
+                holder = self._claims.get(key)
+                self._claims[key] = node
+                if holder is None:
+                    unclaimed.append(key)
+                elif holder is not node and key in _keys_of(holder, indexes):
+                    return key, self._digest_of(holder)
+        owners = await self._snapshot_reader.peek_owners(unclaimed)
+        for key, owner in zip(unclaimed, owners, strict=True):
+            # An owner that this transaction has changed keeps the key only if it claims it.
+            if owner is not None and id_of(owner) not in self._changes.touched:
+                return key, owner
+        return None
+
+
+def name_duplicate(error: AlreadyExists, changed: Iterable[Element]) -> None:
+    """Add the duplicate values to ``error`` as ``key``, if only one changed node can have them.
+
+    A partition cannot name them, because it stores only their hash.
+    """
+    label, names = error.extra.get("label"), error.extra.get("properties", ())
+    nodes = (it for it in changed if isinstance(it, Node) and label in (it.labels or ()))
+    match [*islice(nodes, 2)]:
+        case [Node(properties=dict(values), deleted=False)] if values.keys() >= {*names}:
+            error.extra["key"] = describe_key(names, values)
+
+
+def _keys_of(node: Node, indexes: UniqueIndexes) -> set[UniqueKey]:
+    return set() if node.deleted else unique_keys(indexes, node.labels or (), node.properties or {})

@@ -1,0 +1,317 @@
+"""Write buffer: a transaction's uncommitted changes, indexed so that it can read its own writes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final, TypeAlias
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import EntityId
+from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes
+from cluster_core.coordinator.statements.writes.elements import (
+    Elements,
+    identity_of,
+    is_new,
+    weight_of_short,
+)
+from cluster_core.coordinator.statements.writes.size_advice import too_large
+from cluster_core.coordinator.statements.writes.write_memory import CHANGE_BYTES
+from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.statements import Effects
+from cluster_core.cypher.store import Links
+from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import InvalidRequest, TooLarge
+from cluster_core.graph.model.blocks import encode_content, present
+from cluster_core.graph.model.point_gate import check_points
+from cluster_core.graph.model.values import Value
+from cluster_core.graph.requests.operations import CreateNode
+from cluster_core.graph.requests.validation import check_operation
+from cluster_core.scan.plan import Direction
+from cluster_core.scan.scatter_gather import CHUNK
+
+__all__ = ["WriteBuffer", "differences"]
+
+_PLAIN: Final = (str, int, bool, float, bytes)
+_VALIDATED_MAX: Final = 4_096
+"""So many valid property names are remembered, and as many sets of labels."""
+
+
+def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict[str, Value]:
+    """Return the update that turns ``before`` into ``after``. None removes a property."""
+    if before is after:
+        return {}
+    found: dict[str, Value] = {}
+    if not before.keys() <= after.keys():
+        found = {name: None for name in before if name not in after}
+    for name, value in after.items():
+        if (old := before.get(name)) is not value and not _is_same(old, value):
+            found[name] = value
+    return found
+
+
+def _is_same(one: Value, other: Value) -> bool:
+    """Compare values as they are stored. Python's ``==`` would equate 1, 1.0 and True."""
+    if one is other or type(one) is not type(other):
+        return one is other
+    return one == other if type(one) in _PLAIN else encode_content(one) == encode_content(other)
+
+
+_State: TypeAlias = tuple[tuple[str, ...], dict[str, Value]]
+"""The labels and properties of an existing element."""
+
+
+def _state_of(element: Element) -> _State:
+    labels = element.labels if isinstance(element, Node) else None
+    return labels or (), element.properties or {}
+
+
+class WriteBuffer:
+    """The uncommitted changes of one transaction. Without ``allowed`` it rejects every change."""
+
+    def __init__(
+        self,
+        elements: Elements,
+        limits: LimitConfig,
+        cluster_version: Callable[[], int],
+        *,
+        allowed: bool,
+    ) -> None:
+        self.touched: Final[dict[bytes, Element]] = {}
+        """Created, changed and deleted elements by identity, in order of their first change."""
+        self.detached: Final[dict[bytes, Relationship]] = {}
+        """Relationships that are deleted with an endpoint, and need no operation of their own."""
+        self.superseded: Final[dict[bytes, int]] = {}
+        """The snapshot's elements among ``touched``, numbered in order of their first change."""
+        self.indexes: Final = ChangeIndexes(self.touched)
+        self.deleted_hubs: Final = elements.deleted_hubs
+        self._elements = elements
+        self._limits = limits
+        self._cluster_version = cluster_version
+        self._is_allowed = allowed
+        self._before: dict[bytes, _State | None] = {}
+        """The state of each element before the current statement changed it, or None if it is
+        new.
+        """
+        self._valid_names: set[str] = set()
+        self._valid_labels: dict[tuple[str, ...], tuple[str, ...]] = {}
+        self._from: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
+        """New relationships by source and target. ``_to`` is the reverse."""
+        self._to: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
+        self._gone: set[bytes] = set()
+        """Deleted relationships of the snapshot."""
+        self.account: Final = elements.account
+        self.account.owns(self._from.values(), self._to.values())
+
+    # Writing.
+
+    def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
+        checked = self._checked_labels(tuple(labels))
+        node = Node(self._new_id(), checked, self._admitted(properties))
+        self._touch(node, is_created=True)
+        return self._elements.keep_node(node)
+
+    def create_relationship(
+        self, type: str, source: Node, target: Node, properties: Mapping[str, Value]
+    ) -> Relationship:
+        for end in (source, target):
+            if end.deleted:
+                end.current_properties()  # raises
+        self._checked_labels((type,))
+        admitted = self._admitted(properties) if properties else {}
+        made = Relationship(self._new_id(), type, source, target, admitted)
+        self._touch(made, is_created=True)
+        self._from.setdefault(source.id, {}).setdefault(target.id, []).append(made)
+        self._to.setdefault(target.id, {}).setdefault(source.id, []).append(made)
+        return self._elements.keep_relationship(made)
+
+    def set_properties(
+        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+    ) -> bool:
+        current = element.current_properties()
+        if is_routine := (
+            not replace
+            and self._are_routine(properties, len(current))
+            and are_short(map(current.get, properties))
+        ):
+            updated = present({**current, **properties})
+            if more := weight_of_short(updated) - weight_of_short(current):
+                self._elements.weigh(more)
+        else:
+            self._elements.weigh_properties(current, -1)
+            updated = self._admitted(properties if replace else {**current, **properties})
+        self._touch(element)
+        element.properties = updated
+        return not is_routine
+
+    def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:
+        labels = self._checked_labels(tuple({*node.current_labels(), *add}.difference(remove)))
+        self._touch(node)
+        node.labels = labels
+
+    def delete(self, element: Element, *, detached: bool = False) -> None:
+        if element.deleted:
+            return
+        if isinstance(element, Relationship) and not is_new(element):
+            self._gone.add(identity_of(element))
+            if detached:
+                self._detach(element)
+        self._touch(element)
+        element.deleted = True
+
+    def _new_id(self) -> EntityId:
+        """Return a temporary id, which differs in length from a stored entity's id."""
+        return len(self.touched).to_bytes(4, "big")
+
+    def _checked_labels(self, labels: tuple[str, ...]) -> tuple[str, ...]:
+        """Validate labels, and return them sorted and distinct."""
+        if (checked := self._valid_labels.get(labels)) is None:
+            check_operation(CreateNode(checked := tuple(sorted(set(labels))), {}), self._limits)
+            is_short = len(labels) <= self._limits.label_count_max  # it may have duplicates
+            if is_short and len(self._valid_labels) < _VALIDATED_MAX:
+                self._valid_labels[labels] = checked
+        return checked
+
+    def _admitted(self, properties: Mapping[str, Value]) -> dict[str, Value]:
+        """Validate all properties of an element, count their memory, and return a copy."""
+        admitted = present(dict(properties))
+        if self._are_routine(admitted, 0):
+            if weight := weight_of_short(admitted):
+                self._elements.weigh(weight)
+            return admitted
+        check_operation(CreateNode((), admitted), self._limits)
+        check_points(admitted, self._cluster_version())
+        if len(self._valid_names) < _VALIDATED_MAX:
+            self._valid_names.update(admitted)
+        self._elements.weigh_properties(admitted)
+        return admitted
+
+    def _are_routine(self, properties: Mapping[str, Value], others: int) -> bool:
+        """Return True if these can join ``others`` without validation. The commit checks sizes."""
+        return (
+            self._valid_names.issuperset(properties)
+            and len(properties) + others <= self._limits.property_count_max
+            and are_short(properties.values())
+        )
+
+    def _touch(self, element: Element, *, is_created: bool = False) -> None:
+        if not self._is_allowed:
+            raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
+        identity = identity_of(element)
+        if identity not in self._before:
+            self._before[identity] = None if is_created else _state_of(element)
+            if identity not in self.touched:
+                self.account.add(CHANGE_BYTES)
+                if not is_created:
+                    self.superseded[identity] = len(self.superseded)
+            self.touched[identity] = element
+            if len(self.touched) - len(self.detached) > self._limits.statement_changes_max:
+                what = "changes more than {:,} nodes and relationships"
+                raise self._too_many("statement_changes_max", what)
+        self.indexes.invalidate(identity, element)
+
+    def _detach(self, relationship: Relationship) -> None:
+        self.detached[identity_of(relationship)] = relationship
+        if len(self.detached) > self._limits.statement_detach_edges_max:
+            what = "deletes more than {:,} relationships with their nodes"
+            raise self._too_many("statement_detach_edges_max", what)
+
+    def _too_many(self, name: str, what: str) -> TooLarge:
+        return too_large(name, getattr(self._limits, name), what)
+
+    # Reading own writes.
+
+    def new_between(self, source: Node, target: Node) -> Sequence[Relationship]:
+        return self._from.get(source.id, {}).get(target.id, ())
+
+    def new_links(
+        self, nodes: Sequence[EntityId], direction: Direction, types: tuple[str, ...] | None
+    ) -> list[Links]:
+        """Return the new relationships of ``nodes`` in the form of :meth:`Store.expand`."""
+        if not self._from:
+            return []
+        sides = [False] * (direction != "out") + [True] * (direction != "in")
+        found = [self._links(nodes, types, side, side or direction == "in") for side in sides]
+        return [links for links in found if links.edges]
+
+    def _links(
+        self, nodes: Sequence[EntityId], types: tuple[str, ...] | None, outward: bool, loops: bool
+    ) -> Links:
+        table = self._from if outward else self._to
+        linked = [node for node in nodes if node in table]
+        counts: list[int] = []
+        found: list[tuple[EntityId, Relationship]] = []
+        for node in linked:
+            own = [
+                (far, one)
+                for far, some in table[node].items()
+                if loops or far != node
+                for one in some
+                if not one.deleted and (types is None or one.type in types)
+            ]
+            counts.append(len(own))
+            found += own
+        fars, edges = [far for far, _ in found], [one.id for _, one in found]
+        return Links(linked, counts, outward, fars, edges, [one.type for _, one in found])
+
+    def without_deleted(self, links: Links) -> Links:
+        """Remove deleted relationships from a batch of the snapshot's links."""
+        hubs = self.deleted_hubs
+        if not (self._gone or hubs):
+            return links
+        counts: list[int] = []
+        kept: list[int] = []
+        at = 0
+        for node, count in zip(links.nodes, links.counts, strict=False):
+            places = [
+                place
+                for place in range(at, at + count)
+                if links.edges[place] + (node if links.outward else links.fars[place])
+                not in self._gone
+                and not (hubs and (node in hubs or links.fars[place] in hubs))
+            ]
+            counts.append(len(places))
+            kept += places
+            at += count
+        fars, edges = [links.fars[at] for at in kept], [links.edges[at] for at in kept]
+        types = [links.types[at] for at in kept] if links.types else ()
+        return Links(links.nodes, counts, links.outward, fars, edges, types)
+
+    # The end of a statement.
+
+    def changed(self) -> list[Element]:
+        """The elements that the current statement has created or changed, and not deleted."""
+        changed = map(self.touched.__getitem__, self._before)
+        return [one for one in changed if not one.deleted]
+
+    async def take_effects(self) -> Effects:
+        """Return the effects of the changes since the last call."""
+        effects = Effects()
+        for number, (identity, before) in enumerate(self._before.items(), 1):
+            _count(effects, self.touched[identity], before)
+            if number % CHUNK == 0:
+                await asyncio.sleep(0)
+        self._before = {}
+        return effects
+
+
+def _count(effects: Effects, element: Element, before: _State | None) -> None:
+    is_created, is_deleted = before is None, element.deleted
+    if isinstance(element, Node):
+        effects.nodes_created += is_created and not is_deleted
+        effects.nodes_deleted += is_deleted and not is_created
+    else:
+        effects.relationships_created += is_created and not is_deleted
+        effects.relationships_deleted += is_deleted and not is_created
+    if is_deleted:
+        return
+    labels = element.labels or () if isinstance(element, Node) else ()
+    if before is None:
+        effects.properties_set += len(element.properties or ())
+        effects.labels_added += len(labels)
+        return
+    old_labels, old_properties = before
+    effects.properties_set += len(differences(old_properties, element.properties or {}))
+    if labels != old_labels:
+        effects.labels_added += len(set(labels).difference(old_labels))
+        effects.labels_removed += len(set(old_labels).difference(labels))

@@ -1,0 +1,81 @@
+"""Memory accounting of write transactions: what they hold, and what their commit will need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+from weakref import WeakSet
+
+from cluster_core.common.large_heaps import PostponedCollection, free_gradually
+from cluster_core.coordinator.statements.writes.size_advice import too_large
+from cluster_core.errors import Overloaded
+
+__all__ = ["CHANGE_BYTES", "ELEMENT_BYTES", "MemoryAccount"]
+
+ELEMENT_BYTES: Final = 256
+"""An element without properties, with its entry in the identity map."""
+CHANGE_BYTES: Final = 3_584
+"""The buffer entries, block, write set, locks and intent of one changed element."""
+INCLUDED_BYTES: Final = 256
+"""The size of a block that :data:`CHANGE_BYTES` includes."""
+COMMIT_COPIES: Final = 5
+"""Copies of written data during a commit: block, write set, intent, log entry and write batch."""
+STEP_BYTES: Final = 8 << 20
+"""Accounts are compared with the budget in steps of this size. Smaller ones are always admitted."""
+LARGE_BYTES: Final = 64 << 20
+"""The objects of a larger transaction are too many to free, or to traverse, in one turn."""
+
+_NAME: Final = "transaction_memory_bytes_max"
+
+
+class MemoryAccount:
+    """One transaction's estimated memory. A server's ``accounts`` share ``bytes_max``."""
+
+    def __init__(self, accounts: WeakSet[MemoryAccount], bytes_max: int) -> None:
+        self.used_bytes = 0
+        self._accounts = accounts
+        self._bytes_max = bytes_max
+        self._admitted_bytes = min(STEP_BYTES, bytes_max)
+        self._written_bytes = 0
+        self._owned: list[Iterable[object]] = []
+        self._postponed: PostponedCollection | None = None
+
+    def __enter__(self) -> None:
+        """Close the account at the end of the block."""
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def owns(self, *collections: Iterable[object]) -> None:
+        """Register collections that grow with the transaction, to free their items gradually."""
+        self._owned += collections
+
+    def add(self, size_bytes: int) -> None:
+        """Raise TooLarge if the transaction can never fit, or Overloaded if it does not fit now."""
+        self.used_bytes += size_bytes
+        if self.used_bytes <= self._admitted_bytes:
+            return
+        most = self._bytes_max
+        if self.used_bytes > most:
+            raise too_large(_NAME, most, "needs more than {:,} bytes of memory")
+        self._accounts.add(self)
+        if sum(one.used_bytes for one in self._accounts) > most:
+            self._accounts.discard(self)  # at once, so that the others can finish
+            detail = f"the write transactions on this server together use {_NAME}; try again"
+            raise Overloaded(detail, limit=most, name=_NAME)
+        self._admitted_bytes = min(self.used_bytes + STEP_BYTES, most)
+        if self.used_bytes > LARGE_BYTES and self._postponed is None:
+            self._postponed = PostponedCollection()
+
+    def reserve_commit(self, written_bytes: int, changes: int) -> None:
+        """Account for committing at least ``written_bytes`` in all. Raises as :meth:`add`."""
+        more = max(0, written_bytes - changes * INCLUDED_BYTES - self._written_bytes)
+        self._written_bytes += more
+        self.add(COMMIT_COPIES * more)  # even 0, so that a retry after Overloaded is checked
+
+    def close(self) -> None:
+        """Return the memory to the budget. Dropping the account does the same."""
+        self._accounts.discard(self)
+        if self._postponed is not None:
+            free_gradually(self._owned, self._postponed)
+        self._owned, self._postponed = [], None

@@ -1,0 +1,508 @@
+"""Read-your-writes overlay: merges a transaction's write buffer into its snapshot reads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import (
+    AsyncGenerator,
+    Callable,
+    Collection,
+    Hashable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from itertools import chain, product
+from math import prod
+from typing import Final, NamedTuple, cast
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
+from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
+from cluster_core.coordinator.statements.reads.statistics import Sampler
+from cluster_core.coordinator.statements.writes.change_index import labels_of
+from cluster_core.coordinator.statements.writes.elements import (
+    Elements,
+    identity_of,
+    is_new,
+    weight_of_all,
+)
+from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
+from cluster_core.cypher.property_values import are_short, key_bytes, lookup_key, values_key
+from cluster_core.cypher.store import Links, Of, Search
+from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import TooLarge
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.entities import Entity, Vertex
+from cluster_core.graph.model.records import VERTEX
+from cluster_core.graph.model.values import Value, problem_of, problem_of_text
+from cluster_core.scan.ordering import compile_order
+from cluster_core.scan.plan import (
+    GROUP_BY_LABEL,
+    AllOf,
+    Comparison,
+    Direction,
+    FindNodes,
+    OrderBy,
+    Where,
+    check_query,
+)
+from cluster_core.scan.predicates import compile_where, encode_where
+from cluster_core.scan.ranges import RANGES_MAX
+from cluster_core.scan.scatter_gather import Hop, in_chunks
+from cluster_core.scan.task_context import PAUSE_AFTER
+
+__all__ = ["WriteOverlay"]
+
+SEEK_VALUES_MAX: Final = 2_000
+"""Values per scan, or per lookup of unique keys."""
+KEYS_PER_PAGE: Final = 200
+"""Unique keys per page of a scan. So many of the largest records can be loaded together."""
+UNIQUE_KEYS_MAX: Final = 10_000
+"""A search that lists more combinations of values scans the label instead."""
+RECORDS_PER_SEEK: Final = 50
+"""An index lookup in 64 partitions takes as long as reading this many records."""
+CACHED_SCANS_MAX: Final = 32
+"""So many recent scans of at most one page are cached, for subqueries that repeat them."""
+_CLASSES: Final[dict[Of, type[Element]]] = {"nodes": Node, "edges": Relationship}
+_KEY_BYTES: Final = 512
+"""Cached lookup keys of this total size count as one element of memory."""
+
+_Fits = Callable[[Sequence[str], Mapping[str, Value]], bool]
+_Wanted = dict[Hashable, Sequence[Value]]
+"""Property values to look up, by their :func:`lookup_key`."""
+_Pair = tuple[EntityId, EntityId, tuple[str, ...] | None]
+
+
+class _UniqueLookup(NamedTuple):
+    """The keys of a unique index that a search lists: every combination of ``values``."""
+
+    definition: IndexDefinition
+    values: list[list[Value]]
+    """For each property of the index, the values that it may have."""
+
+    @property
+    def size(self) -> int:
+        return prod(map(len, self.values))
+
+
+class WriteOverlay:
+    """Implements the read methods of ``cypher.store.Store``."""
+
+    def __init__(
+        self,
+        snapshot_reader: SnapshotReader,
+        elements: Elements,
+        changes: WriteBuffer,
+        sampler: Sampler,
+        limits: LimitConfig,
+    ) -> None:
+        self._snapshot_reader = snapshot_reader
+        self._elements = elements
+        self._changes = changes
+        self._sampler = sampler
+        self._limits = limits
+        self._scanned: dict[Hashable, list[Element]] = {}
+        self._sought: dict[tuple[tuple[str, ...], ...], dict[Hashable, list[Node]]] = {}
+        self._paired: dict[_Pair, list[Relationship]] = {}
+
+    @property
+    def _caches(self) -> bool:
+        """Results are cached only if their elements are those of the identity map."""
+        return self._elements.keeps
+
+    def _is_label(self, label: str) -> bool:
+        """Return whether ``label`` is valid. No entity has an invalid one."""
+        is_text = "\0" not in label and problem_of_text(label) is None
+        return is_text and 0 < len(label) <= self._limits.label_bytes_max
+
+    def _is_possible(self, search: Search) -> bool:
+        check_query(FindNodes(where=search.where), self._limits)
+        return all(map(self._is_label, search.labels))
+
+    # Scans.
+
+    async def scan(
+        self, search: Search, first: int, order: OrderBy | None
+    ) -> AsyncGenerator[Sequence[Element], None]:
+        if not self._is_possible(search):
+            return
+        superseded, count = self._changes.superseded, len(self._changes.superseded)
+
+        def unchanged(page: list[Element]) -> list[Element]:
+            """Leave out the elements that had changed when the scan began."""
+            return [one for one in page if superseded.get(identity_of(one), count) >= count]
+
+        own = await self._changed(search)
+        if order is not None and own:
+            async for page in self._pages(search, PAGE_MAX, None):
+                own += unchanged(page)
+            place = compile_order((order,))
+            own.sort(key=lambda one: place(one.properties or {}))
+        else:
+            read = self._cached_pages if self._caches else self._pages
+            async for page in read(search, first, order):
+                if kept := unchanged(page) if count else page:
+                    yield kept
+        for some in in_chunks(own, PAGE_MAX):
+            yield some
+
+    async def _cached_pages(
+        self, search: Search, first: int, order: OrderBy | None
+    ) -> AsyncGenerator[list[Element], None]:
+        key = search.of, search.labels, encode_where(search.where), order
+        if key in self._scanned and not self._changes.deleted_hubs:
+            yield self._scanned[key]
+            return
+        found: list[Element] = []
+        async for page in self._pages(search, first, order):
+            if len(found) <= PAGE_MAX:
+                found += page
+            yield page
+        if self._caches and len(found) <= PAGE_MAX and len(key[2]) <= _KEY_BYTES:
+            if len(self._scanned) >= CACHED_SCANS_MAX:
+                del self._scanned[next(iter(self._scanned))]
+            self._scanned[key] = found
+
+    async def _pages(
+        self, search: Search, first: int, order: OrderBy | None
+    ) -> AsyncGenerator[list[Element], None]:
+        """Yield pages of the snapshot alone."""
+        lookup = await self._unique_lookup(search)
+        if lookup is None or (order is not None and lookup.size > 1):
+            async for page in self._snapshot_reader.pages(search, first, order):
+                yield self._elements.of_page(self._outside_hubs(page))
+            return
+        fits, seen = _fitting(search), set[Digest]()
+        for some in in_chunks(map(list, product(*lookup.values)), KEYS_PER_PAGE):
+            owners = await self._snapshot_reader.owners(lookup.definition, some)
+            # A read that skips intents may find a vertex under both its old and its new key.
+            new = {one.digest: one for one in owners if one.digest not in seen}
+            seen.update(new)
+            yield [self._elements.of(it) for it in new.values() if fits(it.labels, it.properties)]
+
+    def _outside_hubs(self, page: list[Entity]) -> list[Entity]:
+        """Leave out the edges of deleted hubs."""
+        if not (hubs := self._changes.deleted_hubs):
+            return page
+        return [
+            one
+            for one in page
+            if isinstance(one, Vertex) or hubs.isdisjoint((id_of(one.source), id_of(one.target)))
+        ]
+
+    async def _unique_lookup(self, search: Search) -> _UniqueLookup | None:
+        """Return the lookup with the fewest keys, among the unique indexes that serve a search."""
+        listed = _listed_values(search.where) if search.of == "nodes" else {}
+        if not listed:
+            return None
+        lookups = (
+            _UniqueLookup(one, [listed[name] for name in one.unique])
+            for one in await self._snapshot_reader.indexes_on(search.labels)
+            if one.unique and listed.keys() >= set(one.unique)
+        )
+        best = min(lookups, key=lambda one: one.size, default=None)
+        return best if best is not None and best.size <= UNIQUE_KEYS_MAX else None
+
+    async def _changed(self, search: Search) -> list[Element]:
+        """Return the changed elements that now match the search."""
+        found: list[Element] = []
+        if self._changes.touched and (candidates := await self._changed_candidates(search)):
+            fits = _fitting(search)
+            async for some in _in_turns(list(candidates)):
+                found += [one for one in some if fits(labels_of(one), one.properties or {})]
+        return found
+
+    async def _changed_candidates(self, search: Search) -> Collection[Element]:
+        """Return a small superset of :meth:`_changed`, by one label or one property."""
+        indexes, kind = self._changes.indexes, _CLASSES[search.of]
+        best = min(map(await indexes.by_label(kind), search.labels or (None,)), key=len)
+        for name, values in _listed_values(search.where).items():
+            if len(values) < len(best):
+                keys = dict.fromkeys(lookup_key((value,)) for value in values)
+                found = list(map(await indexes.by_values(kind, (name,)), keys))
+                if sum(map(len, found)) < len(best):
+                    best = [one for some in found for one in some]
+        return best
+
+    async def _replaced(self, of: Of) -> AsyncGenerator[list[Entity], None]:
+        """Yield the snapshot's records of the changed elements."""
+        changed = map(self._changes.touched.__getitem__, list(self._changes.superseded))
+        async for some in _in_turns(changed):
+            await self._elements.load(wanted := [it for it in some if type(it) is _CLASSES[of]])
+            yield [one.record for one in wanted if one.record is not None]
+
+    async def count(self, search: Search) -> int:
+        if not self._is_possible(search):
+            return 0
+        has_unlisted = search.of == "edges" and self._changes.deleted_hubs
+        if has_unlisted or await self._unique_lookup(search) is not None:
+            return sum([len(page) async for page in self.scan(search, 1, None)])
+        (row,) = await self._snapshot_reader.counts(search)
+        if not self._changes.touched:
+            return row.count
+        fits, gone = _fitting(search), 0
+        async for replaced in self._replaced(search.of):
+            gone += sum(fits(_stored_labels(one), one.properties) for one in replaced)
+        return row.count - gone + len(await self._changed(search))
+
+    async def count_by_label(self, of: Of) -> dict[str, int]:
+        if of == "edges" and self._changes.deleted_hubs:
+            types: Counter[str] = Counter()
+            async for page in self.scan(Search(of), PAGE_MAX, None):
+                types.update(one.type for one in cast("Sequence[Relationship]", page))
+            return dict(types)
+        rows = await self._snapshot_reader.counts(Search(of), GROUP_BY_LABEL)
+        counts = Counter({row.group: row.count for row in rows if isinstance(row.group, str)})
+        async for replaced in self._replaced(of):
+            counts.subtract(label for one in replaced for label in _stored_labels(one))
+        async for changed in _in_turns(await self._changed(Search(of))):
+            counts.update(label for one in changed for label in labels_of(one))
+        return dict(+counts)
+
+    # Node lookups by value.
+
+    async def seek(
+        self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
+    ) -> list[list[Node]]:
+        if not all(map(self._is_label, labels)):
+            return [[] for _ in wanted]
+        known = self._sought.setdefault((labels, names), {}) if self._caches else {}
+        keys: list[Hashable] = []
+        missing: _Wanted = {}
+        for some in in_chunks(wanted, PAUSE_AFTER):
+            if keys:
+                await asyncio.sleep(0)
+            keys += (more := _lookup_keys(some))
+            missing |= {key: it for key, it in zip(more, some, strict=True) if key not in known}
+        missing.pop(None, None)
+        if missing and self._caches:
+            self._elements.weigh(len(missing) + sum(map(key_bytes, missing)) // _KEY_BYTES)
+        if missing:
+            known |= await self._seek(labels, names, missing)
+        # Compute each key once: a thousand rows may match the same million nodes.
+        left = {key: [] if key is None else known[key] for key in keys}
+        if self._changes.touched:
+            own = await self._changes.indexes.by_values(Node, names)
+            for key, stored in left.items():
+                if (changed := own(key)) or stored:
+                    left[key] = self._with_own_writes(labels, stored, changed)
+        return [left[key] for key in keys]
+
+    async def _seek(
+        self, labels: tuple[str, ...], names: tuple[str, ...], wanted: _Wanted
+    ) -> dict[Hashable, list[Node]]:
+        """Look up values in the snapshot. A round may also return candidates of other rounds."""
+        found: dict[Hashable, list[Node]] = {key: [] for key in wanted}
+        held, required = 0, frozenset(labels)
+        indexes = await self._snapshot_reader.indexes_on(labels)
+        unique = _unique_among(indexes, names)
+        size = (
+            SEEK_VALUES_MAX if unique else await self._values_per_scan(indexes, names, len(wanted))
+        )
+        for some in map(dict, in_chunks(wanted.items(), size)):
+            async for page in self._candidates(labels, names, list(some.values()), unique):
+                matches = [
+                    (key, vertex)
+                    for vertex in page
+                    if (key := values_key(vertex.properties, names)) in some
+                    and required.issubset(vertex.labels)
+                ]
+                nodes = self._elements.of_page([vertex for _, vertex in matches])
+                for (key, _), node in zip(matches, cast("list[Node]", nodes), strict=True):
+                    found[key].append(node)
+                held += len(matches) + weight_of_all([vertex.properties for _, vertex in matches])
+                if held > (most := self._limits.query_held_max):
+                    detail = (
+                        f"a join by values may find {most} nodes at a time, or fewer large ones"
+                    )
+                    raise TooLarge.beyond("query_held_max", most, detail)
+        return found
+
+    async def _values_per_scan(
+        self, indexes: list[IndexDefinition], names: tuple[str, ...], count: int
+    ) -> int:
+        """Return as many values as an index looks up individually, unless a full scan is
+        cheaper.
+        """
+        index = next((one for one in indexes if not one.unique and one.property in names), None)
+        if index is None or count <= RANGES_MAX:
+            return SEEK_VALUES_MAX
+        population = await self._sampler.of(VERTEX, index.label)
+        is_less = population.count < min(count, SEEK_VALUES_MAX) * RECORDS_PER_SEEK
+        return SEEK_VALUES_MAX if is_less else RANGES_MAX
+
+    async def _candidates(
+        self,
+        labels: tuple[str, ...],
+        names: tuple[str, ...],
+        wanted: list[Sequence[Value]],
+        unique: IndexDefinition | None,
+    ) -> AsyncGenerator[list[Vertex], None]:
+        if unique is not None:
+            if names != unique.unique:
+                places = list(map(names.index, unique.unique))
+                wanted = [[one[place] for place in places] for one in wanted]
+            yield await self._snapshot_reader.owners(unique, wanted)
+            return
+        # Unlike in a client's query, the operand of ``in`` may contain lists here.
+        among = [
+            Comparison(name, "in", cast("Value", [one[place] for one in wanted]))
+            for place, name in enumerate(names)
+        ]
+        async for page in self._snapshot_reader.pages(
+            Search("nodes", labels, AllOf(tuple(among))), PAGE_MAX
+        ):
+            yield cast("list[Vertex]", page)
+
+    def _with_own_writes(
+        self, labels: tuple[str, ...], stored: list[Node], own: Iterable[Element]
+    ) -> list[Node]:
+        return [node for node in stored if node.id not in self._changes.touched] + [
+            cast("Node", one) for one in own if all(map(labels_of(one).__contains__, labels))
+        ]
+
+    # Relationships.
+
+    async def expand(
+        self,
+        nodes: Iterable[EntityId],
+        direction: Direction,
+        types: tuple[str, ...] | None,
+        typed: bool,
+        first: int,
+    ) -> AsyncGenerator[Links, None]:
+        stored = list(nodes)
+        own = self._changes.new_links(stored, direction, types)
+        if self._changes.touched:
+            stored = [one for one in stored if len(one) == ID_BYTES]
+        labels = None if types is None else tuple(filter(self._is_label, types))
+        if stored and labels != ():
+            hop = Hop(direction=direction, labels=labels, labelled=typed)
+            async for links in self._snapshot_reader.adjacent(stored, hop, first):
+                if (left := self._changes.without_deleted(links)).edges:
+                    yield left
+        for links in own:
+            yield links
+
+    def relationships_in(self, links: Links) -> list[Relationship]:
+        """Return the relationships of ``links``, which must have types."""
+        node, found = self._elements.node, []
+        for near, far, edge, label in _each_of(links):
+            source, target = (near, far) if links.outward else (far, near)
+            found.append(self._elements.relationship(edge, label, node(source), node(target)))
+        return found
+
+    async def between(
+        self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
+    ) -> list[list[Relationship]]:
+        known = self._paired if self._caches else {}
+        missing = {
+            (source.id, target.id, types): (source, target)
+            for source, target in pairs
+            if not (is_new(source) or is_new(target) or (source.id, target.id, types) in known)
+        }
+        if self._caches:
+            self._elements.weigh(len(missing))
+        if missing:
+            known |= await (
+                self._of_any_type(missing) if types is None else self._of_types(missing, types)
+            )
+        found: list[list[Relationship]] = []
+        for source, target in pairs:
+            stored = known.get((source.id, target.id, types), ())
+            if some := [*stored, *self._changes.new_between(source, target)]:
+                some = [it for it in some if not it.deleted and (types is None or it.type in types)]
+            found.append(some)
+        return found
+
+    async def _of_types(
+        self, pairs: dict[_Pair, tuple[Node, Node]], types: tuple[str, ...]
+    ) -> dict[_Pair, list[Relationship]]:
+        found: dict[_Pair, list[Relationship]] = {pair: [] for pair in pairs}
+        ends = [(source, target) for source, target, _ in pairs]
+        for label in dict.fromkeys(filter(self._is_label, types)):
+            for (source, target), edges in (
+                await self._snapshot_reader.between(ends, label)
+            ).items():
+                pair = source, target, types
+                found[pair] += [
+                    self._elements.relationship(it, label, *pairs[pair]) for it in edges
+                ]
+        return found
+
+    async def _of_any_type(
+        self, pairs: dict[_Pair, tuple[Node, Node]]
+    ) -> dict[_Pair, list[Relationship]]:
+        found: dict[_Pair, list[Relationship]] = {pair: [] for pair in pairs}
+        sources = list(dict.fromkeys(source for source, _, _ in pairs))
+        if not sources:
+            return found
+        hop = Hop(direction="out", labelled=True)
+        async for links in self._snapshot_reader.adjacent(sources, hop, PAGE_MAX):
+            for near, far, edge, label in _each_of(links):
+                if (pair := (near, far, None)) in pairs:
+                    found[pair].append(self._elements.relationship(edge, label, *pairs[pair]))
+        return found
+
+
+def _each_of(links: Links) -> Iterator[tuple[EntityId, EntityId, EntityId, str]]:
+    """Yield node, far end, edge and type."""
+    nears = (near for near, n in zip(links.nodes, links.counts, strict=False) for _ in range(n))
+    return zip(nears, links.fars, links.edges, links.types, strict=True)
+
+
+def _lookup_keys(wanted: list[Sequence[Datum]]) -> list[Hashable]:
+    """Return the :func:`lookup_key` of each, or None if no stored properties can be equal."""
+    flat = list(chain.from_iterable(wanted))
+    if are_short(flat) and None not in flat:
+        return list(map(lookup_key, wanted))
+    return [lookup_key(values) if _can_equal(values) else None for values in wanted]
+
+
+def _can_equal(values: Sequence[Datum]) -> bool:
+    """Return whether stored properties can be equal to these values."""
+    if are_short(values):
+        return None not in values
+    return all(
+        one is not None and problem_of(one) is None and not (type(one) is list and None in one)
+        for one in values
+    )
+
+
+async def _in_turns(elements: Iterable[Element]) -> AsyncGenerator[list[Element], None]:
+    """Yield chunks, and between them yield to the event loop."""
+    for number, some in enumerate(in_chunks(elements, PAUSE_AFTER)):
+        if number:
+            await asyncio.sleep(0)
+        yield some
+
+
+def _stored_labels(entity: Entity) -> Sequence[str]:
+    return entity.labels if isinstance(entity, Vertex) else (entity.label,)
+
+
+def _fitting(search: Search) -> _Fits:
+    wanted = frozenset(search.labels)
+    holds = None if search.where is None else compile_where(search.where)
+    return lambda labels, values: wanted.issubset(labels) and (holds is None or holds(values))
+
+
+def _listed_values(where: Where | None) -> dict[str, list[Value]]:
+    """For each property that ``where`` restricts by ``eq`` or ``in``, the values it may have."""
+    if isinstance(where, Comparison) and where.op in ("eq", "in"):
+        values = cast("list[Value]", where.value) if where.op == "in" else [where.value]
+        return {where.property: values} if _can_equal(values) else {}
+    listed: dict[str, list[Value]] = {}
+    for one in where.conditions if isinstance(where, AllOf) else ():
+        for name, values in _listed_values(one).items():
+            listed[name] = min(listed.get(name, values), values, key=len)
+    return listed
+
+
+def _unique_among(indexes: list[IndexDefinition], names: Iterable[str]) -> IndexDefinition | None:
+    """Return a unique index whose properties are all among ``names``."""
+    given = set(names)
+    return next((one for one in indexes if one.unique and given.issuperset(one.unique)), None)

@@ -1,0 +1,95 @@
+"""Vectorized ``vector.similarity.*``: scores a cached property of many rows against one vector."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.columns.similarity import Similarity
+from cluster_core.columns.vector_column import INVALID, MISSING, UNREAD, VectorColumn
+from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator
+from cluster_core.cypher.runtime.vectors import Entities, Numbers, Vector
+
+__all__ = ["Argument", "VectorSimilarity"]
+
+_FIRST: Final = np.zeros(1, np.int64)
+_FLOATS_AT_A_TIME: Final = 1 << 22
+_FLOATS_PER_WORK: Final = 4_000
+_CONVERSION_WORK: Final = 10
+_CONVERTED_PER_WORK: Final = 40
+
+
+class Argument(NamedTuple):
+    """An argument of the function. ``slot`` and ``name`` are set if it is ``variable.name``."""
+
+    evaluator: Evaluator
+    slot: int | None = None
+    name: str = ""
+
+    def entities(self, batch: Batch) -> Entities | None:
+        subject = None if self.slot is None else batch.column(self.slot)
+        return subject if isinstance(subject, Entities) else None
+
+    async def shared_value(self, run: ExecutionContext, batch: Batch) -> object:
+        """Return the value that all rows have, or None if they may differ."""
+        if (entities := self.entities(batch)) is not None:
+            if (entities.codes != entities.codes[0]).any():
+                return None
+            batch = batch.take(_FIRST)
+        values = (await self.evaluator.vector(run, batch)).values()
+        return values[0] if len(set(map(id, values))) == 1 else None
+
+
+@dataclass(frozen=True, slots=True)
+class VectorSimilarity(BatchEvaluator):
+    """Gives the same scores as the function, which ``general`` calls row by row.
+
+    Batches that the column cannot serve go to ``general``, which also raises all errors.
+    """
+
+    similarity: Similarity
+    arguments: tuple[Argument, Argument]
+    general: Evaluator
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        for stored, other in (self.arguments, self.arguments[::-1]):
+            if (entities := stored.entities(batch)) is None:
+                continue
+            value = await other.shared_value(run, batch)
+            if (query := self.similarity.vector_of(value)) is not None:
+                await run.spend(_CONVERSION_WORK + len(query) // _CONVERTED_PER_WORK)
+                if (scores := await self._scores(run, entities, stored.name, query)) is not None:
+                    return scores
+                break
+        return await self.general.vector(run, batch)
+
+    async def _scores(
+        self, run: ExecutionContext, entities: Entities, name: str, query: Array
+    ) -> Numbers | None:
+        """Return None if a value is invalid, or if the cache has no room for the vectors."""
+        table, rows, generation = entities.table, entities.rows(), entities.view.generation
+        make = partial(VectorColumn, table.capacity, self.similarity, len(query))
+        column = generation.derived_now((table, name, self.similarity.name, len(query)), make)
+        if len(unread := rows[column.entries.take(rows) == UNREAD]):
+            unread = np.unique(unread)
+            if column.size_bytes + query.nbytes * len(unread) > generation.derived_bytes_max:
+                return None
+            async for some, decoded in entities.view.decoded(table, unread):
+                column.fill(some, [it.get(name) for it in decoded])
+                await run.spend(len(some) * (_CONVERSION_WORK + len(query) // _CONVERTED_PER_WORK))
+        entries = column.entries.take(rows)
+        if entries.min() == INVALID:
+            return None
+        scores, nulls = np.zeros(len(rows)), entries == MISSING
+        present, step = (~nulls).nonzero()[0], 1 + _FLOATS_AT_A_TIME // len(query)
+        for begin in range(0, len(present), step):
+            places = present[begin : begin + step]
+            scores[places] = column.scores(entries.take(places), query)
+            await run.spend(len(places) * len(query) // _FLOATS_PER_WORK + len(places) // 50)
+        return Numbers(scores, nulls if len(present) < len(rows) else None)

@@ -1,0 +1,337 @@
+"""Vectorized evaluators: each computes one node of an expression tree for a whole batch."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass
+from operator import attrgetter
+from types import NoneType
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns import properties
+from cluster_core.columns.arrays import Array
+from cluster_core.columns.view import Gathered
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext
+from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator, Plain
+from cluster_core.cypher.runtime.expressions.kernels import Kernel
+from cluster_core.cypher.runtime.grouping import repeats_in
+from cluster_core.cypher.runtime.pipeline import batched
+from cluster_core.cypher.runtime.vectors import (
+    Entities,
+    Numbers,
+    Objects,
+    Scalar,
+    Strings,
+    Vector,
+    concatenated,
+    narrowed,
+    truths,
+)
+from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.values import Datum, Node, Relationship
+
+__all__ = [
+    "Choice",
+    "Coalesce",
+    "LabelTest",
+    "Operation",
+    "PropertyRead",
+    "ShortCircuit",
+    "SlotRead",
+    "satisfying",
+]
+
+_ROWS_PER_WORK: Final = 200
+"""A kernel takes about 5 ns per row."""
+_STRINGS_PER_WORK: Final = 10
+_is_deleted: Final = attrgetter("deleted")
+
+
+async def satisfying(run: ExecutionContext, condition: Evaluator, batch: Batch) -> Array:
+    """Return a mask of the rows for which ``condition`` is true. The batch is not empty."""
+    passing = run.passing_bytes
+    if len(batch) <= BATCH or condition.is_vectorized:
+        try:
+            return truths(await condition.vector(run, batch))[0]
+        except BatchTooLong:
+            pass
+        finally:
+            run.passing_bytes = passing
+    return np.concatenate([await satisfying(run, condition, it) for it in batch.slices(BATCH)])
+
+
+@dataclass(frozen=True, slots=True)
+class SlotRead(BatchEvaluator):
+    slot: int
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        return batch.column(self.slot)
+
+
+@dataclass(frozen=True, slots=True)
+class Operation(BatchEvaluator):
+    """Evaluates all operands, and applies a kernel or else the closure to them.
+
+    The closure runs once for each distinct value if only one operand varies.
+    """
+
+    operands: list[Evaluator]
+    kernel: Kernel | None
+    by_value: Plain
+    """The same operation as a closure, whose row holds the operands."""
+    is_random: bool
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        operands = [await operand.vector(run, batch) for operand in self.operands]
+        scalars = [it.value for it in operands if type(it) is Scalar]
+        if len(scalars) == len(operands) and not self.is_random:
+            return Scalar(await self.by_value.value(run, scalars), len(batch))
+        if (result := await self.applied(run, operands)) is not None:
+            is_text = any(type(it) in (Strings, Objects) for it in operands)
+            await run.spend(2 + len(batch) // (_STRINGS_PER_WORK if is_text else _ROWS_PER_WORK))
+            return result
+        varying = [it for it in operands if type(it) is not Scalar]
+        if len(varying) == 1 and not self.is_random and (repeats := repeats_in(varying[0])):
+            ids, distinct = repeats
+            once = await self._by_value(run, [it.take(distinct) for it in operands], len(distinct))
+            return narrowed(once).take(ids)
+        return await self._by_value(run, operands, len(batch))
+
+    async def _by_value(self, run: ExecutionContext, operands: list[Vector], count: int) -> Vector:
+        rows = list(zip(*(it.values() for it in operands), strict=True)) or [()] * count
+        values: list[Datum] = []
+        passing = run.passing_bytes
+        for some in batched(rows):
+            values += await self.by_value.column(run, some)  # type: ignore[arg-type]
+            run.require_short(count, passing)
+        return Objects(values)
+
+    async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
+        return None if self.kernel is None else self.kernel(*operands)
+
+
+@dataclass(frozen=True, slots=True)
+class PropertyRead(Operation):
+    name: str
+
+    async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
+        (subject,) = operands
+        if not isinstance(subject, Entities):
+            if (elements := await _loaded(run, subject, {Node, Relationship})) is None:
+                return None
+            name = self.name
+            return _typed_values([it.properties.get(name) for it in elements])
+        gathered = await subject.view.gather(subject.table, subject.rows(), self.name)
+        typed = _typed(gathered)
+        return await self._mixed(run, subject, gathered) if typed is None else typed
+
+    async def _mixed(self, run: ExecutionContext, subject: Entities, gathered: Gathered) -> Objects:
+        column, tags, rows = gathered
+        if (tags == properties.OBJECT).all():
+            return Objects(column.values(properties.OBJECT, column.data.take(rows)))
+        values: list[Datum] = [None] * len(rows)
+        for tag in np.bincount(tags).nonzero()[0].tolist():
+            chosen = (tags == tag).nonzero()[0]
+            found: list[Datum] = []
+            if tag == properties.UNCACHED:
+                passing = run.passing_bytes
+                runs = subject.view.decoded(subject.table, rows.take(chosen))
+                async with aclosing(runs):
+                    async for _, decoded in runs:
+                        found += (some := [it[self.name] for it in decoded])
+                        run.take(passing=sum(map(weight, some)))
+                        run.require_short(len(rows), passing)
+            elif tag != properties.NULL:
+                found = column.values(tag, column.data.take(rows.take(chosen)))
+            for index, value in zip(chosen.tolist(), found, strict=False):
+                values[index] = value
+            await run.spend(len(chosen) // _STRINGS_PER_WORK)
+        return Objects(values)
+
+
+async def _loaded(run: ExecutionContext, vector: Vector, kinds: set[type]) -> list[Datum] | None:
+    """Load and return the values if all are elements of these kinds, and none is deleted."""
+    if type(vector) is not Objects or not kinds.issuperset(map(type, elements := vector.items)):
+        return None
+    if unloaded := [it for it in elements if it.properties is None]:
+        await run.load(unloaded)
+        await run.spend(READ_WORK)
+    return None if any(map(_is_deleted, elements)) else elements
+
+
+def _typed_values(values: list[Datum]) -> Vector:
+    """Like :func:`_typed`, for Python values. Long strings are left to closures, which yield."""
+    kinds = set(map(type, values)) - {NoneType}
+    if kinds != {str}:
+        return narrowed(Objects(values))
+    is_short = max(map(len, filter(None, values)), default=0) <= properties.STRING_CHARACTERS_MAX
+    return Strings.of(values) if is_short else Objects(values)
+
+
+def _typed(gathered: Gathered) -> Vector | None:
+    """Return a typed vector if the values other than null have one type that allows it."""
+    column, tags, rows = gathered
+    low, tag, nulls = tags.min(), tags.max(), None
+    if tag == properties.NULL:
+        return Scalar(None, len(rows))
+    if tag > properties.STRING:
+        return None
+    if low != tag:
+        nulls = tags == properties.NULL
+        if not (nulls | (tags == tag)).all():
+            return None
+    data = column.data.take(rows)
+    if tag == properties.STRING:
+        return Strings(data, column.strings, column.codes)
+    if tag == properties.FLOAT:
+        return Numbers(data.view(np.float64), nulls)
+    return Numbers(data != 0 if tag == properties.BOOLEAN else data, nulls)
+
+
+@dataclass(frozen=True, slots=True)
+class LabelTest(Operation):
+    holds: Callable[[tuple[str, ...]], bool]
+
+    async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
+        (subject,) = operands
+        if not isinstance(subject, Entities):
+            nodes = await _loaded(run, subject, {Node})
+            return (
+                None if nodes is None else await self._of_labels(run, [it.labels for it in nodes])
+            )
+        names = subject.table.kinds.names
+        wanted = np.array([False, *map(self.holds, names[1:])])
+        run.work += len(names)
+        found = subject.view.have_kinds(subject.table, subject.codes, wanted)
+        return Scalar(True, len(subject)) if found is True else Numbers(found, subject.nulls())  # type: ignore[arg-type]
+
+    async def _of_labels(self, run: ExecutionContext, labels: list[tuple[str, ...]]) -> Numbers:
+        outcomes = dict.fromkeys(labels, False)
+        for own in outcomes:
+            outcomes[own] = self.holds(own)
+            await run.spend(1 + self.by_value.size // 4)
+        return Numbers(np.fromiter(map(outcomes.__getitem__, labels), np.bool_))
+
+
+@dataclass(frozen=True, slots=True)
+class ShortCircuit(BatchEvaluator):
+    """``AND`` or ``OR``. An operand has no effect, not even an error, on rows already decided."""
+
+    operands: list[Evaluator]
+    deciding: bool
+    start: int
+
+    @property
+    def is_vectorized(self) -> bool:
+        return all(it.is_vectorized for it in self.operands)
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        decided = np.zeros(len(batch), np.bool_)
+        unknown: Array | None = None
+        for operand in self.operands:
+            if not (left := len(batch) - int(np.count_nonzero(decided))):
+                break
+            places, vector = await _for_open_rows(operand, run, batch, decided, left)
+            if type(vector) is Scalar and vector.value is (not self.deciding):
+                continue
+            try:
+                is_true, nulls = truths(vector)
+            except CypherError as error:
+                raise error.at(self.start) from None
+            deciding = (
+                is_true if self.deciding else ~(is_true if nulls is None else is_true | nulls)
+            )
+            decided[places] |= deciding
+            if nulls is not None:
+                unknown = np.zeros(len(batch), np.bool_) if unknown is None else unknown
+                unknown[places] |= nulls
+        return Numbers(decided == self.deciding, None if unknown is None else unknown & ~decided)
+
+
+async def _for_open_rows(
+    operand: Evaluator, run: ExecutionContext, batch: Batch, decided: Array, left: int
+) -> tuple[Array | slice, Vector]:
+    """Evaluate for the undecided rows, or for all if that is cheaper and nothing fails.
+
+    Without the cache it is never cheaper, since it could load more records.
+    """
+    if left == len(batch):
+        return slice(None), await operand.vector(run, batch)
+    is_cheap = run.view is not None and type(operand) is Plain and operand.is_vectorized
+    if is_cheap and 2 * left > len(batch):
+        try:
+            vector = await operand.vector(run, batch)
+            truths(vector)
+        except CypherError:
+            pass
+        else:
+            return slice(None), vector
+    places = (~decided).nonzero()[0]
+    return places, await operand.vector(run, batch.take(places))
+
+
+@dataclass(frozen=True, slots=True)
+class Choice(BatchEvaluator):
+    """``CASE``. Each result is evaluated only for the rows that select it."""
+
+    branches: list[tuple[Evaluator, Evaluator]]
+    otherwise: Evaluator
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        parts = _Parts(batch)
+        for condition, result in self.branches:
+            if len(parts.rest):
+                taking, _ = truths(await condition.vector(run, parts.rest))
+                if taking.any():
+                    parts.add(taking, await result.vector(run, parts.rest.where(taking)))
+        return await parts.completed(run, self.otherwise)
+
+
+@dataclass(frozen=True, slots=True)
+class Coalesce(BatchEvaluator):
+    """``coalesce``. Each argument is evaluated only for the rows that are still null."""
+
+    arguments: list[Evaluator]
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        parts = _Parts(batch)
+        for argument in self.arguments[:-1]:
+            if len(parts.rest):
+                vector = await argument.vector(run, parts.rest)
+                nulls = vector.nulls()
+                taking = np.ones(len(vector), np.bool_) if nulls is None else ~nulls
+                if taking.any():
+                    parts.add(taking, vector.take(taking.nonzero()[0]))
+        return await parts.completed(run, self.arguments[-1])
+
+
+class _Parts:
+    """Assembles a vector from values for disjoint subsets of a batch."""
+
+    def __init__(self, batch: Batch) -> None:
+        self.rest = batch
+        self._open = np.arange(len(batch))
+        self._places: list[Array] = []
+        self._vectors: list[Vector] = []
+
+    def add(self, taking: Array, vector: Vector) -> None:
+        """Give values to the rows of :attr:`rest` that the mask ``taking`` selects."""
+        self._places.append(self._open[taking])
+        self._vectors.append(vector)
+        self._open, self.rest = self._open[~taking], self.rest.where(~taking)
+
+    async def completed(self, run: ExecutionContext, last: Evaluator) -> Vector:
+        if len(self.rest):
+            self._places.append(self._open)
+            self._vectors.append(await last.vector(run, self.rest))
+        if len(self._vectors) == 1:
+            return self._vectors[0]
+        places = np.concatenate(self._places)
+        order = np.empty(len(places), np.int64)
+        order[places] = np.arange(len(places))
+        return concatenated(self._vectors).take(order)

@@ -1,0 +1,329 @@
+"""Aggregate states: the running value of one aggregate for all groups.
+
+Counts, and sums and extremes of typed numbers, are kept in arrays indexed by group. All other
+values go to the aggregate's accumulator for their group (``functions/aggregates.py``). If both
+occur, the arrays are *spilled* into the accumulators, so the result does not depend on the vectors.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from functools import partial
+from itertools import pairwise
+from typing import Any, Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array, compute
+from cluster_core.common.types import EntityId
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.functions import Aggregate
+from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
+from cluster_core.cypher.runtime.expressions.kernels import EXACT_MAX, magnitude
+from cluster_core.cypher.runtime.vectors import (
+    Coded,
+    Numbers,
+    Objects,
+    Scalar,
+    Vector,
+    integers,
+    narrowed,
+)
+from cluster_core.cypher.values import Datum
+from cluster_core.graph.model.values import INT_MAX
+
+__all__ = ["Counts", "IdSets", "State", "state_of"]
+
+RUN_ROWS_MIN: Final = 64
+_ACCUMULATOR_BYTES: Final = 200
+_MEMBER_BYTES: Final = 100
+
+
+class State(ABC):
+    """``groups`` has each row's group, which is below ``count``. ``keep`` accounts for memory."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep) -> None:
+        self._run = run
+        self._keep = keep
+
+    @abstractmethod
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None: ...
+
+    @abstractmethod
+    async def results(self, begin: int, end: int) -> Vector:
+        """Return the values of a range of groups. It is called once for each group, in order."""
+
+    def freeing(self) -> Iterator[None]:
+        """Free the Python objects in short steps."""
+        return iter(())
+
+    async def _grown(self, array: Array, count: int, fill: float = 0) -> Array:
+        """Return ``array`` with room for ``count`` groups."""
+        if count <= len(array):
+            return array
+        size = max(count, 2 * len(array))
+        self._keep(array.itemsize * size)
+        grown = await compute(size, partial(_padded, array, size, fill))
+        self._keep(-array.nbytes)
+        return grown
+
+
+def _padded(array: Array, size: int, fill: float = 0) -> Array:
+    padded = np.full(size, fill, array.dtype) if fill else np.zeros(size, array.dtype)
+    padded[: len(array)] = array
+    return padded
+
+
+def _add_at(totals: Array, groups: Array, count: int, values: Array | int) -> None:
+    """Add ``values`` to their groups' totals. Integers stay exact."""
+    if count == 1:
+        totals[0] += values * len(groups) if isinstance(values, int) else values.sum()
+    elif isinstance(values, int) and count <= 4 * len(groups):
+        totals[:count] += np.bincount(groups, minlength=count)
+    elif totals.dtype.kind == "f" and count <= 4 * len(groups):
+        totals[:count] += np.bincount(groups, values, count)
+    else:
+        np.add.at(totals, groups, values)
+
+
+class Counts(State):
+    """Counts rows, or with ``weighted`` sums their multiplicities, or counts non-null values."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep, *, weighted: bool = False) -> None:
+        super().__init__(run, keep)
+        self._weighted = weighted
+        self._counts = EMPTY
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        self._counts = await self._grown(self._counts, count)
+        if self._weighted:
+            _add_at(self._counts, groups, count, integers(arguments[0]))
+            return
+        nulls = arguments[0].nulls() if arguments else None
+        _add_at(self._counts, groups if nulls is None else groups[~nulls], count, 1)
+
+    async def results(self, begin: int, end: int) -> Vector:
+        return Numbers(_padded(self._counts[begin:end], end - begin))
+
+
+class IdSets(State):
+    """Counts distinct nodes, from a set of ids in each row."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep) -> None:
+        super().__init__(run, keep)
+        self._sets: dict[int, set[EntityId]] = {}
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        for group, ids in zip(groups.tolist(), arguments[0].values(), strict=True):
+            before = len(self._sets.get(group, ()))
+            if before:
+                self._sets[group] |= ids
+            else:
+                self._sets[group] = ids
+            self._keep(_MEMBER_BYTES * (len(self._sets[group]) - before))
+            await self._run.spend(len(ids) // 16 if before else 1)
+
+    async def results(self, begin: int, end: int) -> Vector:
+        return Objects([len(self._sets.pop(group, ())) for group in range(begin, end)])
+
+
+class _Accumulators(State):
+    """One accumulator per group, which receives each value."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep, function: Aggregate, start: int) -> None:
+        super().__init__(run, keep)
+        self._function = function
+        self._start = start
+        self._each: list[Any] = []
+        """By group; None until the group has a value."""
+
+    def _of(self, group: int, value: Datum) -> Any:
+        """Return the accumulator of a group that is about to receive ``value``."""
+        each = self._each
+        if group >= len(each):
+            self._keep(8 * (group + 1 - len(each)))
+            each += [None] * (group + 1 - len(each))
+        if each[group] is None:  # an extreme retains one value, of which the first is a sample
+            self._keep(
+                _ACCUMULATOR_BYTES + (self._run.held(value) if self._function.by_item else 0)
+            )
+            each[group] = self._function.start()
+        return each[group]
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        first, *others = arguments
+        is_simple = isinstance(first, Numbers | Coded) and all(type(it) is Scalar for it in others)
+        try:
+            if is_simple and len(groups) >= RUN_ROWS_MIN:
+                await self._add_runs(
+                    groups, first, [it.value for it in others if type(it) is Scalar]
+                )
+            else:
+                await self._add_each(groups, arguments)
+        except CypherError as error:
+            raise error.at(self._start) from None
+
+    async def _add_runs(self, groups: Array, vector: Vector, others: list[Datum]) -> None:
+        """Sort the rows by group, and give each accumulator its values in long runs."""
+        order = groups.argsort(kind="stable")
+        if (nulls := vector.nulls()) is not None:
+            order = order[~nulls.take(order)]
+        for begin in range(0, len(order), BATCH):
+            some = order[begin : begin + BATCH]
+            owners, values = groups.take(some), vector.take(some).values()
+            if self._function.holds_values:
+                self._keep(self._run.held(values))
+            starts = np.diff(owners, prepend=-1).nonzero()[0].tolist()
+            for group, (start, end) in zip(
+                owners[starts].tolist(), pairwise([*starts, len(some)]), strict=True
+            ):
+                self._of(group, values[start]).add_all(values[start:end], *others)
+            await self._run.spend(20 + len(some) // 4 + 4 * len(starts))
+
+    async def _add_each(self, groups: Array, arguments: list[Vector]) -> None:
+        run, function = self._run, self._function
+        columns = zip(*(it.values() for it in arguments), strict=True)
+        for group, values in zip(groups.tolist(), columns, strict=True):
+            run.work += 1
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+            if (value := values[0]) is None:
+                continue
+            if type(value) in BULKY:
+                (run.examine if function.by_item else run.handle)(value)
+            if function.holds_values:
+                self._keep(run.held(value))
+            self._of(group, value).add(*values)
+
+    async def results(self, begin: int, end: int) -> Vector:
+        results, each = [], self._each
+        for group in range(begin, min(end, len(each))):
+            accumulator = each[group] or self._function.start()
+            each[group] = None
+            results.append(accumulator.result())
+            await self._run.spend(accumulator.result_work)
+        results += [self._function.start().result() for _ in range(end - begin - len(results))]
+        return Objects(results)
+
+    def freeing(self) -> Iterator[None]:
+        work = 0
+        while self._each:
+            work += getattr(self._each.pop(), "result_work", 1)
+            if work > 10 * PAUSE_AFTER:
+                work = 0
+                yield
+
+
+class _Numeric(_Accumulators):
+    """Keeps a value and a count per group in arrays, while the vectors have one numeric type."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep, function: Aggregate, start: int) -> None:
+        super().__init__(run, keep, function, start)
+        self._values = EMPTY
+        self._counts = EMPTY
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        vector = narrowed(arguments[0])
+        if type(vector) is Numbers and vector.data.dtype.kind != "b":
+            data, some = vector.data, groups
+            if vector.mask is not None:
+                data, some = data[~vector.mask], groups[~vector.mask]
+            if data.dtype != self._values.dtype:
+                await self._spill()
+                self._values = np.zeros(0, data.dtype)
+            if await self._fold(some, count, data):
+                self._counts = await self._grown(self._counts, count)
+                _add_at(self._counts, some, count, 1)
+                return
+        await self._spill()
+        await super().add(groups, count, arguments)
+
+    @abstractmethod
+    async def _fold(self, groups: Array, count: int, data: Array) -> bool:
+        """Fold ``data`` into the values, or return False if the arrays cannot do that exactly."""
+
+    @abstractmethod
+    def _merge(self, accumulator: Any, value: float, count: int) -> None: ...
+
+    @abstractmethod
+    def _finished(self, values: Array, counts: Array) -> Vector | None: ...
+
+    async def _spill(self) -> None:
+        values, counts = self._values, self._counts
+        self._values, self._counts = np.zeros(0, values.dtype), EMPTY
+        for begin in range(0, len(counts), BATCH):
+            await self._spill_range(values, counts, begin, begin + BATCH)
+        self._keep(-values.nbytes - counts.nbytes)
+
+    async def _spill_range(self, values: Array, counts: Array, begin: int, end: int) -> None:
+        used = begin + counts[begin:end].nonzero()[0]
+        columns = used.tolist(), values.take(used).tolist(), counts.take(used).tolist()
+        for group, value, count in zip(*columns, strict=True):
+            try:
+                self._merge(self._of(group, value), value, count)
+            except CypherError as error:
+                raise error.at(self._start) from None
+            await self._run.spend(2)
+
+    async def results(self, begin: int, end: int) -> Vector:
+        if len(self._each) <= begin:
+            arrays = (_padded(it[begin:end], end - begin) for it in (self._values, self._counts))
+            if (finished := self._finished(*arrays)) is not None:
+                return finished
+        await self._spill_range(self._values, self._counts, begin, end)
+        return await super().results(begin, end)
+
+
+class _Sums(_Numeric):
+    _bound = 0
+    """No integer total can have a larger magnitude."""
+
+    async def _fold(self, groups: Array, count: int, data: Array) -> bool:
+        if data.dtype.kind == "i":
+            self._bound = (self._bound if len(self._counts) else 0) + magnitude(data) * len(data)
+            if self._bound > INT_MAX:
+                return False
+        self._values = await self._grown(self._values, count)
+        with np.errstate(all="ignore"):
+            _add_at(self._values, groups, count, data)
+        return True
+
+    def _merge(self, accumulator: Any, value: float, count: int) -> None:
+        accumulator.add_total(value, count)
+
+    def _finished(self, values: Array, counts: Array) -> Vector | None:
+        is_integral = values.dtype.kind == "i"
+        if self._function.name == "sum":  # the sum of no floats is the integer 0
+            return Numbers(values) if is_integral or counts.all() else None
+        if is_integral and magnitude(values) > EXACT_MAX:
+            return None
+        return Numbers(values / np.maximum(counts, 1), counts == 0)
+
+
+class _Extremes(_Numeric):
+    async def _fold(self, groups: Array, count: int, data: Array) -> bool:
+        if data.dtype.kind == "f" and np.isnan(data).any():
+            return False
+        is_min = self._function.name == "min"
+        worst = np.inf if data.dtype.kind == "f" else INT_MAX
+        fill = worst if is_min else -worst - 1
+        self._values = await self._grown(self._values, count, fill)
+        (np.minimum if is_min else np.maximum).at(self._values, groups, data)
+        return True
+
+    def _merge(self, accumulator: Any, value: float, count: int) -> None:
+        accumulator.add(value)
+
+    def _finished(self, values: Array, counts: Array) -> Vector:
+        return Numbers(values, counts == 0)
+
+
+_NUMERIC: Final = {"sum": _Sums, "avg": _Sums, "min": _Extremes, "max": _Extremes}
+
+
+def state_of(function: Aggregate, start: int, run: ExecutionContext, keep: Keep) -> State:
+    """Return an empty state. ``start`` is the call's offset in the text, for its errors."""
+    if function.name == "count":
+        return Counts(run, keep)
+    return _NUMERIC.get(function.name, _Accumulators)(run, keep, function, start)

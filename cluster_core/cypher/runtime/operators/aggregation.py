@@ -1,0 +1,153 @@
+"""Hash aggregation: the operator that groups rows and computes aggregates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import numpy as np
+
+from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.cypher.functions import Aggregate
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
+from cluster_core.cypher.runtime.context import BATCH, Keep, emptying
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.grouping import Grouper
+from cluster_core.cypher.runtime.operators.accumulators import Counts, IdSets, State, state_of
+from cluster_core.cypher.runtime.pipeline import (
+    FREED_AT_ONCE_BYTES,
+    Batches,
+    BatchStage,
+    BlockingStage,
+)
+from cluster_core.cypher.runtime.vectors import Numbers, Vector, concatenated
+
+__all__ = ["AggregateCall", "Aggregation", "Group", "RowCount", "Union"]
+
+
+class AggregateCall(NamedTuple):
+    """An aggregate of the values of its arguments."""
+
+    function: Aggregate
+    arguments: list[Evaluator]
+    distinct: bool
+    start: int
+
+
+class RowCount(NamedTuple):
+    """An aggregate that counts rows."""
+
+    times: int | None = None
+    """The slot that holds a row's multiplicity."""
+
+
+class Union(NamedTuple):
+    """An aggregate that counts distinct nodes, from a set of ids in each row."""
+
+    slot: int
+
+
+Aggregation = AggregateCall | RowCount | Union
+
+
+@dataclass
+class Group(BatchStage, BlockingStage):
+    keys: list[tuple[int, Evaluator]]
+    aggregations: list[tuple[int, Aggregation]]
+    has_columns: bool = False
+    """Some input was stored by column, and so is the output."""
+    firsts: list[list[Vector]] = field(default_factory=list)
+    """The keys of the groups, in the batches in which they first occurred."""
+
+    def __post_init__(self) -> None:
+        calls = [it for _, it in self.aggregations if isinstance(it, AggregateCall)]
+        self.limit_batches(
+            [*(it for _, it in self.keys), *(a for it in calls for a in it.arguments)]
+        )
+        keep = self.keeper()
+        self.grouper = Grouper(len(self.keys), keep, counts_values=False)
+        self.states = [self._state(it, keep) for _, it in self.aggregations]
+        self.seen = {id(it): Grouper(1 + bool(self.keys), keep) for it in calls if it.distinct}
+
+    def _state(self, aggregation: Aggregation, keep: Keep) -> State:
+        if isinstance(aggregation, AggregateCall):
+            return state_of(aggregation.function, aggregation.start, self.run, keep)
+        if isinstance(aggregation, Union):
+            return IdSets(self.run, keep)
+        return Counts(self.run, keep, weighted=aggregation.times is not None)
+
+    @property
+    def _count(self) -> int:
+        return self.grouper.count if self.keys else 1
+
+    async def accept(self, batch: Batch) -> Batches:
+        self.has_columns |= type(batch) is ColumnBatch
+        keys = [await key.vector(self.run, batch) for _, key in self.keys]
+        arguments = {
+            slot: [await argument.vector(self.run, batch) for argument in it.arguments]
+            for slot, it in self.aggregations
+            if isinstance(it, AggregateCall)
+        }
+        if keys:
+            groups, firsts = await self.grouper.assign(self.run, keys)
+            if len(firsts):
+                self.firsts.append([key.take(firsts) for key in keys])
+                for key in self.firsts[-1]:
+                    await self.count_vector(key)
+        else:
+            groups = np.zeros(len(batch), np.int64)
+        for (target, aggregation), state in zip(self.aggregations, self.states, strict=True):
+            if isinstance(aggregation, AggregateCall):
+                await self._fold(aggregation, state, groups, arguments[target])
+            else:
+                slots = [slot for slot in aggregation if slot is not None]
+                await state.add(groups, self._count, list(map(batch.column, slots)))
+            await self.run.spend(5 + len(batch) // (100 if self._count <= VECTOR_ROWS else 20))
+        yield []
+
+    async def _fold(
+        self, call: AggregateCall, state: State, groups: Array, arguments: list[Vector]
+    ) -> None:
+        if call.distinct:
+            keys = [Numbers(groups), arguments[0]] if self.keys else arguments[:1]
+            _, firsts = await self.seen[id(call)].assign(self.run, keys)
+            groups, arguments = groups.take(firsts), [it.take(firsts) for it in arguments]
+        if len(groups):
+            await state.add(groups, self._count, arguments)
+
+    async def finish(self) -> Batches:
+        """Build the output batch by batch, so that no step handles, or frees, all groups."""
+        size = max(self._count * FREED_AT_ONCE_BYTES // max(self.kept_bytes, 1), 1)
+        size, begin = min(size, VECTOR_ROWS if self.has_columns else BATCH), 0
+        for groups in self._keyed():
+            for batch in groups.slices(size):
+                end = begin + len(batch)
+                for (slot, _), state in zip(self.aggregations, self.states, strict=True):
+                    batch.set(slot, await state.results(begin, end))
+                begin = end
+                yield batch if self.has_columns else RowBatch(batch.rows())
+
+    def _keyed(self) -> Iterator[ColumnBatch]:
+        """Yield the groups in order, as rows that have only their keys."""
+        if not self.keys:
+            yield ColumnBatch.filled(self.seed, 1)
+        self.firsts.reverse()
+        while self.firsts:
+            parts = [self.firsts.pop()]
+            count = len(parts[0][0])
+            while self.firsts and count + len(self.firsts[-1][0]) <= VECTOR_ROWS:
+                parts.append(self.firsts.pop())
+                count += len(parts[-1][0])
+            groups = ColumnBatch.filled(self.seed, count)
+            for (slot, _), vectors in zip(self.keys, zip(*parts, strict=True), strict=True):
+                groups.set(slot, concatenated(vectors))
+            yield groups
+
+    def freeing(self) -> Iterator[None]:
+        for grouper in (self.grouper, *self.seen.values()):
+            yield from grouper.freeing()
+        for state in self.states:
+            yield from state.freeing()
+        yield from emptying(self.firsts)
+        yield from super().freeing()

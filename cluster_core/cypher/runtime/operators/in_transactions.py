@@ -1,0 +1,173 @@
+"""The operator of ``CALL { … } IN TRANSACTIONS``: cuts its input into batches as it arrives.
+
+The input comes from a fixed snapshot, so it never sees what the batches write. Later clauses must
+see the writes of all batches. An output row is therefore passed on at once only if they cannot
+observe the graph through it; other rows are held until the last batch has ended.
+
+Concurrent batches form a sliding window that advances when its oldest batch ends. That keeps the
+rows in order, and a batch that loses every conflict eventually runs alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
+
+from cluster_core.cypher.binder.bound_tree import Batching
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.runtime.context import ExecutionContext, Rows, elements_in
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.operators.calls import Application, ApplyWrites
+from cluster_core.cypher.runtime.operators.rows import Amount
+from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, batched
+from cluster_core.cypher.store import BatchOutcome, Store
+from cluster_core.cypher.values import Datum
+
+__all__ = ["InTransactions", "adopted"]
+
+
+class _Started(NamedTuple):
+    input: BlockingStage
+    outcome: asyncio.Future[BatchOutcome] | None
+    """None if the batch is skipped after an error."""
+
+    @property
+    def has_failed(self) -> bool:
+        outcome = self.outcome
+        return outcome is not None and outcome.done() and outcome.result().error is not None
+
+
+@dataclass
+class InTransactions(BlockingStage):
+    """Its ``rows`` are the output that is held back."""
+
+    application: Application
+    batching: Batching
+    size: Amount
+    concurrency: Evaluator | None
+    _bounds: tuple[int, int] | None = None
+    _window: deque[_Started] = field(default_factory=deque)
+    _has_failed: bool = False
+
+    def __post_init__(self) -> None:
+        self._input = self._new_buffer()
+
+    def _new_buffer(self) -> BlockingStage:
+        """Return a buffer for one batch, which accounts for its memory until it is released."""
+        return BlockingStage(run=self.run, seed=self.seed)
+
+    async def feed(self, rows: Rows) -> Batches:
+        size, concurrency = await self._evaluate_bounds()
+        while rows:
+            room = size - len(self._input.rows)
+            some, rows = rows[:room], rows[room:]
+            await self._input.count(some)
+            self._input.rows += some
+            if len(some) == room:
+                self._start()
+            if len(self._window) == concurrency:
+                for batch in batched(await self._end_oldest()):
+                    yield batch
+
+    async def finish(self) -> Batches:
+        await self._evaluate_bounds()  # invalid ones fail without input too
+        if self._input.rows:
+            self._start()
+        while self._window:
+            for batch in batched(await self._end_oldest()):
+                yield batch
+        self.run.store.renew()
+        for batch in batched(self.rows):
+            yield await adopted(self.run, batch)
+
+    async def _evaluate_bounds(self) -> tuple[int, int]:
+        """Return the rows of a batch, and the number of batches that run at a time."""
+        if self._bounds is None:
+            if not (size := await self.size.of(self)):
+                raise argument_error("IN TRANSACTIONS needs at least 1 row").at(self.size.start)
+            wanted = most = self.run.limits.concurrent_batches_max
+            if self.concurrency is not None:
+                wanted = await self.concurrency.value(self.run, self.seed)
+                if type(wanted) is not int or not wanted:
+                    raise argument_error("CONCURRENT takes an integer other than 0")
+            self._bounds = size, max(1, min(wanted, most) if wanted > 0 else most + wanted)
+        return self._bounds
+
+    def _start(self) -> None:
+        full, self._input = self._input, self._new_buffer()
+        self._has_failed |= any(one.has_failed for one in self._window)
+        outcome = None
+        if not self._has_failed or self.batching.on_error == "CONTINUE":
+            outcome = self.run.store.start_batch(partial(self._apply, full.rows), len(full.rows))
+        self._window.append(_Started(full, outcome))
+
+    async def _apply(self, rows: Rows, store: Store) -> Rows:
+        with closing(self.run.fork(store)) as run:
+            stage = ApplyWrites(self.application, run=run, seed=self.seed)
+            results = await stage.applied(await adopted(run, rows))
+            if self.application.returns:
+                await _load_deleted(run, results)
+            return results
+
+    async def _end_oldest(self) -> Rows:
+        """Wait for the oldest batch, and return its output unless that is held back."""
+        started = self._window.popleft()
+        outcome = BatchOutcome() if started.outcome is None else await started.outcome
+        started.input.release()
+        if outcome.error is not None:
+            if self.batching.on_error == "FAIL" or not outcome.is_recoverable:
+                raise outcome.error
+            self._has_failed = True
+        rows = started.input.rows if outcome.rows is None else outcome.rows
+        if (slot := self.batching.status) is not None:
+            status = _status_of(outcome)
+            for row in rows:
+                row[slot] = status
+        if not self.rows and await self._may_pass(rows):
+            return rows
+        await self.count(rows)
+        self.rows += rows
+        return []
+
+    async def _may_pass(self, rows: Rows) -> bool:
+        if (slots := self.batching.later_slots) is None:
+            return False
+        for value in {id(row[slot]): row[slot] for slot in slots for row in rows}.values():
+            if id(value) in self.run.parameter_ids:
+                continue
+            if next(elements_in(value), None) is not None:
+                return False
+            await self.run.spend(self.run.handle(value) // 64 + 1)
+        return True
+
+
+def _status_of(outcome: BatchOutcome) -> Datum:
+    return {
+        "started": outcome.id is not None,
+        "committed": outcome.rows is not None,
+        "transactionId": outcome.id,
+        "errorMessage": None if outcome.error is None else outcome.error.detail,
+    }
+
+
+async def _load_deleted(run: ExecutionContext, rows: Rows) -> None:
+    """Load the deleted elements of a batch's output, which no later snapshot has."""
+    values = {id(it): it for row in rows for it in row if id(it) not in run.parameter_ids}
+    await run.store.load(it for it in elements_in(list(values.values())) if it.deleted)
+
+
+async def adopted(run: ExecutionContext, rows: Rows) -> Rows:
+    """Return copies of ``rows`` with the elements of the store of ``run``."""
+    own: dict[int, Datum] = {}  # many rows may share one long list
+    for row in rows:
+        for value in row:
+            if id(value) in run.parameter_ids:
+                own[id(value)] = value
+            elif id(value) not in own:
+                own[id(value)] = run.store.adopt(value)
+                await run.spend(run.handle(value) // 64 + 1)
+    return [[own[id(value)] for value in row] for row in rows]

@@ -1,0 +1,196 @@
+"""The operators of ``CALL`` for a procedure: they check its arguments and stream its records."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Final
+
+from cluster_core.cypher.errors import CypherError, argument_error, type_error
+from cluster_core.cypher.procedures import Pages, Procedure
+from cluster_core.cypher.procedures.signatures import NodeColumns
+from cluster_core.cypher.runtime.batches import ColumnBatch
+from cluster_core.cypher.runtime.context import BATCH, BULKY, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.operators.in_transactions import adopted
+from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, batched
+from cluster_core.cypher.runtime.vectors import Nodes, Numbers
+from cluster_core.cypher.statements import Program, Table
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum, Kind, kind_of
+
+__all__ = ["CallInTransactions", "ProcedureCall"]
+
+_CALL_WORK: Final = 10
+_PREFETCHED_WORK_MAX: Final = 25
+"""A call with longer arguments is not prefetched, because a prefetch cannot pause between calls."""
+
+
+def _work_of(arguments: Iterable[Datum]) -> int:
+    """Return the work of one pass over the lists and maps among ``arguments``."""
+    return sum(len(it) for it in arguments if type(it) is list or type(it) is dict) // 4
+
+
+class _Invocation:
+    """Implements :class:`~cluster_core.cypher.procedures.Invocation`."""
+
+    def __init__(
+        self, run: ExecutionContext, procedure: Procedure, yielded: frozenset[str]
+    ) -> None:
+        self._run = run
+        self._procedure = procedure
+        self.store, self.limits, self.functions = run.store, run.limits, run.function_context
+        self.view = run.view
+        self.yielded = yielded
+        self.kept_bytes = 0
+
+    async def spend(self, work: int) -> None:
+        await self._run.spend(work)
+
+    def keep(self, size_bytes: int) -> None:
+        self.kept_bytes += size_bytes
+        self._run.take(kept=size_bytes)
+
+    async def load(self, values: Iterable[Datum]) -> None:
+        await self._run.load(values)
+
+    async def prepare(self, text: str) -> Program:
+        assert self._run.prepare is not None
+        program = await self._run.prepare(text, self.limits)
+        subject = f"a statement in {self._procedure.name}()"
+        if not self._procedure.writes and (program.access != "read" or program.reads_files):
+            raise argument_error(f"{subject} cannot write, or read files")
+        if program.access == "schema" or program.in_transactions:
+            raise argument_error(f"{subject} cannot change the schema, or commit batches")
+        return program
+
+    async def run(
+        self, program: Program, store: Store, parameters: Mapping[str, Datum], *, stream: bool
+    ) -> Table:
+        functions = replace(self.functions, digest_of=store.digest_of)
+        return await program.run(store, parameters, functions, self._run.governor, stream=stream)
+
+
+@dataclass
+class ProcedureCall(Stage):
+    procedure: Procedure
+    arguments: list[Evaluator]
+    yields: list[tuple[int, int]]
+
+    def __post_init__(self) -> None:
+        outputs = list(self.procedure.gives)
+        self._yielded = frozenset(outputs[index] for _, index in self.yields)
+
+    async def feed(self, rows: Rows) -> Batches:
+        await self._prefetch(rows)
+        for row in rows:
+            async with aclosing(self.outputs(row)) as outputs:
+                async for output in outputs:
+                    yield output
+
+    async def outputs(self, row: Row) -> AsyncGenerator[Rows | ColumnBatch, None]:
+        """Call the procedure for one row."""
+        run, before = self.run, self.run.passing_bytes
+        arguments = self._coerced([await it.value(run, row) for it in self.arguments])
+        invocation, with_arguments = (
+            _Invocation(run, self.procedure, self._yielded),
+            run.passing_bytes,
+        )
+        await run.spend(_CALL_WORK + _work_of(arguments))
+        try:
+            async with aclosing(self._pages(invocation, arguments)) as pages:
+                async for page in pages:
+                    if isinstance(page, NodeColumns):
+                        yield self._batch(row, page)
+                        continue
+                    records = iter(page if self.procedure.gives else ())
+                    while some := [await self._with(row, it) for it in islice(records, BATCH)]:
+                        yield some
+                        run.passing_bytes = with_arguments
+        finally:
+            run.kept_bytes -= invocation.kept_bytes
+        run.passing_bytes = before
+        if not self.procedure.gives:
+            yield [row]
+
+    async def _pages(self, invocation: _Invocation, arguments: list[Datum]) -> Pages:
+        procedure = self.procedure
+        if procedure.admin and not invocation.store.client().is_admin:
+            raise argument_error(f"{procedure.name}() needs an admin's key")
+        first = invocation if procedure.takes_invocation else invocation.store
+        output = procedure.body(first, *arguments)
+        if not isinstance(output, AsyncGenerator):
+            yield await output
+            return
+        async with aclosing(output):
+            async for page in output:
+                yield page
+
+    async def _prefetch(self, rows: Rows) -> None:
+        if self.procedure.prefetch is None or len(rows) == 1:
+            return
+        passing = self.run.passing_bytes
+        with suppress(CypherError):  # raised again when the failing row really runs
+            columns = [await it.column(self.run, rows) for it in self.arguments]
+            given = zip(*columns, strict=True)
+            calls = [
+                self._coerced(list(it)) for it in given if _work_of(it) <= _PREFETCHED_WORK_MAX
+            ]
+            await self.procedure.prefetch(self.run.store, calls)
+        self.run.passing_bytes = passing
+
+    def _coerced(self, arguments: list[Datum]) -> list[Datum]:
+        procedure = self.procedure
+        for value, kind in zip(arguments, procedure.accepted, strict=False):
+            if not kind_of(value) & kind:
+                raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
+        if omitted := len(procedure.takes) - len(arguments):
+            arguments += procedure.defaults[-omitted:]
+        return [
+            float(value) if kind is Kind.FLOAT and value is not None else value
+            for value, kind in zip(arguments, procedure.takes.values(), strict=False)
+        ]
+
+    def _batch(self, row: Row, page: NodeColumns) -> ColumnBatch:
+        batch = ColumnBatch.filled(row, len(page.nodes))
+        for slot, index in self.yields:
+            if not index:
+                batch.set(slot, Nodes(page.nodes, self.run.graph))
+            elif (values := page.values[index - 1]) is not None:
+                batch.set(slot, Numbers(values))
+        return batch
+
+    async def _with(self, row: Row, record: Datum) -> Row:
+        run, copy = self.run, row.copy()
+        for slot, index in self.yields:
+            value = copy[slot] = record[index]
+            if type(value) in BULKY and id(value) not in run.parameter_ids:
+                run.take(passing=run.handle(value))
+        await run.spend(2)
+        return copy
+
+
+@dataclass
+class CallInTransactions(BlockingStage):
+    """Calls a procedure that commits batches. Each call, and the rest, sees the earlier ones."""
+
+    procedure: Procedure
+    arguments: list[Evaluator]
+    yields: list[tuple[int, int]]
+
+    async def finish(self) -> Batches:
+        run = self.run
+        call = ProcedureCall(self.procedure, self.arguments, self.yields, run=run, seed=self.seed)
+        results: Rows = []
+        for given in self.rows:
+            (row,) = await adopted(run, [given])
+            async with aclosing(call.outputs(row)) as outputs:
+                async for output in outputs:
+                    assert isinstance(output, list)  # a plan that writes does not read the cache
+                    await self.count(output)
+                    results += output
+            run.store.renew()
+        for batch in batched(results):
+            yield await adopted(run, batch)

@@ -1,0 +1,186 @@
+"""Relational operators: filter, project, unwind, distinct and limit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import numpy as np
+
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.operators import truth
+from cluster_core.cypher.runtime.batches import Batch, RowBatch
+from cluster_core.cypher.runtime.context import BATCH, Rows
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.grouping import Grouper
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
+from cluster_core.cypher.runtime.vectors import Objects, Scalar, Vector, truths
+from cluster_core.cypher.values import kind_of
+
+
+def passing(batch: Batch, condition: Vector) -> Batch:
+    """Return the rows for which ``condition`` is true."""
+    if type(condition) is Scalar and condition.value is True:
+        return batch
+    if type(batch) is RowBatch:
+        pairs = zip(batch.rows(), condition.values(), strict=True)
+        return RowBatch([row for row, it in pairs if it is True or truth(it)])
+    return batch.where(truths(condition)[0])
+
+
+@dataclass
+class Filter(BatchStage):
+    condition: Evaluator
+    proven: int | None = None
+    """The slot that is true in a batch if the scan before has applied the condition exactly."""
+
+    def __post_init__(self) -> None:
+        self.limit_batches([self.condition])
+
+    async def accept(self, batch: Batch) -> Batches:
+        if self.proven is not None and batch.slice(0, 1).rows()[0][self.proven]:
+            yield batch
+            return
+        yield passing(batch, await self.condition.vector(self.run, batch))
+
+
+@dataclass
+class PatternFilter(BatchStage):
+    """Filters partial matches, and defers the errors of its conditions.
+
+    The optimizer may test a condition on an element that the rest of the pattern then rejects. A
+    row whose condition fails therefore passes with the error in ``error_slot``, and the error is
+    raised only if the row becomes a complete match.
+    """
+
+    conditions: list[Evaluator]
+    error_slot: int
+    last: bool
+    """The rows that pass are complete matches."""
+
+    def __post_init__(self) -> None:
+        self.limit_batches(self.conditions)
+
+    async def accept(self, batch: Batch) -> Batches:
+        for condition in self.conditions:
+            if len(batch):
+                batch = passing(batch, await self._outcomes(condition, batch))
+        errors = batch.column(self.error_slot)
+        if self.last and not (type(errors) is Scalar and errors.value is None):
+            for error in filter(None, errors.values()):
+                raise error.detached()
+        yield batch
+
+    async def _outcomes(self, condition: Evaluator, batch: Batch) -> Vector:
+        """Evaluate ``condition``. Where it fails it is true, and the row gets the error."""
+        try:
+            return await condition.vector(self.run, batch)
+        except CypherError:
+            outcomes = []
+            for part in batch.slices(BATCH):
+                outcomes += await condition.outcomes(self.run, part.rows())
+        failed = np.array([isinstance(it, CypherError) for it in outcomes]).nonzero()[0].tolist()
+        errors = batch.column(self.error_slot).values().copy()
+        for index in failed:
+            errors[index] = errors[index] or outcomes[index]
+            outcomes[index] = True
+        batch.set(self.error_slot, Objects(errors))
+        return Objects(outcomes)
+
+
+@dataclass
+class Project(BatchStage):
+    values: list[tuple[int, Evaluator]]
+
+    def __post_init__(self) -> None:
+        self.limit_batches(evaluator for _, evaluator in self.values)
+
+    async def accept(self, batch: Batch) -> Batches:
+        for slot, evaluator in self.values:
+            batch.set(slot, await evaluator.vector(self.run, batch))
+        yield batch
+
+
+@dataclass
+class Unwind(Stage):
+    source: Evaluator
+    slot: int
+
+    async def feed(self, rows: Rows) -> Batches:
+        batch: Rows = []
+        for row, items in zip(rows, await self.source.column(self.run, rows), strict=True):
+            for item in (
+                items if type(items) in (list, range) else () if items is None else (items,)
+            ):
+                batch.append(copy := row.copy())
+                copy[self.slot] = item
+                if len(batch) == BATCH:
+                    yield batch
+                    batch = []
+        yield batch
+
+
+@dataclass
+class Distinct(BatchStage):
+    by_row = False
+
+    slots: list[int]
+
+    def __post_init__(self) -> None:
+        self.grouper = Grouper(max(len(self.slots), 1), self.keeper())
+
+    async def accept(self, batch: Batch) -> Batches:
+        keys = list(map(batch.column, self.slots)) or [Scalar(None, len(batch))]
+        _, firsts = await self.grouper.assign(self.run, keys)
+        yield batch if len(firsts) == len(batch) else batch.take(firsts)
+
+    def freeing(self) -> Iterator[None]:
+        return self.grouper.freeing()
+
+
+@dataclass(frozen=True, slots=True)
+class Amount:
+    """A row count, such as that of ``SKIP`` or ``LIMIT``."""
+
+    evaluator: Evaluator
+    consumer: str
+    start: int
+
+    async def of(self, stage: Stage) -> int:
+        amount = await self.evaluator.value(stage.run, stage.seed)
+        if type(amount) is int and amount >= 0:
+            return amount
+        if type(amount) is int:
+            reason, message = "NegativeIntegerArgument", f"{self.consumer} cannot be negative"
+        else:
+            found = "null" if amount is None else kind_of(amount)
+            reason, message = (
+                "InvalidArgumentType",
+                f"{self.consumer} takes an integer, not {found}",
+            )
+        raise CypherError("SyntaxError", reason, message, offset=self.start)
+
+
+@dataclass
+class Window(BatchStage):
+    """``SKIP`` and ``LIMIT``."""
+
+    by_row = False
+
+    skip: Amount | None
+    limit: Amount | None
+    bounds: tuple[int, int | None] | None = None
+    seen: int = 0
+
+    async def accept(self, batch: Batch) -> Batches:
+        begin, end = self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
+        before, self.seen = self.seen, self.seen + len(batch)
+        self.satisfied = end is not None and self.seen >= end
+        yield batch.slice(max(begin - before, 0), None if end is None else end - before)
+
+
+async def bounds_of(
+    stage: Stage, skip: Amount | None, limit: Amount | None
+) -> tuple[int, int | None]:
+    begin = 0 if skip is None else await skip.of(stage)
+    return begin, None if limit is None else begin + await limit.of(stage)

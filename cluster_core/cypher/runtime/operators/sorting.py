@@ -1,0 +1,281 @@
+"""Sort operator: ``ORDER BY``, with top-k selection under a ``LIMIT``.
+
+Each sort key becomes arrays whose numeric order is Cypher's order, and numpy sorts by those. Values
+other than typed numbers are ranked first, by a merge sort that can yield.
+
+The rows stay in *blocks* of about one batch, and each output batch is gathered from them. No step
+on the event loop therefore handles all rows.
+"""
+
+from __future__ import annotations
+
+import operator
+from array import array
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from heapq import merge, nlargest, nsmallest
+from itertools import repeat
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from cluster_core.columns.arrays import VECTOR_ROWS, Array, compute
+from cluster_core.cypher.comparison import sort_key
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
+from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
+from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, BlockingStage
+from cluster_core.cypher.runtime.vectors import (
+    Coded,
+    Numbers,
+    Scalar,
+    Strings,
+    Vector,
+    concatenated,
+    narrowed,
+    objects_in,
+)
+from cluster_core.cypher.sizes import ITEM_BYTES
+
+__all__ = ["Sort"]
+
+_KEY_BYTES: Final = 32
+"""For each row and key: the key, its sort array, and the indexes and buffers of the sort."""
+_RANKED_BYTES: Final = 80
+"""The sort key of a value that is ranked."""
+_TOP_MAX: Final = 5_000
+"""The largest limit for top-k selection. Above it, all rows are kept and sorted."""
+
+
+class _Block(NamedTuple):
+    rows: Batch
+    keys: list[Vector]
+
+
+def _joined(blocks: list[_Block]) -> _Block:
+    if len(blocks) == 1:
+        return blocks[0]
+    keys = [concatenated(parts) for parts in zip(*(it.keys for it in blocks), strict=True)]
+    return _Block(joined([it.rows for it in blocks]), keys)
+
+
+@dataclass
+class Sort(BatchStage, BlockingStage):
+    """A stable sort, with its ``SKIP`` and ``LIMIT``."""
+
+    keys: list[tuple[Evaluator, bool]]
+    """Each key, and True if it is descending."""
+    skip: Amount | None
+    limit: Amount | None
+    presorted: int | None
+    """The slot that is true in a batch if no later row has an earlier first key than its last."""
+    bounds: tuple[int, int | None] | None = None
+    blocks: list[_Block] = field(default_factory=list)
+    recent: list[_Block] = field(default_factory=list)
+    """The batches that form the next block."""
+    recent_rows: int = 0
+    runs: list[list[tuple[Any, ...]]] = field(default_factory=list)
+    """The sorted runs of the key that is being ranked."""
+
+    def __post_init__(self) -> None:
+        self.limit_batches(key for key, _ in self.keys)
+
+    async def accept(self, batch: Batch) -> Batches:
+        _, end = self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
+        keys = [await key.vector(self.run, batch) for key, _ in self.keys]
+        if end is None or end > _TOP_MAX:
+            await self._hold(batch, keys)
+        else:
+            await self._select(batch, keys, max(end, 1))
+        yield []
+
+    async def _select(self, batch: Batch, keys: list[Vector], count: int) -> None:
+        """Keep the best ``count`` rows, and up to as many others as fill a batch."""
+        last = np.array([len(batch) - 1])
+        is_ordered = (
+            self.presorted is not None and batch.column(self.presorted).take(last).values()[0]
+        )
+        latest = keys[0].take(last)
+        if len(batch) > 2 * count and (best := _best(keys[0], self.keys[0][1], count)) is not None:
+            batch, keys = batch.take(best), [key.take(best) for key in keys]
+        await self._hold(batch, keys)
+        if is_ordered or self.blocks or self.recent_rows > 2 * count + BATCH // 2:
+            self._end_block()
+            (batch, keys), self.blocks = (block := _joined(self.blocks)), []
+            order = await self._order([block])
+            self.release()
+            await self._hold(batch.take(order[:count]), [key.take(order[:count]) for key in keys])
+            if is_ordered and len(order) >= count:
+                worst = keys[0].take(order[count - 1 : count])
+                self.satisfied = self._precedes(worst.values()[0], latest.values()[0])
+
+    def _precedes(self, worst: Any, latest: Any) -> bool:
+        """Return True if no row whose first key is ``latest`` or after it can replace ``worst``."""
+        one, other = sort_key(worst), sort_key(latest)
+        if one == other:
+            return len(self.keys) == 1
+        return (one > other) == self.keys[0][1]
+
+    async def _hold(self, batch: Batch, keys: list[Vector]) -> None:
+        run = self.run
+        for key in keys:
+            self.keep(_KEY_BYTES * len(key))
+            for value in objects_in(key):
+                size = run.examine(value) if type(value) in BULKY else ITEM_BYTES
+                self.keep(size if type(value) is str or type(value) not in BULKY else 3 * size)
+                await run.spend(1)
+        await self.count_batch(batch)
+        if self.recent_rows + len(batch) > VECTOR_ROWS:
+            self._end_block()
+        self.recent.append(_Block(batch, keys))
+        self.recent_rows += len(batch)
+
+    def _end_block(self) -> None:
+        if self.recent:
+            self.blocks.append(_joined(self.recent))
+            self.recent, self.recent_rows = [], 0
+
+    async def _order(self, blocks: list[_Block]) -> Array:
+        """Return the indexes that sort the rows of ``blocks``."""
+        count, keys = sum(len(it.rows) for it in blocks), list[tuple[Vector, bool]]()
+        for index, (_, descending) in enumerate(self.keys):
+            if (key := await self._numbers([it.keys[index] for it in blocks], count)) is not None:
+                keys.append((key, descending))
+        await self.run.spend(10 + min(count, VECTOR_ROWS) * len(keys) // 10)
+        return await compute(count * len(keys), partial(_lexsort, keys, count))
+
+    async def _numbers(self, parts: list[Vector], count: int) -> Vector | None:
+        """Return numbers that sort as the ``count`` keys in ``parts`` do, or None if all tie."""
+        first = parts[0]
+        if all(type(it) is type(first) is Scalar and it.value is first.value for it in parts):
+            return None
+        typed = []
+        for part in parts:
+            typed.append(narrowed(part))
+            await self.run.spend(len(part) // 16 if typed[-1] is not part else 0)
+        known = [it for it in typed if type(it) is not Scalar or it.value is not None]
+        if (
+            len({it.data.dtype if type(it) is Numbers else None for it in known}) == 1
+            and type(known[0]) is Numbers
+        ):
+            return await compute(count, partial(concatenated, typed))
+        if len(parts) == 1 and (repeats := repeats_in(first)) is not None:
+            return Numbers((await self._ranks([first.take(repeats[1])])).take(repeats[0]))
+        coded = [it for it in parts if isinstance(it, Coded)]
+        if len(coded) == len(parts) > 1 and all(it.domain is coded[0].domain for it in coded):
+            return Numbers(await self._ranks_of_codes(coded, count))
+        return Numbers(await self._ranks(parts))
+
+    async def _ranks_of_codes(self, parts: list[Coded], count: int) -> Array:
+        """Like :meth:`_ranks`, but each distinct value is ranked once."""
+        table = DenseIds()
+        ids = [(await table.assign_growing(self.run, it.codes, self.keep))[0] for it in parts]
+        ranks = await self._ranks([parts[0].with_codes(table.keys)])
+        self.keep(-table.size_bytes)
+        return await compute(count, lambda: ranks.take(np.concatenate(ids)))
+
+    async def _ranks(self, parts: Sequence[Vector]) -> Array:
+        """Return the rank of each value in Cypher's order. Equivalent values have the same rank."""
+        run, count = self.run, 0
+        merged: list[Iterator[tuple[tuple[Any, ...], int]]] = []
+        for part in parts:
+            for begin in range(0, len(part), BATCH):
+                values = part.take(np.arange(begin, min(begin + BATCH, len(part)))).values()
+                self.keep(_RANKED_BYTES * len(values))
+                keys = []
+                for value in values:
+                    if type(value) in BULKY:
+                        run.examine(value)
+                        await run.spend(0)
+                    keys.append(sort_key(value))
+                order = sorted(range(len(keys)), key=keys.__getitem__)
+                self.runs.append(keys := [keys[it] for it in reversed(order)])
+                places = array("q", [count + it for it in order])
+                merged.append(zip(map(list.pop, repeat(keys, len(keys))), places, strict=True))
+                count += len(keys)
+                await run.spend(2 * len(keys))
+        ranks, rank, previous = np.empty(count, np.int64), 0, None
+        for key, index in merge(*merged):  # it frees the keys as it goes
+            if key != previous:
+                rank, previous = rank + 1, key
+            ranks[index] = rank
+            run.work += 3
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        self.runs.clear()
+        self.keep(-_RANKED_BYTES * count)
+        return ranks
+
+    async def finish(self) -> Batches:
+        begin, end = self.bounds or await bounds_of(self, self.skip, self.limit)
+        self._end_block()
+        if not self.blocks:
+            return
+        order = (await self._order(self.blocks))[begin:end]
+        blocks = [it.rows for it in self.blocks]
+        size = BATCH if all(type(it) is RowBatch for it in blocks) else VECTOR_ROWS
+        for start in range(0, len(order), size):
+            yield await self._gathered(blocks, order[start : start + size])
+
+    async def _gathered(self, blocks: list[Batch], indexes: Array) -> Batch:
+        """Return the rows at ``indexes`` of the concatenation of ``blocks``."""
+        if len(blocks) == 1:
+            return blocks[0].take(indexes)
+        starts = np.cumsum([0, *map(len, blocks)])
+        ascending = indexes.argsort()
+        indexes = indexes.take(ascending)
+        cuts, parts = indexes.searchsorted(starts), []
+        for number in np.diff(cuts).nonzero()[0].tolist():
+            part = blocks[number].take(indexes[cuts[number] : cuts[number + 1]] - starts[number])
+            columns = list(map(part.column, part.slots)) if isinstance(part, ColumnBatch) else ()
+            await self.run.spend(10 + len(part) * (1 + len(columns)) // 20)
+            parts.append(part)
+        places = np.empty_like(ascending)
+        places[ascending] = np.arange(len(places))
+        return joined(parts).take(places)
+
+    def freeing(self) -> Iterator[None]:
+        for keys in self.runs:
+            keys.clear()
+            yield
+        yield from emptying(self.blocks)
+        yield from super().freeing()
+
+
+def _best(key: Vector, descending: bool, count: int) -> Array | None:
+    """Return the indexes of the first ``count`` keys and of their ties, if that is cheap."""
+    if type(key) is Strings and key.nulls() is None:
+        texts = key.values()
+        bound = (nlargest if descending else nsmallest)(count, texts)[-1]
+        tests = map(operator.ge if descending else operator.le, texts, repeat(bound))
+        return np.frombuffer(bytes(tests), np.bool_).nonzero()[0]
+    if type(typed := narrowed(key)) is not Numbers:
+        return None
+    data = typed.data
+    if data.dtype.kind == "f" or typed.mask is not None:  # ties only add candidates
+        is_last = np.isnan(data) if typed.mask is None else np.isnan(data) | typed.mask
+        data = np.where(is_last, np.inf, data)
+    data = _reversed(data) if descending else data
+    found: Array = (data <= np.partition(data, count - 1)[count - 1]).nonzero()[0]
+    return found
+
+
+def _reversed(data: Array) -> Array:
+    return -data if data.dtype.kind == "f" else ~data
+
+
+def _lexsort(keys: list[tuple[Vector, bool]], count: int) -> Array:
+    """Return the indexes that sort by these numbers. Null and NaN come last in ascending order."""
+    arrays: list[Array] = []
+    for key, descending in keys:
+        assert type(key) is Numbers
+        data, flags = key.data, []
+        if key.mask is not None:
+            data, flags = np.where(key.mask, data.dtype.type(0), data), [key.mask]
+        if data.dtype.kind == "f" and (is_nan := np.isnan(data)).any():
+            data, flags = np.where(is_nan, 0.0, data), [*flags, is_nan]
+        arrays += map(_reversed, [*flags, data]) if descending else [*flags, data]
+    return np.lexsort(arrays[::-1]) if arrays else np.arange(count)

@@ -1,0 +1,351 @@
+"""Write operators: ``CREATE``, ``SET``, ``REMOVE`` and ``DELETE``.
+
+Each is eager: it consumes all of its input, and makes all of its changes before the next stage
+sees a row.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from itertools import chain, repeat
+from operator import itemgetter
+from typing import Final, NamedTuple, cast
+
+from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelationship
+from cluster_core.cypher.dynamic_labels import label_names, relationship_type
+from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.operators import stored
+from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
+from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.runtime.context import (
+    PAUSE_AFTER,
+    ExecutionContext,
+    Row,
+    Rows,
+    elements_in,
+    size_of,
+)
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.operators.expand import make_paths
+from cluster_core.cypher.runtime.pipeline import (
+    Batches,
+    BlockingStage,
+    batched,
+)
+from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
+from cluster_core.graph.model.values import Value
+
+_CHANGE_WORK: Final = 10
+_PLAIN_KEYS_MAX: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class PropertyMap(Evaluator):
+    """A short map literal in a pattern. The write buffer accounts for its size."""
+
+    keys: list[str]
+    values: list[Evaluator]
+
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+        columns = [await value.column(run, rows) for value in self.values]
+        return list(map(dict, map(zip, repeat(self.keys), zip(*columns, strict=True))))
+
+
+@dataclass(frozen=True, slots=True)
+class Creation:
+    elements: list[tuple[NewNode | NewRelationship, Evaluator | None]]
+    paths: list[NamedPath]
+    merging: bool
+    dynamic: dict[int, Evaluator]
+    """Evaluates the list of an element's dynamic labels or type, by the element's slot."""
+
+    async def apply(self, run: ExecutionContext, rows: Rows) -> None:
+        for new, evaluator in self.elements:
+            maps = await maps_of(evaluator, run, rows)
+            is_checked = await are_plain(run, maps)
+            names = self.dynamic.get(new.slot)
+            for row, given in zip(rows, maps, strict=True):
+                named = new if names is None else _named(new, await names.value(run, row))
+                create(run, named, row, given if is_checked else self.checked(run, new, given))
+                if run.work > PAUSE_AFTER:
+                    await run.pause()
+        await make_paths(self.paths, run, rows)
+
+    async def check_types(self, run: ExecutionContext, row: Row) -> None:
+        """Raise unless each dynamic relationship has one type. With none it would match any."""
+        for new, _ in self.elements:
+            if isinstance(new, NewRelationship) and new.dynamic:
+                _named(new, await self.dynamic[new.slot].value(run, row))
+
+    def checked(
+        self, run: ExecutionContext, new: NewNode | NewRelationship, given: Datum
+    ) -> dict[str, Value]:
+        """Return ``given`` if a new element can have these properties."""
+        try:
+            properties = _storable(run, given)
+        except CypherError as error:
+            raise _located(error, new) from None
+        if self.merging and any(map(_has_null, properties.values())):
+            key = next(key for key, value in properties.items() if _has_null(value))
+            message = (
+                f"MERGE cannot match `{key[:100]}`, because its value is or contains null: "
+                "skip such rows, or set the property with ON CREATE SET"
+            )
+            raise _located(CypherError("SemanticError", "MergeReadOwnWrites", message), new)
+        return properties
+
+
+def _named(new: NewNode | NewRelationship, values: list[Datum]) -> NewNode | NewRelationship:
+    """Return ``new`` with the labels or the type that its dynamic terms have for one row."""
+    try:
+        if isinstance(new, NewNode):
+            return replace(new, labels=new.labels + label_names(values))
+        return replace(new, type=relationship_type(values))
+    except CypherError as error:
+        raise error.at(new.dynamic[0].start) from None
+
+
+async def maps_of(evaluator: Evaluator | None, run: ExecutionContext, rows: Rows) -> list[Datum]:
+    return [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
+
+
+async def are_plain(run: ExecutionContext, maps: list[Datum]) -> bool:
+    """Return True if all are short maps of short values without nulls, which need no checks."""
+    if set(map(type, maps)) != {dict} or max(map(len, maps)) > _PLAIN_KEYS_MAX:
+        return False
+    values = list(chain.from_iterable(map(dict.values, maps)))
+    await run.spend(len(values) // 8)
+    return are_short(values) and None not in values
+
+
+def create(
+    run: ExecutionContext, new: NewNode | NewRelationship, row: Row, properties: dict[str, Value]
+) -> None:
+    """Create an element, and bind it in ``row``."""
+    run.work += _CHANGE_WORK + len(properties) // 2
+    if isinstance(new, NewNode):
+        row[new.slot] = run.store.create_node(new.labels, properties)
+        return
+    try:
+        source, target = end_node(row[new.source]), end_node(row[new.target])
+        row[new.slot] = run.store.create_relationship(new.type, source, target, properties)
+    except CypherError as error:
+        raise _located(error, new) from None
+
+
+def end_node(value: Datum) -> Node:
+    if type(value) is not Node:
+        found = "null" if value is None else kind_of(value)
+        raise type_error(f"both ends of a new relationship must be nodes, not {found}")
+    return value
+
+
+def _located(error: CypherError, new: NewNode | NewRelationship) -> CypherError:
+    return error if new.properties is None else error.at(new.properties.start)
+
+
+def _has_null(value: Value) -> bool:
+    """Such a value is not equal to itself, so every ``MERGE`` of it would create a duplicate."""
+    return value is None or (type(value) is list and None in value)
+
+
+def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:
+    if type(properties) is not dict:
+        found = "null" if properties is None else kind_of(properties)
+        raise type_error(f"properties must be a map, not {found}")
+    if are_short(properties.values()):
+        run.work += len(properties) // 2
+        return properties
+    run.work += run.handle(properties) // 64
+    return {key: stored(value) for key, value in properties.items()}
+
+
+class Setting(NamedTuple):
+    change: Change
+    subject: Evaluator
+    key: Evaluator | str | None
+    value: Evaluator | None
+    """For labels, the list of the dynamic ones."""
+
+
+def grouped(settings: list[Setting]) -> list[list[Setting]]:
+    """Split the items of a ``SET`` into the groups that are evaluated together.
+
+    As in Neo4j, consecutive property assignments to the same expression form a group, so
+    ``SET n.a = n.b, n.b = n.a`` swaps. Any other item sees the writes before it. Grouping by
+    expression, not by element, keeps ``SET a.x = a.x - 1, b.x = b.x + 1`` right when ``a = b``.
+    """
+    groups: list[list[Setting]] = []
+    for setting in settings:
+        match groups[-1][-1].change if groups else None, setting.change:
+            case SetProperty(subject=before), SetProperty(subject=subject) if before == subject:
+                groups[-1].append(setting)
+            case _:
+                groups.append([setting])
+    return groups
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The items of a ``SET``. They run row by row, so ``SET n.count = n.count + 1`` counts all."""
+
+    groups: list[list[Setting]]
+    slots: list[int]
+    """The slots that the items reference. Their records are loaded for all rows at once."""
+    is_columnar: bool = False
+    """There is one group of property assignments, with constant keys. Its values allocate nothing
+    and do not read the graph, so they may be evaluated for all rows before the first write.
+    """
+
+    async def apply(self, run: ExecutionContext, rows: Rows) -> None:
+        if self.groups:
+            await self.load(run, rows)
+            if self.is_columnar and len(rows) > 1 and await self._apply_columns(run, rows):
+                return
+            for row in rows:
+                await self.apply_to(run, row)
+
+    async def _apply_columns(self, run: ExecutionContext, rows: Rows) -> bool:
+        """Return False, without a write, if any row needs the checks of :meth:`apply_to`."""
+        (group,) = self.groups
+        keys = [cast("str", it.key) for it in group]
+        values = [cast("Evaluator", it.value) for it in group]
+        try:
+            subjects = await group[0].subject.column(run, rows)
+            maps = await PropertyMap(keys, values).column(run, rows)
+        except CypherError:
+            return False
+        are_live = all(isinstance(it, Element) and not it.deleted for it in subjects)
+        if not (are_live and await are_plain(run, maps)):
+            return False
+        for subject, properties in zip(subjects, maps, strict=True):
+            if run.store.set_properties(subject, properties):
+                run.work += size_of(subject) // 128
+            run.work += _CHANGE_WORK
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        return True
+
+    async def load(self, run: ExecutionContext, rows: Rows) -> None:
+        await run.load(row[slot] for slot in self.slots for row in rows)
+
+    async def apply_to(self, run: ExecutionContext, row: Row) -> None:
+        passing = run.passing_bytes
+        for group in self.groups:
+            try:
+                await _set(group, run, row)
+            except CypherError as error:
+                raise error.at(group[0].change.subject.start) from None
+            run.work += _CHANGE_WORK
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        run.passing_bytes = passing
+
+
+async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
+    first = group[0]
+    change, subject = first.change, await first.subject.value(run, row)
+    if subject is None:
+        return
+    if not isinstance(subject, Node if isinstance(change, SetLabels) else Element):
+        raise type_error(f"this SET or REMOVE cannot be applied to {kind_of(subject)}")
+    if subject.properties is None:
+        await run.load((subject,))
+    if isinstance(change, SetLabels):
+        assert isinstance(subject, Node)
+        labels = change.labels
+        if first.value is not None:
+            labels = labels + label_names(await first.value.value(run, row))
+        added, removed = (labels, ()) if change.present else ((), labels)
+        run.store.set_labels(subject, add=added, remove=removed)
+        return
+    if isinstance(change, SetProperty):
+        properties, replaces = await _assigned(group, run, row), False
+    else:
+        assert first.value is not None
+        if isinstance(value := await first.value.value(run, row), Element):
+            await run.load((value,))
+            value = value.current_properties()
+        properties, replaces = _storable(run, value), change.replace
+    if run.store.set_properties(subject, properties, replace=replaces):
+        run.work += size_of(subject) // 128
+
+
+async def _assigned(group: list[Setting], run: ExecutionContext, row: Row) -> dict[str, Value]:
+    """Evaluate property assignments without writing. The last value for a key wins."""
+    properties: dict[str, Value] = {}
+    for change, _, name, evaluator in group:
+        assert name is not None
+        try:
+            value = None if evaluator is None else await evaluator.value(run, row)
+            key = name if isinstance(name, str) else await name.value(run, row)
+            if type(key) is not str:
+                raise type_error("a property key must be a string")
+            properties[key] = value if are_short((value,)) else _storable(run, {key: value})[key]
+        except CypherError as error:
+            raise error.at(change.subject.start) from None
+    return properties
+
+
+@dataclass(kw_only=True)
+class OrderedStage(BlockingStage):
+    """A blocking stage whose result depends on the order of its rows."""
+
+    order_slot: int | None = None
+    """In a :class:`~cluster_core.cypher.runtime.pipeline.BatchedSubplan`, its tag."""
+
+    def restore_order(self) -> None:
+        """Sort the rows by input row, since a scan or an expansion may have interleaved them."""
+        if self.order_slot is not None:
+            self.rows.sort(key=itemgetter(self.order_slot))
+
+
+@dataclass
+class RestoreOrder(OrderedStage):
+    async def finish(self) -> Batches:
+        self.restore_order()
+        for batch in batched(self.rows):
+            yield batch
+
+
+@dataclass
+class Write(OrderedStage):
+    """``CREATE``, ``SET`` and ``REMOVE``."""
+
+    action: Creation | Settings
+
+    async def finish(self) -> Batches:
+        self.restore_order()
+        for batch in batched(self.rows):
+            passing = self.run.passing_bytes
+            await self.action.apply(self.run, batch)
+            self.run.passing_bytes = passing
+        for batch in batched(self.rows):
+            yield batch
+
+
+@dataclass
+class Delete(BlockingStage):
+    targets: list[Evaluator]
+    detach: bool
+
+    async def finish(self) -> Batches:
+        to_delete: dict[Element, None] = {}
+        for batch in batched(self.rows):
+            for target in self.targets:
+                for value in await target.column(self.run, batch):
+                    if isinstance(value, Element):
+                        to_delete[value] = None
+                        continue
+                    await self.run.spend(self.run.handle(value) // 32)
+                    to_delete.update(dict.fromkeys(_deletable(value)))
+        await self.run.store.delete(to_delete, detach=self.detach)
+        for batch in batched(self.rows):
+            yield batch
+
+
+def _deletable(value: Datum) -> list[Element]:
+    for item in value if type(value) is list else (value,):
+        if item is not None and not isinstance(item, Element | Path):
+            raise type_error(f"DELETE takes nodes, relationships and paths, not {kind_of(item)}")
+    return list(elements_in(value))

@@ -1,0 +1,170 @@
+"""Path selector operator: keeps the shortest matches of a pattern for each pair of end nodes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import aclosing, closing
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Final
+
+from cluster_core.cypher.parser.expressions import Selector
+from cluster_core.cypher.runtime.context import BATCH, Row, Rows
+from cluster_core.cypher.runtime.operators.hops import with_nodes
+from cluster_core.cypher.runtime.paths.path_search import (
+    Segment,
+    ShortestTrails,
+    StateGraph,
+    Suffix,
+)
+from cluster_core.cypher.runtime.paths.repeat import Edge, relationships_of
+from cluster_core.cypher.runtime.pipeline import (
+    FREED_AT_ONCE_BYTES,
+    Batches,
+    Pipeline,
+    Stage,
+    flow,
+)
+
+__all__ = ["SelectPaths"]
+
+_PATHS_AT_A_TIME: Final = 32
+_BATCH_HOPS: Final = 2 * BATCH
+"""A batch of output ends when its paths have so many nodes."""
+
+
+@dataclass(slots=True)
+class _Partition:
+    """The progress of the selection for one far end."""
+
+    end: int
+    wanted: int
+    """The number of paths or groups that are still missing."""
+    searched: float = -1
+    """The paths up to this length have been considered."""
+    patience: int = 1
+    """The next attempt waits until the search radius has grown by this much."""
+
+
+@dataclass
+class SelectPaths(Stage):
+    """Grows the search only while some partition lacks paths."""
+
+    selector: Selector
+    segments: list[Segment]
+    test: Pipeline
+    """The conditions on a whole path."""
+    near: int
+    far: int | None
+    """The slot of the far end, if that is bound."""
+    backwards: bool
+    inputs: tuple[int, ...] | None
+    """The slots that the segments' conditions read, or None if one of them is random."""
+    _graph: StateGraph | None = field(default=None, init=False)
+    _ready: Rows = field(default_factory=list, init=False)
+    _ready_hops: int = field(default=0, init=False)
+
+    async def feed(self, rows: Rows) -> Batches:
+        rows = with_nodes(rows, self.near)
+        for row in rows if self.far is None else with_nodes(rows, self.far):
+            async with aclosing(self._search(self._graph_for(row), row)) as batches:
+                async for batch in batches:
+                    yield batch
+        yield self._taken()
+
+    def _graph_for(self, row: Row) -> StateGraph:
+        """Consecutive rows that differ only in their far ends share a state graph."""
+        if (graph := self._graph) is not None:
+            if (
+                self.far is not None
+                and self.inputs is not None
+                and row[self.near] == graph.row[self.near]
+                and all(row[slot] is graph.row[slot] for slot in self.inputs)
+            ):
+                return graph
+            if self.kept_bytes > FREED_AT_ONCE_BYTES:
+                self.run.scheduler.finish_later(graph.freeing())
+            self.release()
+        self._graph = StateGraph(self.run, self.keeper(), self.segments, row)
+        self._graph.start(row[self.near].id)
+        return self._graph
+
+    def freeing(self) -> Iterator[None]:
+        return iter(()) if self._graph is None else self._graph.freeing()
+
+    async def _search(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows, None]:
+        assert self.selector.count is not None
+        target = None if self.far is None else row[self.far].id
+        while target is not None and target not in graph.ends and not graph.is_complete:
+            yield self._taken()
+            await graph.grow()
+        ends = [graph.ends[target]] if target in graph.ends else []
+        waiting: defaultdict[int, list[_Partition]] = defaultdict(list)
+        while True:
+            due = [_Partition(end, self.selector.count) for end in ends]
+            for radius in list(waiting) if graph.is_complete else [graph.radius]:
+                due += waiting.pop(radius, ())
+            for partition in due:
+                async with aclosing(self._select(graph, row, partition)) as batches:
+                    async for batch in batches:
+                        yield batch
+                if partition.wanted:
+                    waiting[graph.radius + partition.patience].append(partition)
+                    partition.patience *= 2
+            if graph.is_complete or (target is not None and not waiting):
+                return
+            yield self._taken()
+            reached = await graph.grow()
+            ends = reached if target is None else []
+
+    async def _select(
+        self, graph: StateGraph, row: Row, partition: _Partition
+    ) -> AsyncGenerator[Rows, None]:
+        """Add the partition's paths within the horizon to the output, and yield full batches."""
+        groups = self.selector.groups
+        with closing(ShortestTrails(graph, self.keeper(), partition.end)) as trails:
+            while partition.wanted and (length := trails.bound) is not None:
+                has_paths = False
+                while partition.wanted and trails.bound == length:
+                    most = _PATHS_AT_A_TIME if groups or self.test else partition.wanted
+                    found = await trails.take(length, min(most, _PATHS_AT_A_TIME))
+                    if length <= partition.searched:
+                        continue
+                    rows = await self._passing(graph, row, found)
+                    if not groups:
+                        del rows[partition.wanted :]
+                        partition.wanted -= len(rows)
+                    has_paths |= bool(rows)
+                    self._ready += rows
+                    self._ready_hops += (length + 1) * len(rows)
+                    if self._ready_hops >= _BATCH_HOPS or len(self._ready) > BATCH // 2:
+                        yield self._taken()
+                partition.wanted -= groups and has_paths
+        partition.searched = graph.horizon
+
+    def _taken(self) -> Rows:
+        batch, self._ready, self._ready_hops = self._ready, [], 0
+        return batch
+
+    async def _passing(self, graph: StateGraph, row: Row, trails: list[Suffix]) -> Rows:
+        rows = []
+        for trail in trails:
+            rows.append(self._row_of(graph, row, trail))
+            await self.run.spend(5 + 3 * trail.length)
+        if not rows or not self.test:
+            return rows
+        async with aclosing(flow(self.test, self.run, rows)) as batches:
+            return [row async for batch in batches for row in batch]
+
+    def _row_of(self, graph: StateGraph, row: Row, trail: Suffix) -> Row:
+        row, edges = row.copy(), list[Edge]()
+        for part, following in pairwise(trail.parts()):
+            edges += part.edges
+            (node, index), (_, previous) = graph.places[following.state], graph.places[part.state]
+            if index > previous:
+                segment = self.segments[previous]
+                found = relationships_of(self.run, reversed(edges) if self.backwards else edges)
+                row[segment.slot] = found if segment.is_list else found[0]
+                row[segment.far], edges = self.run.store.node(node), []
+        return row

@@ -1,0 +1,140 @@
+"""Read sets: the keys, adjacency lists and predicates that a statement read in one partition.
+
+A read set includes lookups that found nothing. A statement reads a snapshot and commits later. It
+is serializable at its commit timestamp if no write in between touches its read set, which
+``txn/read_validation.py`` enforces. A read set may cover more than was read, which costs a needless
+retry, but never less.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from operator import itemgetter
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.types import ID_BYTES, Timestamp
+from cluster_core.graph.indexes.definitions import value_key
+from cluster_core.graph.model.records import EDGE, record_kind, record_labels, record_properties
+from cluster_core.storage import keys
+
+__all__ = ["PredicateRead", "Ranges", "ReadSet", "ReadSetMatcher"]
+
+Ranges = tuple[tuple[bytes, bytes], ...]
+"""Ranges of index value keys: disjoint, ascending, ``begin <= key < end``."""
+
+_ADJACENCY: Final = keys.OUT + keys.IN
+_ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, keys.UNIQUE_KEY_BYTES))
+"""The table and key length of each kind of entry."""
+
+_key_of: Final = itemgetter(0)
+_vertex_prefix: Final = itemgetter(slice(keys.ADJACENCY_PREFIX))
+
+
+class PredicateRead(msgspec.Struct, array_like=True, frozen=True):
+    """A predicate read: the entities of ``kind`` that have all ``labels`` and whose properties lie
+    in ``ranges``. A missing property counts as null.
+    """
+
+    kind: int
+    labels: tuple[str, ...] = ()
+    ranges: dict[str, Ranges] = {}
+
+    def admits(self, kind: int, labels: Sequence[str]) -> bool:
+        """Return True if an entity with this kind and these labels could match."""
+        return kind == self.kind and all(label in labels for label in self.labels)
+
+    def passes(self, record: bytes) -> bool:
+        """Return True if ``record`` matches. A tombstone never does."""
+        if not record or record_kind(record) != self.kind:
+            return False
+        if self.labels and not self.admits(self.kind, record_labels(record)):
+            return False
+        properties = record_properties(record) if self.ranges else {}
+        return all(
+            _is_within(value_key(properties.get(name)), ranges)
+            for name, ranges in self.ranges.items()
+        )
+
+
+def _is_within(key: bytes, ranges: Ranges) -> bool:
+    after = bisect_right(ranges, key, key=lambda one: one[0])
+    return after > 0 and key < ranges[after - 1][1]
+
+
+class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
+    """The reads of a statement in one partition, at the snapshot ``since``.
+
+    In a transaction it is the first part of its partition. ``entries`` are user keys of entities
+    and unique keys. ``lists`` are adjacency key prefixes: a vertex, optionally with a label, or
+    with a label and a neighbour. ``sieves`` are predicate reads.
+    """
+
+    since: Timestamp
+    entries: list[bytes] = []
+    lists: list[bytes] = []
+    sieves: list[PredicateRead] = []
+
+    def __post_init__(self) -> None:
+        """Validate a read set from a peer. An error here surfaces as a decoding error."""
+        if self.since >= keys.TIMESTAMP_MAX:
+            raise ValueError("the snapshot timestamp is out of range")
+        if not all((key[2:3], len(key)) in _ENTRY_SHAPES for key in self.entries):
+            raise ValueError("an entry is neither an entity key nor a unique key")
+        if not all(
+            len(key) >= keys.ADJACENCY_PREFIX and key[2] in _ADJACENCY for key in self.lists
+        ):
+            raise ValueError("a list is not an adjacency prefix")
+
+    @property
+    def has_edge_predicate(self) -> bool:
+        return any(sieve.kind == EDGE for sieve in self.sieves)
+
+
+class ReadSetMatcher:
+    """A read set, indexed for testing many writes against it."""
+
+    def __init__(self, read_set: ReadSet) -> None:
+        self.read_set: Final = read_set
+        self._entries = frozenset(read_set.entries)
+        self._lists = frozenset(read_set.lists)
+
+    @cached_property
+    def _vertices(self) -> frozenset[bytes]:
+        return frozenset(map(_vertex_prefix, self._lists))
+
+    def is_touched_by_any(
+        self, writes: Sequence[tuple[bytes, bytes]], before: Callable[[bytes], bytes]
+    ) -> bool:
+        """Apply :meth:`is_touched` to ``writes``. Set operations decide the usual cases."""
+        if not self.read_set.sieves:
+            if not self._entries.isdisjoint(map(_key_of, writes)):
+                return True
+            vertices = map(_vertex_prefix, map(_key_of, writes))
+            if not self._lists or self._vertices.isdisjoint(vertices):
+                return False
+        return any(self.is_touched(user_key, value, before) for user_key, value in writes)
+
+    def is_touched(self, user_key: bytes, value: bytes, before: Callable[[bytes], bytes]) -> bool:
+        """Return True if this write would have changed what was read.
+
+        ``before(user_key)`` returns the record that the write replaces, or ``b""``.
+        """
+        if user_key[2] in _ADJACENCY:
+            lists = self._lists
+            return (
+                user_key[: keys.ADJACENCY_PREFIX] in lists
+                or user_key[: -2 * ID_BYTES] in lists
+                or user_key[:-ID_BYTES] in lists
+            )
+        if user_key in self._entries:
+            return True
+        if not self.read_set.sieves or not keys.is_entity(user_key):
+            return False
+        return self._matches_predicate(value) or self._matches_predicate(before(user_key))
+
+    def _matches_predicate(self, record: bytes) -> bool:
+        return any(sieve.passes(record) for sieve in self.read_set.sieves)

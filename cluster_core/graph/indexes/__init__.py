@@ -1,0 +1,1 @@
+"""Indexes and constraints: their definitions, and the keys that they derive from an entity."""

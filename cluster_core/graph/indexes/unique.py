@@ -1,0 +1,170 @@
+"""Unique indexes (uniqueness constraints): the keys that only one vertex may own.
+
+A *unique index* covers a label and one or more properties. A vertex with the label and all of the
+properties has a *unique key*: the index id and the SHA-256 of the values' order keys. Thus 1 equals
+1.0 but not true, and long values with a common prefix stay distinct. A missing value, or a list
+that contains null, yields no key.
+
+Each key has an entry whose value is the owning vertex. The entry is stored in the partition that
+the key hashes to, which is rarely the vertex's. A write that changes a vertex's keys is therefore a
+distributed transaction, with one part for the vertex and one for each key.
+
+**Invariant.** Once an index is ready, each vertex with its label and all of its properties owns the
+entry for those values, and each entry has one owner.
+
+A unique index on a relationship type has the same keys, which edges own (``edge_keys.py``).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Mapping
+from hashlib import sha256
+from types import MappingProxyType
+from typing import Final, TypeVar
+
+from cluster_core.common.types import ID_BYTES, EntityId, Name, partition_of
+from cluster_core.graph.indexes.definitions import IndexDefinition, Indexes, is_enforced, maintained
+from cluster_core.graph.model.ordering import order_key
+from cluster_core.graph.model.values import Value, value_to_json
+
+__all__ = [
+    "DROPPED",
+    "NO_UNIQUE_INDEXES",
+    "UniqueIndexes",
+    "UniqueKey",
+    "describe_key",
+    "edge_indexes",
+    "edge_owner",
+    "index_of",
+    "is_edge_owner",
+    "lock_of",
+    "partition_of_key",
+    "replacing",
+    "unique_indexes",
+    "unique_key",
+    "unique_keys",
+    "unused_key",
+    "with_labels",
+]
+
+UniqueKey = bytes
+"""The index id (4 bytes) and the hash of the values (32 bytes)."""
+
+_LITERAL_MAX: Final = 100
+_INDEX_BYTES: Final = 4
+
+_T = TypeVar("_T")
+
+UniqueIndexes = Mapping[str, tuple[tuple[int, tuple[str, ...]], ...]]
+"""The unique indexes of each label, as (id, properties)."""
+
+DROPPED: Final = "the unique index was dropped, but not all servers know yet; try again"
+"""Error for a lookup by a server that has not seen the drop. The index may have a successor."""
+
+NO_UNIQUE_INDEXES: Final[UniqueIndexes] = MappingProxyType({})
+
+
+def unique_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
+    """Return the unique indexes that writes of vertices must enforce."""
+    return _by_label(one for one in definitions if not one.for_relationships)
+
+
+def edge_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
+    """Like :func:`unique_indexes`, for writes of edges."""
+    return _by_label(one for one in definitions if one.for_relationships)
+
+
+def _by_label(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
+    by_label: dict[str, list[tuple[int, tuple[str, ...]]]] = {}
+    for one in definitions:
+        if one.unique and is_enforced(one):
+            by_label.setdefault(one.label, []).append((one.id, one.unique))
+    return {label: tuple(sorted(found)) for label, found in by_label.items()}
+
+
+def with_labels(
+    plain: Indexes,
+    unique: UniqueIndexes,
+    labels: Collection[str],
+    definitions: Collection[IndexDefinition],
+) -> tuple[Indexes, UniqueIndexes]:
+    """Return copies of both mappings in which ``labels`` have exactly ``definitions``."""
+    return (
+        replacing(plain, labels, maintained(definitions)),
+        replacing(unique, labels, unique_indexes(definitions)),
+    )
+
+
+def replacing(old: Mapping[str, _T], labels: Iterable[str], new: Mapping[str, _T]) -> dict[str, _T]:
+    """Return a copy of ``old`` that has the entries ``new`` instead of those of ``labels``."""
+    copy = dict(old)
+    for label in labels:
+        copy.pop(label, None)
+    copy.update(new)
+    return copy
+
+
+def unique_key(index: int, values: Iterable[Value]) -> UniqueKey | None:
+    """Return the key for ``values``, given in the index's property order, or None if one is
+    null.
+    """
+    hashed = name = index.to_bytes(_INDEX_BYTES, "big")
+    for value in values:
+        if value is None or (type(value) is list and None in value):
+            return None
+        hashed += order_key(value)
+    return name + sha256(hashed).digest()
+
+
+def unused_key(index: int) -> UniqueKey:
+    """Return a key of the index that no values hash to."""
+    return index.to_bytes(_INDEX_BYTES, "big") + bytes(sha256().digest_size)
+
+
+def unique_keys(
+    indexes: UniqueIndexes, labels: Iterable[str], properties: Mapping[str, Value]
+) -> set[UniqueKey]:
+    """Return all unique keys of an entity with this content."""
+    found = set()
+    for label in labels:
+        for index, names in indexes.get(label, ()):
+            if key := unique_key(index, map(properties.get, names)):
+                found.add(key)
+    return found
+
+
+def describe_key(names: Collection[str], values: Mapping[str, Value] | None = None) -> str:
+    """Name a key in an error, in Neo4j's words: "property `name` = 'Ada'". Long values are cut."""
+    parts = [f"`{it}`" if values is None else f"`{it}` = {_literal(values[it])}" for it in names]
+    return f"{'property' if len(parts) == 1 else 'properties'} {', '.join(parts)}"
+
+
+def _literal(value: Value) -> str:
+    text = repr(value) if type(value) is str else json.dumps(value_to_json(value))
+    return text if len(text) <= _LITERAL_MAX else f"{text[:_LITERAL_MAX]}…"
+
+
+def edge_owner(edge: Name, source: Name) -> bytes:
+    """Return the value of an edge's entries: its id, and its source's id for routing."""
+    return edge[:ID_BYTES] + source[:ID_BYTES]
+
+
+def is_edge_owner(owner: bytes) -> bool:
+    """A vertex's entries hold its full digest, which is longer."""
+    return len(owner) == 2 * ID_BYTES
+
+
+def index_of(key: UniqueKey) -> int:
+    return int.from_bytes(key[:_INDEX_BYTES], "big")
+
+
+def lock_of(key: UniqueKey) -> EntityId:
+    """Return the lock id of a key. It shares the space of entity ids; a collision is unlikely and
+    only causes a wait.
+    """
+    return key[_INDEX_BYTES : _INDEX_BYTES + ID_BYTES]
+
+
+def partition_of_key(key: UniqueKey, partition_count: int) -> int:
+    return partition_of(key[_INDEX_BYTES:], partition_count)

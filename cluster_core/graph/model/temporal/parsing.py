@@ -1,0 +1,164 @@
+"""Parser for temporal values in the ISO 8601 forms that openCypher specifies.
+
+Invalid text raises ValueError with a message meant for the user.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from cluster_core.graph.model.temporal.days import (
+    days_of,
+    days_of_ordinal_date,
+    days_of_quarter_date,
+    days_of_week_date,
+)
+from cluster_core.graph.model.temporal.types import (
+    DAY_S,
+    MONTH_S,
+    SECOND_NS,
+    Date,
+    DateTime,
+    Duration,
+    LocalDateTime,
+    LocalTime,
+    Temporal,
+    Time,
+    split,
+)
+from cluster_core.graph.model.temporal.zones import placed, zone_from_text, zoned
+
+if TYPE_CHECKING:
+    from fractions import Fraction
+
+__all__ = ["Amount", "amount_of", "duration_of", "from_stored_text", "from_text", "nanos_of"]
+
+Amount: TypeAlias = "int | Fraction"
+
+_DATE: Final = r"""
+    (?P<year> \d{4} | [+-]\d{1,9}(?![\dWQ]) )
+    (?: -(?P<month>\d\d?) (?: -(?P<day>\d\d?) )?
+      | (?P<short_month>\d\d) (?P<short_day>\d\d)?
+      | -?W(?P<week>\d\d) (?: -?(?P<weekday>\d) )?
+      | -?Q(?P<quarter>\d) (?: -?(?P<quarter_day>\d\d?) )?
+      | -?(?P<ordinal>\d{3}) )?"""
+_TIME: Final = r"""
+    (?P<hour>\d\d | \d(?=:))
+    (?: :?(?P<minute>\d\d) (?: :?(?P<second>\d\d) (?: [.,](?P<fraction>\d{1,9}) )? )? )?"""
+_OFFSET: Final = r"(?P<offset> Z | [+-][\d:]{2,8} )?"
+_ZONE: Final = r"(?: \[ (?P<zone>[A-Za-z][\w/+ -]{1,63}) \] )?"
+_AMOUNT: Final = r"([+-]?\d{1,20}(?:[.,]\d{1,20})?)"
+_DURATION: Final = rf"""
+    ([+-]?) P (?!$)
+    (?: (?:{_AMOUNT}Y)? (?:{_AMOUNT}M)? (?:{_AMOUNT}W)? (?:{_AMOUNT}D)?
+        (?: T (?!$) (?:{_AMOUNT}H)? (?:{_AMOUNT}M)? (?:{_AMOUNT}S)? )?
+      | (\d{{4}}) -?(\d\d) ()-?(\d\d) (?: T (\d\d) :?(\d\d) :?(\d\d(?:[.,]\d{{1,9}})?) )? )"""
+
+
+def from_text(name: str, text: str) -> Temporal:
+    """Parse ``text`` as the temporal type ``name``.
+
+    The default offset is UTC. If both an offset and a zone are given, the offset fixes the instant.
+    """
+    form, example, make = _FORMS[name]
+    match = re.fullmatch(form, text, re.ASCII | re.VERBOSE)
+    if match is None:
+        raise ValueError(f"{text[:80]!r} is not a valid {name}; an example is {example!r}")
+    return make(match)
+
+
+def from_stored_text(name: str, text: str) -> Temporal:
+    """The inverse of ``str()``. It does not depend on time zone rules, which may have changed."""
+    if name not in _FORMS:
+        raise ValueError(f"{name[:80]!r} is not a temporal type")
+    text, _, zone = text.partition("[")
+    value = from_text(name, text)
+    if zone and isinstance(value, DateTime):
+        return DateTime(value.days, value.nanos, value.offset_s, zone[:-1])
+    return value
+
+
+def nanos_of(hour: int, minute: int, second: int, nanosecond: int) -> int:
+    """Return the nanoseconds since midnight."""
+    if not (0 <= hour < 24 and 0 <= minute < 60 and 0 <= second < 60):
+        raise ValueError(f"{hour:02}:{minute:02}:{second:02} is not a valid time")
+    return (hour * 3600 + minute * 60 + second) * SECOND_NS + nanosecond
+
+
+def amount_of(number: str | float) -> Amount:
+    """Return the exact decimal value: 0.1 is one tenth."""
+    from fractions import Fraction  # deferred: it would add 4 ms to every startup
+
+    return number if isinstance(number, int) else Fraction(str(number).replace(",", "."))
+
+
+def duration_of(months: Amount, days: Amount, nanos: Amount) -> Duration:
+    """Build a duration. Fractional months (of mean length) become days, and fractional days
+    time.
+    """
+    whole_months = int(months)
+    days_s = days * DAY_S + (months - whole_months) * MONTH_S
+    whole_days = split(int(days_s), DAY_S)[0]
+    rest_ns = (days_s - whole_days * DAY_S) * SECOND_NS
+    return Duration(whole_months, whole_days, 0, int(nanos + rest_ns))
+
+
+def _days(match: re.Match[str]) -> int:
+    year = int(match["year"])
+    if match["week"]:
+        return days_of_week_date(year, int(match["week"]), int(match["weekday"] or 1))
+    if match["quarter"]:
+        return days_of_quarter_date(year, int(match["quarter"]), int(match["quarter_day"] or 1))
+    if match["ordinal"]:
+        return days_of_ordinal_date(year, int(match["ordinal"]))
+    month, day = match["month"] or match["short_month"], match["day"] or match["short_day"]
+    return days_of(year, int(month or 1), int(day or 1))
+
+
+def _nanos(match: re.Match[str]) -> int:
+    hour, minute, second, fraction = match.group("hour", "minute", "second", "fraction")
+    nanosecond = int(fraction.ljust(9, "0")) if fraction else 0
+    return nanos_of(int(hour or 0), int(minute or 0), int(second or 0), nanosecond)
+
+
+def _offset_s(match: re.Match[str]) -> int:
+    return int(zone_from_text(match["offset"] or "Z"))
+
+
+def _datetime(match: re.Match[str]) -> DateTime:
+    zone = zone_from_text(match["zone"]) if match["zone"] else None
+    if zone is not None and not match["offset"]:
+        return placed(_days(match), _nanos(match), zone)
+    value = DateTime(_days(match), _nanos(match), _offset_s(match))
+    return value if zone is None else zoned(value.epoch_ns, zone)
+
+
+def _duration(match: re.Match[str]) -> Duration:
+    sign = -1 if match[1] == "-" else 1
+    texts = match.groups("")[8:] if match[9] else match.groups("")[1:8]
+    years, months, weeks, days, hours, minutes, seconds = (
+        sign * (amount_of(text) if "." in text or "," in text else int(text or 0)) for text in texts
+    )
+    nanos = (hours * 3600 + minutes * 60 + seconds) * SECOND_NS
+    return duration_of(years * 12 + months, weeks * 7 + days, nanos)
+
+
+_FORMS: Final[dict[str, tuple[str, str, Callable[[re.Match[str]], Temporal]]]] = {
+    "date": (_DATE, "1984-10-11", lambda match: Date(_days(match))),
+    "localtime": (f"T?{_TIME}", "12:31:14", lambda match: LocalTime(_nanos(match))),
+    "time": (
+        f"T?{_TIME}{_OFFSET}",
+        "12:31:14+01:00",
+        lambda match: Time(_nanos(match), _offset_s(match)),
+    ),
+    "localdatetime": (
+        f"{_DATE}(?:T{_TIME})?",
+        "1984-10-11T12:31:14",
+        lambda match: LocalDateTime(_days(match), _nanos(match)),
+    ),
+    "datetime": (f"{_DATE}(?:T{_TIME}{_OFFSET}{_ZONE})?", "1984-10-11T12:31:14+01:00", _datetime),
+    "duration": (_DURATION, "P14DT16H12M", _duration),
+}
+"""(pattern, example, constructor) by type. ``re`` compiles and caches each pattern on first use."""

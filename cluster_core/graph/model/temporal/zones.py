@@ -1,0 +1,99 @@
+"""Time zones: conversion between instants and local times.
+
+The rules come from the ``tzdata`` package, never from the system, so that servers of the same
+version agree. Invalid input raises ValueError.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, timedelta, tzinfo
+from functools import cache
+from typing import Final, TypeAlias
+
+from cluster_core.graph.model.temporal.days import CYCLE_DAYS, days_of
+from cluster_core.graph.model.temporal.types import DAY_NS, DAY_S, OFFSET_S_MAX, SECOND_NS, DateTime
+
+__all__ = ["Zone", "placed", "zone_from_text", "zoned"]
+
+Zone: TypeAlias = int | str
+"""An offset in seconds ahead of UTC, or an IANA time zone name."""
+
+_OFFSET: Final = re.compile(r"([+-])(\d\d)(?::?([0-5]\d)(?::?([0-5]\d))?)?", re.ASCII)
+_FIRST_S: Final = days_of(1000) * DAY_S
+_LAST_S: Final = days_of(9000) * DAY_S
+
+
+def zone_from_text(text: str) -> Zone:
+    """Parse a zone such as ``Z``, ``+01:00``, ``-0130`` or ``Europe/Stockholm``."""
+    if text == "Z":
+        return 0
+    match = _OFFSET.fullmatch(text)
+    if match is None:
+        name = text.replace(" ", "_")  # as in 'America/New York'
+        _rules(name)
+        return name
+    hours, minutes, seconds = (int(part or 0) for part in match.groups()[1:])
+    offset_s = hours * 3600 + minutes * 60 + seconds
+    if offset_s > OFFSET_S_MAX:
+        raise ValueError("an offset must be at most 18 hours")
+    return -offset_s if match[1] == "-" else offset_s
+
+
+def zoned(epoch_ns: int, zone: Zone) -> DateTime:
+    """Convert an instant to its local date and time in ``zone``."""
+    if isinstance(zone, int):
+        return DateTime(*divmod(epoch_ns + zone * SECOND_NS, DAY_NS), zone)
+    offset_s = _offset_s(_like(epoch_ns).astimezone(_rules(zone)))
+    return DateTime(*divmod(epoch_ns + offset_s * SECOND_NS, DAY_NS), offset_s, zone)
+
+
+def placed(days: int, nanos: int, zone: Zone, preferred_offset_s: int | None = None) -> DateTime:
+    """Convert a local date and time in ``zone`` to an instant.
+
+    An ambiguous time is the earlier one, unless the later one has the preferred offset. A time in a
+    gap moves forward by the length of the gap.
+    """
+    if isinstance(zone, int):
+        return DateTime(days, nanos, zone)
+    local_ns = days * DAY_NS + nanos
+    if preferred_offset_s is not None:
+        kept = zoned(local_ns - preferred_offset_s * SECOND_NS, zone)
+        if kept.offset_s == preferred_offset_s:
+            return kept
+    offset_s = _offset_s(_like(local_ns).replace(tzinfo=_rules(zone)))
+    return zoned(local_ns - offset_s * SECOND_NS, zone)
+
+
+def _like(epoch_ns: int) -> datetime:
+    """Map an instant into the standard library's range, preserving the offset of every zone."""
+    seconds = max(epoch_ns // SECOND_NS, _FIRST_S)
+    if seconds > _LAST_S:
+        seconds = _LAST_S + (seconds - _LAST_S) % (CYCLE_DAYS * DAY_S)
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)
+
+
+def _offset_s(moment: datetime) -> int:
+    offset = moment.utcoffset()
+    assert offset is not None
+    return int(offset.total_seconds())
+
+
+@cache
+def _rules(name: str) -> tzinfo:
+    from importlib.resources import files  # deferred: 10 ms with zoneinfo, and rarely needed
+    from zoneinfo import ZoneInfo
+
+    if name not in _names():
+        raise ValueError(
+            f"{name[:80]!r} is not a time zone; use a form like '+01:00' or 'Europe/Stockholm'"
+        )
+    with files("tzdata").joinpath(f"zoneinfo/{name}").open("rb") as file:
+        return ZoneInfo.from_file(file, name)
+
+
+@cache
+def _names() -> frozenset[str]:
+    from importlib.resources import files
+
+    return frozenset(files("tzdata").joinpath("zones").read_text().split())
