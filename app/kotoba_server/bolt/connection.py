@@ -26,7 +26,7 @@ from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import State
 from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
 from kotoba_server.gateway.main import Gateway
-from kotoba_server.gateway.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
 from kotoba_server.http.protocol import CoalescingTransport
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from cluster_core.errors import RequestError, TooLarge
-from kotoba_server.gateway.parameter_memory import SPLIT_ADVICE
+from kotoba_server.gateway.parsing.parameter_memory import SPLIT_ADVICE
 
 __all__ = [
     "CHUNK_BYTES_MAX",

@@ -43,10 +43,10 @@ from kotoba_server.bolt.summaries import (
 from kotoba_server.bolt.values import revive, structure_of
 from kotoba_server.gateway.access import READ, client_of
 from kotoba_server.gateway.main import Gateway
-from kotoba_server.gateway.nested_json import write_nested
-from kotoba_server.gateway.parameter_memory import Claim
+from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
-from kotoba_server.gateway.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
+from kotoba_server.gateway.rendering.nested_json import write_nested
+from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, CypherTransaction

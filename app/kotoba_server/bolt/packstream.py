@@ -23,7 +23,7 @@ from cluster_core.graph.model.float_lists import (
     unpack_floats,
 )
 from kotoba_server.bolt.framing import Violation
-from kotoba_server.gateway.nested_json import BYTES_PER_TURN, Write
+from kotoba_server.gateway.rendering.nested_json import BYTES_PER_TURN, Write
 
 __all__ = [
     "DEPTH_MAX",
@@ -79,7 +79,7 @@ class Structure(NamedTuple):
 
 
 def writer(convert: Callable[[Any], object]) -> Write:
-    """Return an encoder for :func:`~kotoba_server.gateway.nested_json.write_nested`.
+    """Return an encoder for :func:`~kotoba_server.gateway.rendering.nested_json.write_nested`.
 
     ``convert`` maps values without a PackStream type to values with one.
     """

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
 from kotoba_server.bolt.packstream import list_head, pack_scalars, structure_head
-from kotoba_server.gateway.row_chunks import Column
+from kotoba_server.gateway.rendering.row_chunks import Column
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
-    from kotoba_server.gateway.parameter_memory import Claim
+    from kotoba_server.gateway.parsing.parameter_memory import Claim
 
 __all__ = ["OpenResult", "scalar_records"]
 

@@ -15,8 +15,8 @@ from fastapi.responses import FileResponse, HTMLResponse, RedirectResponse, Resp
 from fastapi.staticfiles import StaticFiles
 from starlette.types import Scope
 
-from kotoba_server.gateway.origin_checks import guards
-from kotoba_server.gateway.proxies import public_prefix
+from kotoba_server.gateway.access.origin_checks import guards
+from kotoba_server.gateway.access.proxies import public_prefix
 
 __all__ = ["DASHBOARD", "add_dashboard", "wants_dashboard"]
 

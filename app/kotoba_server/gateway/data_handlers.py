@@ -24,24 +24,6 @@ from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
 from kotoba_server.gateway.access import Access, client_of, identity_of
-from kotoba_server.gateway.arrow_results import ArrowEncoder
-from kotoba_server.gateway.batch import (
-    Batch,
-    keys_of,
-    read_json_batch,
-    read_ndjson_batch,
-    refuse_repeated_keys,
-)
-from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_after
-from kotoba_server.gateway.conditional import unless_cached
-from kotoba_server.gateway.cypher_requests import read_cypher_request
-from kotoba_server.gateway.cypher_results import (
-    NdjsonEncoder,
-    StreamedResponse,
-    complete_response,
-    cypher_response,
-)
-from kotoba_server.gateway.edge_batch import read_edge_batch
 from kotoba_server.gateway.entity_reads import (
     await_strong,
     is_explicitly_strong,
@@ -49,19 +31,18 @@ from kotoba_server.gateway.entity_reads import (
     reject_standby,
     timeout_of,
 )
-from kotoba_server.gateway.parameter_memory import Claim
-from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import (
-    HttpResponse,
-    invalid,
+from kotoba_server.gateway.parsing.batch import (
+    Batch,
+    keys_of,
+    read_json_batch,
+    read_ndjson_batch,
+    refuse_repeated_keys,
 )
-from kotoba_server.gateway.rendering import (
-    batch_response,
-    operation_response,
-    query_response,
-    transaction_response,
-)
-from kotoba_server.gateway.requests import (
+from kotoba_server.gateway.parsing.bodies import JSON_ONLY, Bodies, model_of, pause_after
+from kotoba_server.gateway.parsing.cypher_requests import read_cypher_request
+from kotoba_server.gateway.parsing.edge_batch import read_edge_batch
+from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.parsing.requests import (
     ARROW,
     JSON,
     NDJSON,
@@ -74,6 +55,26 @@ from kotoba_server.gateway.requests import (
     session_of,
     while_connected,
 )
+from kotoba_server.gateway.parsing.transactions import read_transaction
+from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.problems import (
+    HttpResponse,
+    invalid,
+)
+from kotoba_server.gateway.rendering.arrow_results import ArrowEncoder
+from kotoba_server.gateway.rendering.conditional import unless_cached
+from kotoba_server.gateway.rendering.cypher_results import (
+    NdjsonEncoder,
+    StreamedResponse,
+    complete_response,
+    cypher_response,
+)
+from kotoba_server.gateway.rendering.responses import (
+    batch_response,
+    operation_response,
+    query_response,
+    transaction_response,
+)
 from kotoba_server.gateway.schemas.cypher import CypherRequest
 from kotoba_server.gateway.schemas.operations import (
     OPERATION,
@@ -85,7 +86,6 @@ from kotoba_server.gateway.schemas.operations import (
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from kotoba_server.gateway.schemas.reads import NodeParameters
 from kotoba_server.gateway.schemas.search import SearchRequest
-from kotoba_server.gateway.transactions import read_transaction
 
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
 

@@ -18,7 +18,7 @@ from cluster_core.scan.plan import Blocks, Get, Query
 from cluster_core.scan.results import BlockRow, QueryResult, ServedConsistency
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import HttpResponse, invalid
-from kotoba_server.gateway.rendering import entity_response
+from kotoba_server.gateway.rendering.responses import entity_response
 from kotoba_server.gateway.schemas.reads import EdgeParameters, NodeParameters, ReadParameters
 
 __all__ = [

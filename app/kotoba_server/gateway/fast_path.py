@@ -19,7 +19,6 @@ from starlette.types import Message, Receive, Scope, Send
 
 from cluster_core.common.tracing import TRACER, is_traced
 from kotoba_server.gateway.access import Access
-from kotoba_server.gateway.cypher_results import StreamedResponse
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.paths import (
@@ -36,6 +35,7 @@ from kotoba_server.gateway.problems import (
     error_response,
     shutdown_response,
 )
+from kotoba_server.gateway.rendering.cypher_results import StreamedResponse
 
 __all__ = ["FastPath"]
 

@@ -28,15 +28,15 @@ from cluster_core.common.tracing import is_traced
 from cluster_core.errors import KotobaError, NotFound
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access import OPEN, ROLES, Access
-from kotoba_server.gateway.bodies import Bodies
+from kotoba_server.gateway.access.origin_checks import MemberCors, OriginChecks, has_origin
+from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix
+from kotoba_server.gateway.access.websockets import serve_socket
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
 from kotoba_server.gateway.data_handlers import DataHandlers
-from kotoba_server.gateway.dependencies import no_parameters
-from kotoba_server.gateway.docs import add_docs
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
-from kotoba_server.gateway.origin_checks import MemberCors, OriginChecks, has_origin
-from kotoba_server.gateway.parameter_memory import ParameterMemory
+from kotoba_server.gateway.parsing.bodies import Bodies
+from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
 from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
@@ -47,8 +47,7 @@ from kotoba_server.gateway.problems import (
     invalid_framework_request,
     shutdown_response,
 )
-from kotoba_server.gateway.proxies import ReverseProxy, public_prefix
-from kotoba_server.gateway.rendering import NO_STORE, json_response, to_fastapi
+from kotoba_server.gateway.rendering.responses import NO_STORE, json_response, to_fastapi
 from kotoba_server.gateway.routes import (
     activity,
     backups,
@@ -70,11 +69,12 @@ from kotoba_server.gateway.routes import (
     status,
     transactions,
 )
+from kotoba_server.gateway.routes.dependencies import no_parameters
+from kotoba_server.gateway.routes.docs import add_docs
 from kotoba_server.gateway.schemas.events import event_schemas
 from kotoba_server.gateway.schemas.keys import document_access
 from kotoba_server.gateway.schemas.status import Root
 from kotoba_server.gateway.schemas.values import add_number_formats
-from kotoba_server.gateway.websockets import serve_socket
 from kotoba_server.request_ids import with_id
 from kotoba_server.version import package_version
 

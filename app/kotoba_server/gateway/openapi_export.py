@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import orjson
 
-from kotoba_server.gateway.asyncapi import asyncapi_document
 from kotoba_server.gateway.main import create_api
+from kotoba_server.gateway.schemas.asyncapi import asyncapi_document
 
 __all__ = ["ASYNCAPI_PATH", "PATH", "asyncapi_text", "openapi_text"]
 

@@ -19,13 +19,13 @@ from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.point_reads import Stored
 from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.gateway.access import READ, Access
-from kotoba_server.gateway.conditional import IF_NONE_MATCH
+from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.metrics import Metrics
-from kotoba_server.gateway.origin_checks import OriginChecks
+from kotoba_server.gateway.parsing.requests import headers_of, session_of
 from kotoba_server.gateway.paths import NODE_PATH, NODE_PREFIX
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.rendering import entity_response
-from kotoba_server.gateway.requests import headers_of, session_of
+from kotoba_server.gateway.rendering.conditional import IF_NONE_MATCH
+from kotoba_server.gateway.rendering.responses import entity_response
 from kotoba_server.request_ids import REQUEST_ID
 
 __all__ = ["PendingRequest", "PointReadHandler"]

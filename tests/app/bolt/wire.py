@@ -13,7 +13,7 @@ from kotoba_server.bolt.framing import MAGIC, Chunks, chunked
 from kotoba_server.bolt.packstream import Structure, unpack, writer
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from kotoba_server.gateway.main import Gateway
-from kotoba_server.gateway.nested_json import write_nested
+from kotoba_server.gateway.rendering.nested_json import write_nested
 from kotoba_server.http.server import EmbeddedServer
 
 HELLO, GOODBYE, RESET, RUN, BEGIN, COMMIT, ROLLBACK = 0x01, 0x02, 0x0F, 0x10, 0x11, 0x12, 0x13

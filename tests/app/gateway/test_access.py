@@ -17,11 +17,11 @@ from starlette.routing import compile_path
 from cluster_core.catalog.api_keys import ApiKey, Role
 from cluster_core.common.config import LimitConfig
 from kotoba_server import audit
-from kotoba_server.gateway import access, websockets
-from kotoba_server.gateway.access import ROLES, digest_of
+from kotoba_server.gateway import access
+from kotoba_server.gateway.access import ROLES, digest_of, websockets
+from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.main import Gateway, create_api, create_app
-from kotoba_server.gateway.origin_checks import OriginChecks
 from tests.app.asgi import Socket, http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import FakeDatabase

@@ -10,9 +10,9 @@ import pytest
 from openapi_schema_validator import OAS31Validator
 
 from cluster_core.graph.model.events import Change, ClusterEvent, Event, EventType, Resolved
-from kotoba_server.gateway.asyncapi import asyncapi_document
 from kotoba_server.gateway.openapi_export import ASYNCAPI_PATH, asyncapi_text
 from kotoba_server.gateway.routes.events import event_json
+from kotoba_server.gateway.schemas.asyncapi import asyncapi_document
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
 
 EVENTS: list[Event] = [

@@ -19,8 +19,9 @@ from cluster_core.graph.requests.operations import (
     CreateNode,
     OperationResult,
 )
-from kotoba_server.gateway import batch
-from kotoba_server.gateway.batch import (
+from kotoba_server.gateway.main import create_app
+from kotoba_server.gateway.parsing import batch
+from kotoba_server.gateway.parsing.batch import (
     BYTES_PER_TURN,
     SHORT_BYTES,
     VALUES_MAX,
@@ -31,12 +32,11 @@ from kotoba_server.gateway.batch import (
     refuse_repeated_keys,
     refuse_very_many_values,
 )
-from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
-from kotoba_server.gateway.main import create_app
-from kotoba_server.gateway.rendering import batch_response
+from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE
+from kotoba_server.gateway.parsing.transactions import read_transaction
+from kotoba_server.gateway.rendering.responses import batch_response
 from kotoba_server.gateway.schemas.operations import BatchCreateNode
 from kotoba_server.gateway.schemas.values import LIMITS
-from kotoba_server.gateway.transactions import read_transaction
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
 

@@ -10,9 +10,9 @@ import pytest
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, TooLarge
-from kotoba_server.gateway import batch
-from kotoba_server.gateway.batch import Line, Malformed, read_json_batch
-from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
+from kotoba_server.gateway.parsing import batch
+from kotoba_server.gateway.parsing.batch import Line, Malformed, read_json_batch
+from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE
 from kotoba_server.gateway.schemas.operations import BATCH
 
 COUNT = 3_000

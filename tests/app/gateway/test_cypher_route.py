@@ -14,8 +14,8 @@ from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
 from kotoba_server.audit import AUDIT_LOG
-from kotoba_server.gateway.cypher_results import cypher_response
 from kotoba_server.gateway.main import Gateway, create_app
+from kotoba_server.gateway.rendering.cypher_results import cypher_response
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
 from tests.app.asgi import while_others_run

@@ -7,8 +7,8 @@ import pytest
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.graph.model.cid import cid_text
-from kotoba_server.gateway.batch import Batch, read_json_batch
-from kotoba_server.gateway.edge_batch import read_edge_batch
+from kotoba_server.gateway.parsing.batch import Batch, read_json_batch
+from kotoba_server.gateway.parsing.edge_batch import read_edge_batch
 
 LIMITS = LimitConfig()
 BYTES_MAX = 1 << 20

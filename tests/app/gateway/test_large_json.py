@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
-from kotoba_server.gateway import large_json
+from kotoba_server.gateway.parsing import large_json
 
 
 def text_of(rng):

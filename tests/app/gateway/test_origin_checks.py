@@ -11,8 +11,8 @@ import httpx
 import pytest
 
 from cluster_core.graph.model.cid import cid_text
+from kotoba_server.gateway.access.origin_checks import CACHED_MAX, OriginChecks
 from kotoba_server.gateway.main import Gateway, create_api
-from kotoba_server.gateway.origin_checks import CACHED_MAX, OriginChecks
 from tests.app.asgi import http_scope, send_http
 from tests.app.fake_database import FakeDatabase, digest_of
 

@@ -7,8 +7,8 @@ import pytest
 from pydantic import ValidationError
 from starlette.responses import Response
 
+from kotoba_server.gateway.access.proxies import ReverseProxy
 from kotoba_server.gateway.main import create_api, create_app
-from kotoba_server.gateway.proxies import ReverseProxy
 from kotoba_server.settings import NodeSettings
 from tests.app.asgi import http_scope
 

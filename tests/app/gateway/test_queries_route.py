@@ -39,10 +39,11 @@ from cluster_core.scan.results import (
     TraversedEdge,
     TraversedVertex,
 )
-from kotoba_server.gateway import bodies, rendering
-from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
 from kotoba_server.gateway.main import create_app
-from kotoba_server.gateway.rendering import query_response
+from kotoba_server.gateway.parsing import bodies
+from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE
+from kotoba_server.gateway.rendering import responses as rendering
+from kotoba_server.gateway.rendering.responses import query_response
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import (

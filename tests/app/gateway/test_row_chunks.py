@@ -12,8 +12,8 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.statements import CypherResult
 from kotoba_server.bolt.framing import Chunks
 from kotoba_server.bolt.results import scalar_records
-from kotoba_server.gateway import cypher_results
-from kotoba_server.gateway.row_chunks import row_chunks, scalar_columns
+from kotoba_server.gateway.rendering import cypher_results
+from kotoba_server.gateway.rendering.row_chunks import row_chunks, scalar_columns
 from tests.app.bolt.wire import unpacked
 
 INTEGERS = [

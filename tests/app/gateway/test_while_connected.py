@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
+from kotoba_server.gateway.parsing.requests import UNWATCHED_S, while_connected
 from kotoba_server.gateway.problems import ClientGone
-from kotoba_server.gateway.requests import UNWATCHED_S, while_connected
 
 
 async def test_a_read_is_cancelled_when_its_client_disconnects() -> None:

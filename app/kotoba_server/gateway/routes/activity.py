@@ -9,8 +9,8 @@ from fastapi import APIRouter, Depends, Path, Request, Response
 
 from cluster_core.errors import NotFound, OutcomeUnknown
 from kotoba_server.gateway.access import client_of
-from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.rendering import json_response, to_fastapi
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, no_parameters
 from kotoba_server.gateway.schemas import activity as schemas
 from kotoba_server.gateway.schemas.problems import UNAVAILABLE, problems
 

@@ -9,10 +9,10 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.errors import NotFound
-from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.rendering import json_response, to_fastapi
-from kotoba_server.gateway.requests import time_of
-from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.parsing.requests import time_of
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once, no_parameters
+from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import backups
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.status import Pin

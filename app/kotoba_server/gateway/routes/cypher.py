@@ -7,12 +7,12 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Depends, Header, Request, Response
 
-from kotoba_server.gateway.dependencies import handlers_of
+from kotoba_server.gateway.parsing.requests import ARROW
 from kotoba_server.gateway.paths import CYPHER_PATH
-from kotoba_server.gateway.rendering import to_fastapi
-from kotoba_server.gateway.requests import ARROW
-from kotoba_server.gateway.route_classes import RawRoute
+from kotoba_server.gateway.rendering.responses import to_fastapi
+from kotoba_server.gateway.routes.dependencies import handlers_of
 from kotoba_server.gateway.routes.operations import IdempotencyKey
+from kotoba_server.gateway.routes.route_classes import RawRoute
 from kotoba_server.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
 from kotoba_server.gateway.schemas.problems import (
     BAD_BODY,

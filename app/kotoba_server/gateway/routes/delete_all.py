@@ -9,11 +9,11 @@ import msgspec
 from fastapi import APIRouter, Depends, Query, Response
 
 from cluster_core.coordinator.statements.execution import delete_all
-from kotoba_server.gateway.dependencies import ServedDatabase, given_once
 from kotoba_server.gateway.entity_reads import timeout_of
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import invalid
-from kotoba_server.gateway.rendering import json_response, to_fastapi
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once
 from kotoba_server.gateway.schemas.delete_all import Cleared, ClearingParameters
 from kotoba_server.gateway.schemas.problems import NO_HISTORY, NOT_WRITABLE, UNAVAILABLE, problems
 

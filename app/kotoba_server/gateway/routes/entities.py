@@ -12,25 +12,25 @@ from cluster_core.graph.model import entities
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.scan.plan import Blocks, History, Neighbours
 from cluster_core.scan.results import VersionRow
-from kotoba_server.gateway.conditional import unless_cached
 from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX
-from kotoba_server.gateway.dependencies import (
+from kotoba_server.gateway.entity_reads import read, read_blocks, read_entity
+from kotoba_server.gateway.parsing.requests import headers_of, session_of, while_connected
+from kotoba_server.gateway.paths import NODE_PREFIX
+from kotoba_server.gateway.problems import HttpResponse
+from kotoba_server.gateway.rendering.conditional import unless_cached
+from kotoba_server.gateway.rendering.responses import (
+    archive_response,
+    query_response,
+    to_fastapi,
+)
+from kotoba_server.gateway.routes.dependencies import (
     RequestTimeSlice,
     ServedDatabase,
     Session,
     given_once,
     handlers_of,
 )
-from kotoba_server.gateway.entity_reads import read, read_blocks, read_entity
-from kotoba_server.gateway.paths import NODE_PREFIX
-from kotoba_server.gateway.problems import HttpResponse
-from kotoba_server.gateway.rendering import (
-    archive_response,
-    query_response,
-    to_fastapi,
-)
-from kotoba_server.gateway.requests import headers_of, session_of, while_connected
-from kotoba_server.gateway.route_classes import RawRoute, json_route
+from kotoba_server.gateway.routes.route_classes import RawRoute, json_route
 from kotoba_server.gateway.schemas.entities import Edge, Node
 from kotoba_server.gateway.schemas.problems import (
     BAD_BODY,

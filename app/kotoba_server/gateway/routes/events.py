@@ -25,12 +25,12 @@ from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.model.events import ClusterEvent, Event, EventType, Resolved, SlowReader
+from kotoba_server.gateway.access.websockets import close_reason
+from kotoba_server.gateway.parsing.requests import PARAMETERS_MAX
 from kotoba_server.gateway.ports import Database, EventSubscription
 from kotoba_server.gateway.problems import invalid, presentable
-from kotoba_server.gateway.rendering import entity_json
-from kotoba_server.gateway.requests import PARAMETERS_MAX
+from kotoba_server.gateway.rendering.responses import entity_json
 from kotoba_server.gateway.schemas.events import PARAMETERS
-from kotoba_server.gateway.websockets import close_reason
 
 __all__ = ["event_json", "router"]
 

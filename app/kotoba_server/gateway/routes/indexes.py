@@ -8,16 +8,16 @@ from urllib.parse import unquote_to_bytes
 from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 
 from cluster_core.errors import NotFound
-from kotoba_server.gateway.dependencies import (
-    ServedDatabase,
-    no_parameters,
-)
-from kotoba_server.gateway.rendering import (
+from kotoba_server.gateway.rendering.responses import (
     index_json,
     json_response,
     to_fastapi,
 )
-from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.routes.dependencies import (
+    ServedDatabase,
+    no_parameters,
+)
+from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import indexes as schemas
 from kotoba_server.gateway.schemas.indexes import DropParameters, Index, IndexesAnswer, IndexRequest
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_WRITABLE, UNAVAILABLE, problems

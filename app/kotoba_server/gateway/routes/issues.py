@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 from fastapi import APIRouter, Depends, Response
 
-from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.rendering import json_response, to_fastapi
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, no_parameters
 from kotoba_server.gateway.schemas import issues
 from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
 

@@ -8,16 +8,16 @@ from fastapi import APIRouter, Body, Depends, Path, Response
 
 from cluster_core.common.hlc import parse_timestamp
 from kotoba_server.gateway.access import digest_of, new_key
-from kotoba_server.gateway.dependencies import (
-    ServedDatabase,
-    no_parameters,
-)
-from kotoba_server.gateway.rendering import (
+from kotoba_server.gateway.rendering.responses import (
     json_response,
     key_json,
     to_fastapi,
 )
-from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.routes.dependencies import (
+    ServedDatabase,
+    no_parameters,
+)
+from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import keys as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 

@@ -7,10 +7,10 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Body, Depends, Header, Query, Request, Response
 
-from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import BATCH_PATH, OPERATIONS_PATH
-from kotoba_server.gateway.rendering import to_fastapi
-from kotoba_server.gateway.route_classes import RawRoute
+from kotoba_server.gateway.rendering.responses import to_fastapi
+from kotoba_server.gateway.routes.dependencies import handlers_of
+from kotoba_server.gateway.routes.route_classes import RawRoute
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
     BatchAnswer,

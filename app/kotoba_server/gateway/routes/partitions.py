@@ -9,10 +9,10 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 from pydantic import BaseModel, ConfigDict
 
 from cluster_core.graph.model.cid import parse_cid
-from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
 from kotoba_server.gateway.problems import invalid
-from kotoba_server.gateway.rendering import json_response, to_fastapi
-from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once, no_parameters
+from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.values import CidText

@@ -8,13 +8,13 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Body, Depends, Header, Request, Response
 
 from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX, times_of
-from kotoba_server.gateway.dependencies import ServedDatabase, handlers_of
-from kotoba_server.gateway.paths import QUERY_PATH
-from kotoba_server.gateway.rendering import plan_response, to_fastapi
-from kotoba_server.gateway.requests import (
+from kotoba_server.gateway.parsing.requests import (
     headers_of,
 )
-from kotoba_server.gateway.route_classes import RawRoute, json_route
+from kotoba_server.gateway.paths import QUERY_PATH
+from kotoba_server.gateway.rendering.responses import plan_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, handlers_of
+from kotoba_server.gateway.routes.route_classes import RawRoute, json_route
 from kotoba_server.gateway.schemas import queries
 from kotoba_server.gateway.schemas.problems import (
     BAD_BODY,

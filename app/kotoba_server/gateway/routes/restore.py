@@ -10,14 +10,14 @@ from fastapi import APIRouter, Body, Depends, Path, Request, Response
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.status import RestoreStatus
 from cluster_core.jobs.ingest.restores import INITIAL_PATTERN
-from kotoba_server.gateway.dependencies import ServedBodies, ServedDatabase, no_parameters
-from kotoba_server.gateway.rendering import json_response, to_fastapi
-from kotoba_server.gateway.requests import (
+from kotoba_server.gateway.parsing.requests import (
     headers_of,
     media_type_of,
     parameters_of,
 )
-from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedBodies, ServedDatabase, no_parameters
+from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import restore as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.reads import NoParameters

@@ -8,11 +8,11 @@ from fastapi import APIRouter, Body, Request, Response
 
 from kotoba_server.gateway.access import client_of
 from kotoba_server.gateway.data_handlers import times_of
-from kotoba_server.gateway.dependencies import RequestTimeSlice, ServedDatabase, Session
 from kotoba_server.gateway.entity_reads import is_explicitly_strong, reject_standby
-from kotoba_server.gateway.rendering import search_response, to_fastapi
-from kotoba_server.gateway.requests import headers_of, while_connected
-from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.parsing.requests import headers_of, while_connected
+from kotoba_server.gateway.rendering.responses import search_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import RequestTimeSlice, ServedDatabase, Session
+from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NO_HISTORY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.search import EXAMPLES, SearchAnswer, SearchRequest
 

@@ -8,11 +8,11 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Request, Response
 
 from cluster_core.common.status import FollowStatus
-from kotoba_server.gateway.dependencies import ServedBodies, ServedDatabase, no_parameters
+from kotoba_server.gateway.parsing.requests import headers_of, media_type_of, parameters_of
 from kotoba_server.gateway.problems import HttpResponse
-from kotoba_server.gateway.rendering import json_response, to_fastapi
-from kotoba_server.gateway.requests import headers_of, media_type_of, parameters_of
-from kotoba_server.gateway.route_classes import json_route
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedBodies, ServedDatabase, no_parameters
+from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import standby
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
 from kotoba_server.gateway.schemas.reads import NoParameters

@@ -10,10 +10,10 @@ from fastapi import APIRouter, Depends, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST
 
 from cluster_core.errors import KotobaError
-from kotoba_server.gateway.dependencies import ServedDatabase, ServedMetrics, no_parameters
 from kotoba_server.gateway.metrics import DatabaseState
 from kotoba_server.gateway.problems import HttpResponse
-from kotoba_server.gateway.rendering import NO_STORE, json_response, to_fastapi
+from kotoba_server.gateway.rendering.responses import NO_STORE, json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedDatabase, ServedMetrics, no_parameters
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
 

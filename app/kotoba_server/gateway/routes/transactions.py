@@ -7,11 +7,11 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Depends, Query, Request, Response
 
-from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import TRANSACTIONS_PATH
-from kotoba_server.gateway.rendering import to_fastapi
-from kotoba_server.gateway.route_classes import RawRoute
+from kotoba_server.gateway.rendering.responses import to_fastapi
+from kotoba_server.gateway.routes.dependencies import handlers_of
 from kotoba_server.gateway.routes.operations import IdempotencyKey, SeenSession
+from kotoba_server.gateway.routes.route_classes import RawRoute
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
     TransactionAnswer,

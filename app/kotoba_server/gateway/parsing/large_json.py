@@ -18,7 +18,7 @@ import numpy as np
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
-from kotoba_server.gateway.batch import refuse_repeated_keys
+from kotoba_server.gateway.parsing.batch import refuse_repeated_keys
 from kotoba_server.gateway.problems import invalid
 
 __all__ = ["parse_object"]

@@ -12,11 +12,11 @@ from fastapi import Depends, Header, Request
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
-from kotoba_server.gateway.bodies import Bodies
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.metrics import Metrics
+from kotoba_server.gateway.parsing.bodies import Bodies
+from kotoba_server.gateway.parsing.requests import given_in, headers_of, parameters_of
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.requests import given_in, headers_of, parameters_of
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 

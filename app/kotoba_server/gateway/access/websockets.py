@@ -16,7 +16,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
-from kotoba_server.gateway.origin_checks import OriginChecks
+from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_response
 
 __all__ = ["close_reason", "serve_socket"]

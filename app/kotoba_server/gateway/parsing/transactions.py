@@ -10,7 +10,7 @@ from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation
 from cluster_core.graph.requests.operations import BatchOperation as CoreBatchOperation
 from cluster_core.graph.requests.validation import work_of
-from kotoba_server.gateway.batch import Malformed, read_json_batch
+from kotoba_server.gateway.parsing.batch import Malformed, read_json_batch
 from kotoba_server.gateway.schemas.operations import BatchOperation, read_operation
 
 __all__ = ["read_transaction"]

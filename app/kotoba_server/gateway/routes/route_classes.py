@@ -1,7 +1,8 @@
 """FastAPI route classes that keep request bodies within the gateway's limits.
 
 FastAPI reads a body of any size and parses it leniently. These classes leave both steps to
-:class:`~kotoba_server.gateway.bodies.Bodies`, so every route rejects a bad body in the same way.
+:class:`~kotoba_server.gateway.parsing.bodies.Bodies`, so every route rejects a bad body in the
+same way.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from fastapi import Request, Response
 from fastapi.routing import APIRoute
 from pydantic import TypeAdapter
 
-from kotoba_server.gateway.bodies import Bodies
+from kotoba_server.gateway.parsing.bodies import Bodies
 from kotoba_server.gateway.schemas.values import RequestModel
 
 __all__ = ["RawRoute", "json_route"]

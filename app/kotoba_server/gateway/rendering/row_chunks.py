@@ -7,7 +7,7 @@ from operator import itemgetter
 from types import NoneType
 from typing import Any, Final, NamedTuple
 
-from kotoba_server.gateway.nested_json import BYTES_PER_TURN, VALUES_PER_TURN
+from kotoba_server.gateway.rendering.nested_json import BYTES_PER_TURN, VALUES_PER_TURN
 
 __all__ = ["CHUNKED_ROWS_MIN", "Column", "row_chunks", "scalar_columns"]
 

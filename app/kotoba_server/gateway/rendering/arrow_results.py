@@ -20,10 +20,10 @@ import orjson
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
-from kotoba_server.gateway.cypher_results import summary_json, write_rows
-from kotoba_server.gateway.nested_json import check_size
-from kotoba_server.gateway.requests import ARROW
-from kotoba_server.gateway.row_chunks import row_chunks, scalar_columns
+from kotoba_server.gateway.parsing.requests import ARROW
+from kotoba_server.gateway.rendering.cypher_results import summary_json, write_rows
+from kotoba_server.gateway.rendering.nested_json import check_size
+from kotoba_server.gateway.rendering.row_chunks import row_chunks, scalar_columns
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult

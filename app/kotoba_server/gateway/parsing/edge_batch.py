@@ -15,7 +15,7 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge
-from kotoba_server.gateway.batch import SHORT_BYTES, refuse_repeated_keys, runs_of, work_in
+from kotoba_server.gateway.parsing.batch import SHORT_BYTES, refuse_repeated_keys, runs_of, work_in
 from kotoba_server.gateway.schemas.values import properties_of
 
 __all__ = ["read_edge_batch"]

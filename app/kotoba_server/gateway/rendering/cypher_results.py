@@ -23,11 +23,16 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.model.float_lists import is_float_list
 from cluster_core.graph.model.values import value_to_json
-from kotoba_server.gateway.nested_json import check_size, write_nested
+from kotoba_server.gateway.parsing.requests import JSON, NDJSON, while_connected
 from kotoba_server.gateway.problems import ClientGone, HttpResponse, error_response
-from kotoba_server.gateway.rendering import NO_STORE, entity_json, session_header
-from kotoba_server.gateway.requests import JSON, NDJSON, while_connected
-from kotoba_server.gateway.row_chunks import CHUNKED_ROWS_MIN, Column, row_chunks, scalar_columns
+from kotoba_server.gateway.rendering.nested_json import check_size, write_nested
+from kotoba_server.gateway.rendering.responses import NO_STORE, entity_json, session_header
+from kotoba_server.gateway.rendering.row_chunks import (
+    CHUNKED_ROWS_MIN,
+    Column,
+    row_chunks,
+    scalar_columns,
+)
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult

@@ -12,9 +12,14 @@ from starlette.types import Message, Receive, Scope
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import are_plain, are_simple, problem_of, value_from_json
-from kotoba_server.gateway.batch import refuse_repeated_keys
-from kotoba_server.gateway.bodies import PARSED_AT_ONCE_BYTES_MAX, Bodies, model_of, request_of
-from kotoba_server.gateway.parameter_memory import Claim
+from kotoba_server.gateway.parsing.batch import refuse_repeated_keys
+from kotoba_server.gateway.parsing.bodies import (
+    PARSED_AT_ONCE_BYTES_MAX,
+    Bodies,
+    model_of,
+    request_of,
+)
+from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
 
@@ -44,7 +49,7 @@ async def read_cypher_request(
     if len(body) <= PARSED_AT_ONCE_BYTES_MAX:
         request = _parsed(body)
     else:
-        from kotoba_server.gateway.large_json import parse_object  # imports numpy
+        from kotoba_server.gateway.parsing.large_json import parse_object  # imports numpy
 
         request = _validated(await parse_object(body, time_slice, claim.add))
     parameters = await _map(request.parameters or {}, "parameters", 0, time_slice)

@@ -12,10 +12,9 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
-from kotoba_server.gateway.batch import refuse_repeated_keys, refuse_very_many_values
-from kotoba_server.gateway.parameter_memory import ParameterMemory
-from kotoba_server.gateway.problems import invalid_body
-from kotoba_server.gateway.requests import (
+from kotoba_server.gateway.parsing.batch import refuse_repeated_keys, refuse_very_many_values
+from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
+from kotoba_server.gateway.parsing.requests import (
     JSON,
     Headers,
     declared_length,
@@ -24,6 +23,7 @@ from kotoba_server.gateway.requests import (
     parameters_of,
     read_body,
 )
+from kotoba_server.gateway.problems import invalid_body
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import RequestModel
 

@@ -14,10 +14,10 @@ from fastapi.openapi.docs import get_redoc_html, get_swagger_ui_html
 from fastapi.responses import HTMLResponse
 from fastapi.staticfiles import StaticFiles
 
-from kotoba_server.gateway.asyncapi import asyncapi_document
-from kotoba_server.gateway.origin_checks import page_headers
-from kotoba_server.gateway.proxies import public_prefix
-from kotoba_server.gateway.rendering import json_response, to_fastapi
+from kotoba_server.gateway.access.origin_checks import page_headers
+from kotoba_server.gateway.access.proxies import public_prefix
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.schemas.asyncapi import asyncapi_document
 
 __all__ = ["add_docs"]
 

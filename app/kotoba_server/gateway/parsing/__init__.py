@@ -1,0 +1,1 @@
+"""Request parsing: turns headers, query parameters and bodies into validated requests."""

@@ -1,0 +1,1 @@
+"""Response rendering: turns database results into JSON, NDJSON and Arrow."""
