@@ -1,9 +1,14 @@
-"""Configuration: every tunable value of the core, with its default and the reason for it."""
+"""Configuration: every tunable value of the core, with its default and the reason for it.
+
+A field that is declared with ``_setting`` is also an option of the server, an environment variable
+and a row of the manual. Operators read the first paragraph of its docstring.
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Final, Literal
+from enum import StrEnum
+from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from cluster_core.common.types import VIRTUAL_NODES_MAX
 from cluster_core.errors import InvalidRequest
@@ -19,21 +24,71 @@ __all__ = [
     "MembershipConfig",
     "RaftConfig",
     "ReplicationConfig",
+    "SettingSpec",
     "StorageConfig",
+    "Subject",
 ]
+
+T = TypeVar("T")
 
 INDEXES_CEILING: Final = 20_000
 """The highest ``indexes_max``. A new leader loads its partition's definitions in one turn."""
+
+_DAY_MS: Final = 86_400_000
+
+
+class Subject(StrEnum):
+    """The headings under which the help and the manual list the settings, in their order."""
+
+    COMMON = "Common settings"
+    PLACEMENT = "Replicas and placement"
+    NETWORK = "Network and proxies"
+    SECURITY = "Security"
+    MEMORY = "Memory"
+    STORAGE = "Storage and maintenance"
+    FAILURES = "Failure detection"
+    PROCESS = "Processes and logs"
+    LOAD_CSV = "LOAD CSV"
+    STANDBY = "Standby cluster"
+    TIMEOUTS = "Timeouts"
+    REQUESTS = "Request limits"
+    DATA = "Data limits"
+    TRANSACTIONS = "Transaction limits"
+    QUERIES = "Query limits"
+    CONCURRENCY = "Concurrency limits"
+    API_KEYS = "Limits per API key"
+
+
+class SettingSpec(NamedTuple):
+    """The entry ``setting`` in the metadata of a field that operators can set."""
+
+    subject: Subject
+    name: str
+    """Empty if the setting is named like its field."""
+    bounds: dict[str, Any]
+    """``ge``, ``gt`` and ``le``. The server checks them; a program may pass any value."""
+
+
+def _setting(default: T, subject: Subject, name: str = "", **bounds: int) -> T:
+    """Declare a field that operators can set. An integer is at least 1 unless ``ge`` is given."""
+    if type(default) is int:
+        bounds = {"ge": 1, **bounds}
+    spec = SettingSpec(subject, name, bounds)
+    return field(default=default, metadata={"setting": spec})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RaftConfig:
     """Timing and flow control of every Raft group. Times count in ticks of ``tick_ms``."""
 
-    tick_ms: int = 100
+    tick_ms: int = _setting(100, Subject.FAILURES, ge=5, le=10_000)
+    """Length of a Raft tick. Servers exchange heartbeats every tick."""
     heartbeat_ticks: int = 1
-    election_ticks: int = 10
-    """Election timeout: a follower campaigns after 10 to 20 ticks of silence, as in etcd."""
+    election_ticks: int = _setting(10, Subject.FAILURES, ge=3, le=1_000)
+    """Election timeout: a follower campaigns after one to two times this many ticks of silence. A
+    crash is detected sooner, by its broken connection.
+
+    The default is that of etcd."""
     failover_delay_ms: int = 60
     """The duration of a campaign on a busy machine. After a broken stream, the second candidate of
     a group waits twice this long for the first.
@@ -64,12 +119,12 @@ class RaftConfig:
 class MembershipConfig:
     """Failure detection. It informs status and events; it never moves data by itself."""
 
-    suspect_after_ms: int = 1_000
+    suspect_after_ms: int = _setting(1_000, Subject.FAILURES, ge=10)
     """Silence after which a server is suspected."""
-    failure_timeout_ms: int = 15_000
-    """Silence after which a server counts as failed. Re-replication starts much later, after
-    ``node_failure_timeout_ms``.
-    """
+    failure_timeout_ms: int = _setting(15_000, Subject.FAILURES, ge=10)
+    """Silence after which a server is reported as failed.
+
+    Re-replication starts much later, after ``node_failure_timeout_ms``."""
     forming_retry_ms: int = 100
     heartbeat_interval_ms: int = 250
     """Has no effect in any release: heartbeats follow ``RaftConfig.tick_ms``."""
@@ -83,8 +138,10 @@ class ReplicationConfig:
     """How long an intent's coordinator may be silent before transaction recovery takes over."""
     sweep_interval_ms: int = 500
     dedupe_retention_ms: int = 3_600_000
-    history_retention_ms: int = 86_400_000
-    """How long old versions, tombstones and change feed entries are kept: a day."""
+    history_retention_ms: int = _setting(86_400_000, Subject.STORAGE, ge=1_000)
+    """How long old versions, deletions and changes are kept for as_of, /history and resuming change
+    feeds; they may stay a sixteenth longer. Idempotency records are kept for an hour, but no longer
+    than this."""
     dedupe_entries_max: int = 100_000
     """Idempotency records per partition. At the limit, a principal that holds an equal share or
     more is refused as overloaded.
@@ -96,16 +153,24 @@ class ReplicationConfig:
     clock_offset_ms_max: int = 500
     snapshot_chunk_bytes: int = 256 << 10
     """Snapshot data that sender and receiver hold in memory; a chunk takes each of them 2 ms."""
-    snapshot_bytes_per_s: int = 64 << 20
-    """Total rate at which a server receives snapshots: about half of what a core can handle."""
-    node_failure_timeout_ms: int = 300_000
-    """Silence after which a server's replicas are re-replicated, if there are spare servers. It is
-    longer than a reboot, because copying the data costs more than waiting.
-    """
-    consistency_check_interval_ms: int = 300_000
-    """Interval between consistency checks of a partition's replicas."""
-    consistency_check_share: float = 0.01
-    """Share of a core that consistency checks may use: about 5,000 pairs/s."""
+    snapshot_bytes_per_s: int = _setting(64 << 20, Subject.STORAGE, ge=1_024)
+    """Total rate at which this server receives snapshots, for replicas that are new or too far
+    behind.
+
+    The default is about half of what a core can handle."""
+    node_failure_timeout_ms: int = _setting(300_000, Subject.FAILURES, ge=1_000)
+    """Silence after which a server's replicas are re-replicated to other servers, if there are any.
+    It stays a member and may return. Choose more than a reboot takes, and the same value on all
+    servers.
+
+    The default is longer than a reboot, because copying the data costs more than waiting."""
+    consistency_check_interval_ms: int = _setting(300_000, Subject.STORAGE, ge=1_000)
+    """Interval between consistency checks of a partition's replicas. A replica that differs is
+    reported and rebuilt."""
+    consistency_check_share: float = _setting(0.01, Subject.STORAGE, gt=0, le=1)
+    """Share of one core that all consistency checks together may use.
+
+    The default is about 5,000 pairs/s."""
     moves_max: int = 8
     """Partitions that the rebalancer moves at a time."""
     snapshots_incoming_max: int = 2
@@ -116,24 +181,29 @@ class ReplicationConfig:
 class StorageConfig:
     """Settings of this server's store and cache."""
 
-    reserve_bytes: int = 256 << 20
-    """Disk space reserved for the database's own bookkeeping, at most a sixteenth of the disk.
-    Client writes are refused once it is in use. It is four memtables, because neither a flush nor
-    opening the store may fail for lack of space.
-    """
-    cache_bytes_max: int = 64 << 20
-    """Size of the record cache (``storage/cache.py``): about 80,000 adjacency lists of ten edges. 0
-    disables it.
-    """
+    reserve_bytes: int = _setting(256 << 20, Subject.STORAGE, name="disk_reserve_bytes", ge=0)
+    """Disk space that a file in the data folder reserves for the database's own bookkeeping; at
+    most a sixteenth of a small disk. With less than half of this free, writes are refused with
+    storage_full until this much is free beside the reserve.
+
+    The default is four memtables, because neither a flush nor opening the store may fail for lack
+    of space."""
+    cache_bytes_max: int = _setting(64 << 20, Subject.MEMORY, ge=0)
+    """Memory for the cache of records and adjacency lists. A record takes its size plus 400 bytes,
+    a list 660 bytes plus 16 per edge. 0 turns the cache off.
+
+    The default is about 80,000 adjacency lists of ten edges (``storage/cache.py``)."""
     column_cache_bytes_max: int = 1 << 30
     """Size of the column cache (``columns/``), which serves Cypher reads. 0 disables it."""
     search_index_bytes_max: int = 1 << 30
     """Memory for all vector and full-text indexes (``search/``). One that does not fit fails."""
     reopen_after_ms: int = 500
     """Delay between attempts to reopen the store after a full disk; backs off to ten times."""
-    scrub_bytes_per_s: int = 8 << 20
-    """Rate at which the background scrub verifies the store's files, about 1 % of a core; 0 turns
-    it off. It pauses for ``consistency_check_interval_ms`` between passes."""
+    scrub_bytes_per_s: int = _setting(8 << 20, Subject.STORAGE, ge=0)
+    """Rate at which the background scrub reads the store's files to find damage. It pauses for
+    consistency_check_interval_ms between passes. 0 turns it off.
+
+    The default is about 1 % of a core."""
 
 
 CYPHER_LIMITS: Final = {
@@ -148,120 +218,179 @@ configuration that sets only the general limit applies it to Cypher too."""
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitConfig:
-    """Limits on requests. Each has its own error message."""
+    """Limits on requests. Each has its own error message.
 
-    body_bytes_max: int = 16 << 20
-    cypher_body_bytes_max: int = 0
-    """0 stands for the default in :data:`CYPHER_LIMITS`: 4,000 embeddings of 1,536 floats."""
-    cypher_parameter_bytes_max: int = 512 << 20
-    """Memory for the large Cypher requests of this server, as received and as decoded."""
-    entity_bytes_max: int = 1 << 20
-    property_count_max: int = 1_000
-    entity_items_max: int = 1 << 20
-    """Items in all lists of an entity together. By default only ``entity_bytes_max`` limits them.
-    An entity is processed in one turn of the event loop, so a lower limit shortens that turn."""
-    property_name_bytes_max: int = 256
-    label_count_max: int = 100
-    label_bytes_max: int = 256
-    indexes_max: int = 10_000
-    """Indexes and constraints in the cluster. The meta leader's value applies."""
-    batch_operations_max: int = 10_000
-    transaction_operations_max: int = 1_000
-    transaction_values_max: int = 8 << 20
-    """Properties and list items in all operations of a transaction. A partition evaluates them in
-    one turn of the event loop, at up to 0.5 us for each property. By default only
-    ``body_bytes_max`` limits them.
+    For a limit in :data:`CYPHER_LIMITS`, 0 stands for the default that is given there.
     """
-    transaction_bytes_max: int = 8 << 20
-    """Bytes that a transaction may write in one partition, where they form one log entry."""
-    detach_edges_max: int = 2_000_000
-    """The most edges that a detach delete removes with one vertex."""
-    detach_step_edges_max: int = 1_000
-    """A detach delete of up to this many edges takes one step; more are deleted in chunks."""
-    detach_chunk_keys_max: int = 1_000
-    """Keys in one log entry of such a chunk."""
-    transaction_detach_edges_max: int = 10_000
-    """The limit for a detach delete inside a JSON transaction, which deletes all edges at once.
-    Cypher deletes the edges of a larger vertex in chunks.
-    """
-    statement_changes_max: int = 300_000
-    """Nodes and relationships that a Cypher transaction creates, changes or deletes."""
-    statement_values_max: int = 8 << 20
-    """Properties and list items that a Cypher transaction writes."""
-    statement_bytes_max: int = 0
-    """Bytes that it writes. 0 stands for the default in :data:`CYPHER_LIMITS`."""
-    statement_detach_edges_max: int = 300_000
-    """Further relationships that it deletes by detaching nodes, unless in chunks."""
-    validated_changes_max: int = 10_000
-    """Changes of one partition since a snapshot that are checked against a transaction's searches.
-    It takes one turn of the event loop, at 1 to 10 us each.
-    """
-    transaction_memory_bytes_max: int = 2 << 30
-    """Estimated memory of all Cypher write transactions that this server runs."""
-    segment_parts_max: int = 1_000
+
+    timeout_ms: int = _setting(5_000, Subject.TIMEOUTS, le=60_000)
+    """Timeout of a request that does not set its own (?timeout_ms=), other than Cypher."""
+    timeout_ms_max: int = _setting(60_000, Subject.TIMEOUTS, le=_DAY_MS)
+    """Longest timeout that such a request may set."""
+    cypher_timeout_ms: int = _setting(0, Subject.TIMEOUTS, le=_DAY_MS)
+    """Timeout of a Cypher statement or transaction that does not set its own. If only --timeout-ms
+    is given, it applies to statements too."""
+    cypher_timeout_ms_max: int = _setting(0, Subject.TIMEOUTS, le=_DAY_MS)
+    """Longest timeout of a Cypher statement or transaction. If only --timeout-ms-max is given, it
+    applies to Cypher too."""
+    body_bytes_max: int = _setting(16 << 20, Subject.REQUESTS, ge=1_024)
+    """Maximum size of a request body, other than Cypher."""
+    cypher_body_bytes_max: int = _setting(0, Subject.REQUESTS, ge=1_024)
+    """Maximum size of a Cypher request or Bolt message. If only --body-bytes-max is given, it
+    applies to these too.
+
+    The default in :data:`CYPHER_LIMITS` holds 4,000 embeddings of 1,536 floats."""
+    cypher_characters_max: int = _setting(1 << 20, Subject.REQUESTS, le=16 << 20)
+    """Maximum length of a statement's text."""
+    cypher_tokens_max: int = _setting(50_000, Subject.REQUESTS, le=1_000_000)
+    """Maximum tokens in a statement's text.
+
+    The default is enough to create about 4,000 entities from literals. More data belongs in
+    parameters."""
+    batch_operations_max: int = _setting(10_000, Subject.REQUESTS)
+    """Maximum operations in one batch."""
+    entity_bytes_max: int = _setting(1 << 20, Subject.DATA, ge=1_024, le=4 << 20)
+    """Maximum stored size of a node or edge. Use the same value on all servers."""
+    entity_items_max: int = _setting(1 << 20, Subject.DATA)
+    """Maximum items in all lists of a node or edge.
+
+    By default only ``entity_bytes_max`` limits them. An entity is processed in one turn of the
+    event loop, so a lower limit shortens that turn."""
+    property_count_max: int = _setting(1_000, Subject.DATA)
+    """Maximum properties of a node or edge."""
+    property_name_bytes_max: int = _setting(256, Subject.DATA, le=4_096)
+    """Maximum length of a property name."""
+    indexes_max: int = _setting(10_000, Subject.DATA, le=INDEXES_CEILING)
+    """Maximum indexes and constraints in the cluster.
+
+    The meta leader's value applies."""
+    label_count_max: int = _setting(100, Subject.DATA, le=10_000)
+    """Maximum labels of a node or query."""
+    label_bytes_max: int = _setting(256, Subject.DATA, le=4_096)
+    """Maximum length of a label or relationship type."""
+    transaction_operations_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
+    """Maximum operations in a JSON transaction."""
+    transaction_values_max: int = _setting(8 << 20, Subject.TRANSACTIONS)
+    """Maximum properties and list items in a JSON transaction.
+
+    A partition evaluates them in one turn of the event loop, at up to 0.5 us for each property. By
+    default only ``body_bytes_max`` limits them."""
+    transaction_bytes_max: int = _setting(8 << 20, Subject.TRANSACTIONS, ge=1 << 20, le=16 << 20)
+    """Maximum bytes that a transaction writes in one partition, as one log entry."""
+    statement_changes_max: int = _setting(300_000, Subject.TRANSACTIONS)
+    """Maximum nodes and relationships that a Cypher transaction creates, changes or deletes."""
+    statement_values_max: int = _setting(8 << 20, Subject.TRANSACTIONS)
+    """Maximum properties and list items that a Cypher transaction writes."""
+    statement_detach_edges_max: int = _setting(300_000, Subject.TRANSACTIONS)
+    """Maximum further relationships that a Cypher transaction removes with DETACH DELETE.
+
+    Relationships that are deleted in chunks do not count."""
+    statement_bytes_max: int = _setting(0, Subject.TRANSACTIONS, ge=1_024)
+    """Maximum bytes that a Cypher transaction writes. If only --body-bytes-max is given, it applies
+    here too."""
+    validated_changes_max: int = _setting(10_000, Subject.TRANSACTIONS, le=100_000)
+    """Maximum changes of one partition since the snapshot of a Cypher transaction that searches the
+    graph and writes. They are checked in one step, at up to 10 µs each."""
+    segment_parts_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
     """Changes that a partition prepares in one step of a large Cypher transaction."""
-    segment_bytes_max: int = 1 << 20
+    segment_bytes_max: int = _setting(1 << 20, Subject.TRANSACTIONS, ge=1_024, le=4 << 20)
     """Bytes of changes after which such a step ends."""
-    open_transactions_max: int = 1_024
-    """Explicit Cypher transactions open on this server; more are refused as overloaded."""
-    concurrent_batches_max: int = 3
-    """Batches that one ``IN CONCURRENT TRANSACTIONS`` runs at a time. They share one core, so more
-    only overlap further waits for commits.
-    """
-    slow_statement_ms: int = 5_000
+    detach_edges_max: int = _setting(2_000_000, Subject.TRANSACTIONS, le=100_000_000)
+    """Maximum edges that are deleted together with a node (detach)."""
+    transaction_detach_edges_max: int = _setting(10_000, Subject.TRANSACTIONS, le=10_000)
+    """Like detach_edges_max, for a deletion inside a JSON transaction. Cypher deletes the edges of
+    a larger node in chunks.
+
+    A JSON transaction deletes all edges at once."""
+    detach_step_edges_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
+    """A node with more edges than this is deleted in chunks."""
+    detach_chunk_keys_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
+    """Keys in one such chunk, which is one log entry."""
+    query_rows_max: int = _setting(10_000, Subject.QUERIES)
+    """Maximum rows per page, groups or requested CIDs of a JSON query."""
+    query_depth_max: int = _setting(50, Subject.QUERIES)
+    """Maximum depth of a traversal."""
+    query_visited_max: int = _setting(1_000_000, Subject.QUERIES)
+    """Maximum nodes that a query visits.
+
+    Edges count too, if a traversal returns them."""
+    query_scanned_max: int = _setting(5_000_000, Subject.QUERIES)
+    """Maximum stored entries that a query or statement scans."""
+    query_held_max: int = _setting(1_000_000, Subject.QUERIES)
+    """Maximum items that a weighted path search or a join holds in memory.
+
+    An edge or partial path takes 0.3 kB."""
+    query_bytes_max: int = _setting(32 << 20, Subject.QUERIES, ge=1_024, le=48 << 20)
+    """Maximum size of a result that is not streamed."""
+    cypher_value_bytes_max: int = _setting(32 << 20, Subject.QUERIES, ge=1 << 20, le=256 << 20)
+    """Maximum size of one list, map or string that a Cypher statement builds, compares or returns.
+    A value is processed in one step, so a much higher limit delays heartbeats.
+
+    The default is a list of just over a million numbers, as ``cypher/sizes.py`` weighs it."""
+    cypher_response_bytes_max: int = _setting(128 << 20, Subject.QUERIES, ge=8 << 20)
+    """Maximum size as sent of a Cypher response, or of one part of a streamed one.
+
+    Separate from the limit on the result, because one node can appear in a million rows."""
+    cypher_parameter_bytes_max: int = _setting(512 << 20, Subject.MEMORY, ge=1 << 20)
+    """Memory for the parameters of all large Cypher requests at this server. The default is lowered
+    to a quarter of physical memory or of the cgroup's limit.
+
+    Counts them as received and as decoded."""
+    transaction_memory_bytes_max: int = _setting(2 << 30, Subject.MEMORY, ge=1 << 20)
+    """Memory of all Cypher write transactions at this server. The default is lowered to half of the
+    usable memory."""
+    cypher_memory_bytes_max: int = _setting(256 << 20, Subject.MEMORY, ge=1 << 20)
+    """Memory of one Cypher statement for sorting, grouping, searching and writing. All statements
+    of a server together may use four times as much.
+
+    The default is about a million rows."""
+    inflight_requests_max: int = _setting(4_096, Subject.CONCURRENCY)
+    """Maximum writes in flight; more get 503 overloaded."""
+    inflight_reads_max: int = _setting(256, Subject.CONCURRENCY)
+    """Maximum concurrent queries at this server; more get 503 overloaded. Reads of a single node do
+    not count.
+
+    Each may use about 300 MB."""
+    open_transactions_max: int = _setting(1_024, Subject.CONCURRENCY)
+    """Maximum open Cypher transactions at this server."""
+    concurrent_batches_max: int = _setting(3, Subject.CONCURRENCY)
+    """Batches that one IN CONCURRENT TRANSACTIONS runs at a time.
+
+    They share one core, so more only overlap further waits for commits."""
+    open_results_max: int = _setting(8, Subject.CONCURRENCY)
+    """Maximum unconsumed results of a Bolt transaction.
+
+    Each holds its rows, or a suspended statement."""
+    event_queue_max: int = _setting(10_000, Subject.CONCURRENCY)
+    """Messages queued for an event reader before it is disconnected.
+
+    The WebSocket is closed with code 1013."""
+    event_queue_bytes_max: int = _setting(16 << 20, Subject.CONCURRENCY, ge=1_024)
+    """Like event_queue_max, in bytes.
+
+    Needed because one change may have 50 kB of labels."""
+    key_requests_per_s_max: int = _setting(10_000, Subject.API_KEYS)
+    """Average requests per second for one API key at this server. Exceeding this or one of the next
+    four limits gets 429 rate_limited.
+
+    Also the burst size. About what one core serves; lower it to share a server fairly."""
+    key_bytes_per_s_max: int = _setting(128 << 20, Subject.API_KEYS, ge=1_024)
+    """Average bytes per second of request and response bodies for one API key.
+
+    The default is a 1 Gbit/s link. Also the burst size, so a Bolt message of
+    ``cypher_body_bytes_max`` must fit."""
+    key_reads_max: int = _setting(256, Subject.API_KEYS)
+    """Maximum reads in flight for one API key.
+
+    Each may hold a response of ``query_bytes_max``."""
+    key_subscribers_max: int = _setting(100, Subject.API_KEYS)
+    """Maximum WebSockets for one API key."""
+    key_idempotency_max: int = _setting(1_000_000, Subject.API_KEYS)
+    """Maximum requests with an Idempotency-Key per hour for one API key; a batch counts once.
+
+    The default is a sixth of the capacity of 64 partitions, which keep the records for an hour."""
+    slow_statement_ms: int = _setting(5_000, Subject.PROCESS, ge=0)
     """A Cypher statement that runs this long is logged, without its parameters. 0 logs none."""
-    inflight_requests_max: int = 4_096
-    """Writes in flight on this server; more are refused with 503 overloaded."""
-    inflight_reads_max: int = 256
-    """Queries running on this server, each using up to about 300 MB; more are refused with 503
-    overloaded. Point reads are not counted.
-    """
-    timeout_ms: int = 5_000
-    timeout_ms_max: int = 60_000
-    cypher_timeout_ms: int = 0
-    """0, here and in the next field, stands for the default in :data:`CYPHER_LIMITS`."""
-    cypher_timeout_ms_max: int = 0
-    query_rows_max: int = 10_000
-    query_depth_max: int = 50
-    query_visited_max: int = 1_000_000
-    """Vertices that a query visits, plus edges if a traversal returns edges."""
-    query_scanned_max: int = 5_000_000
-    query_held_max: int = 1_000_000
-    """Edges and partial paths that a weighted path search holds in memory, at 0.3 kB each."""
-    query_bytes_max: int = 32 << 20
-    cypher_memory_bytes_max: int = 256 << 20
-    """Memory of one statement for sorting, grouping, searching and writing: about a million
-    rows.
-    """
-    cypher_value_bytes_max: int = 32 << 20
-    """The weight of one value (``cypher/sizes.py``): a list of just over a million numbers."""
-    cypher_response_bytes_max: int = 128 << 20
-    """Bounds the response separately from the result: one node can appear in a million rows."""
-    cypher_characters_max: int = 1 << 20
-    cypher_tokens_max: int = 50_000
-    """Enough to create about 4,000 entities from literals. More data belongs in parameters."""
-    open_results_max: int = 8
-    """Unfinished results of a Bolt transaction. Each holds its rows, or a suspended statement."""
-    event_queue_max: int = 10_000
-    """Messages queued for one WebSocket subscriber; beyond this it is closed with code 1013."""
-    key_requests_per_s_max: int = 10_000
-    """Average request rate, with bursts of the same size. This and the next four limits apply to
-    one API key on this server, and yield 429 rate_limited. The default is about what one core
-    serves; lower it to share a server fairly.
-    """
-    key_bytes_per_s_max: int = 128 << 20
-    """Bytes of request and response bodies: a 1 Gbit/s link. It is also the burst size, so a Bolt
-    message of ``cypher_body_bytes_max`` must fit.
-    """
-    key_reads_max: int = 256
-    """Reads in flight. Each may hold a response of ``query_bytes_max``."""
-    key_subscribers_max: int = 100
-    key_idempotency_max: int = 1_000_000
-    """Requests with an Idempotency-Key per hour, the time for which their records are kept: a sixth
-    of the capacity of 64 partitions.
-    """
-    event_queue_bytes_max: int = 16 << 20
-    """``event_queue_max`` in bytes, because one change may have 50 kB of labels."""
 
     def __post_init__(self) -> None:
         for name, (general, default) in CYPHER_LIMITS.items():
@@ -287,18 +416,20 @@ class KeyConfig:
     """SHA-256 of the initial admin key. Without one, the cluster is open until the first key is
     created. It is stored at bootstrap, and a joining server takes it from the cluster.
     """
-    trusted_ms: int = 60_000
-    """How long an isolated server accepts the keys it knows, although some may have been revoked. A
-    minute outlasts elections and restarts, and stale reads are rarely wanted for longer.
-    """
+    trusted_ms: int = _setting(60_000, Subject.SECURITY, name="keys_trusted_ms", ge=5_000)
+    """How long a server that is cut off from the cluster accepts the API keys that it knows. Then
+    it refuses them (503), because they may have been revoked.
+
+    A minute outlasts elections and restarts, and stale reads are rarely wanted for longer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupConfig:
     """Server-side settings of backups. The others are part of the backup request."""
 
-    targets: tuple[str, ...] = ()
-    """Folders and buckets under which this server may write and read backups."""
+    targets: tuple[str, ...] = _setting((), Subject.COMMON, name="backup_targets")
+    """Comma-separated locations under which backups may be written and read: folders that all
+    servers share, or s3://, gs:// and az:// buckets. Default: none."""
     page_rows: int = 2_000
     """Rows in a segment, which is encoded in one turn of the event loop: about 5 ms."""
     patience_ms: int = 60_000
@@ -313,14 +444,18 @@ class BackupConfig:
 class ImportConfig:
     """The sources that ``LOAD CSV`` may read on this server. By default there are none."""
 
-    folder: str | None = None
-    """The root of ``file:///`` URLs."""
-    hosts: tuple[str, ...] = ()
-    """Each is ``host:port``, or ``host`` for the default ports of HTTP and HTTPS."""
-    mirrors: tuple[str, ...] = ()
-    """URL prefixes that stand for ``folder``."""
-    strict_quotes: bool = False
-    """A backslash inside quotes is never an escape, as in RFC 4180 but unlike in Neo4j."""
+    folder: str | None = _setting(None, Subject.LOAD_CSV, name="import_dir")
+    """Folder from which LOAD CSV reads file:/// URLs. Every writer can read all files in it.
+    Default: none."""
+    hosts: tuple[str, ...] = _setting((), Subject.LOAD_CSV, name="import_hosts")
+    """Comma-separated hosts from which LOAD CSV may download: host for the default ports of HTTP
+    and HTTPS, or host:port. Default: none."""
+    mirrors: tuple[str, ...] = _setting((), Subject.LOAD_CSV, name="import_mirrors")
+    """Comma-separated URL prefixes, such as https://example.com/data/, whose files LOAD CSV reads
+    from --import-dir instead of the network."""
+    strict_quotes: bool = _setting(False, Subject.LOAD_CSV, name="import_strict_quotes")
+    """LOAD CSV reads a backslash inside quotes literally, as in RFC 4180. By default it escapes a
+    quote or a backslash, as in Neo4j."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -329,15 +464,20 @@ class ClusterConfig:
     bootstrap; a joining server takes them from the cluster.
     """
 
-    replication_factor: int = 3
-    partition_count: int = 64
-    virtual_nodes: int = 100
-    """Placement weight: the server's share of replicas is proportional to it. Weight, zone and role
-    apply when the server joins. The cluster then stores them, and operators change them there.
-    """
-    zone: str | None = None
-    role: Literal["voter", "witness"] = "voter"
-    """A witness is a learner of every partition: it serves reads, and never votes or leads."""
+    replication_factor: int = _setting(3, Subject.PLACEMENT, le=7)
+    """Replicas of each partition. Set when the cluster is created."""
+    partition_count: int = _setting(64, Subject.PLACEMENT, le=1024)
+    """Number of partitions, each a Raft group. Set when the cluster is created."""
+    virtual_nodes: int = _setting(100, Subject.PLACEMENT, le=VIRTUAL_NODES_MAX)
+    """Placement weight: a server with 200 gets twice the replicas and leaderships of one with 100.
+    Applies when the server creates or joins a cluster; later, use kotoba members set.
+
+    Weight, zone and role apply when the server joins. The cluster then stores them."""
+    zone: str | None = _setting(None, Subject.PLACEMENT)
+    """Rack, room or availability zone. Replicas are spread over zones."""
+    role: Literal["voter", "witness"] = _setting("voter", Subject.PLACEMENT)
+    """A witness holds a replica of every partition and serves reads. It never votes or leads, and
+    no write waits for it."""
     raft: RaftConfig = field(default_factory=RaftConfig)
     membership: MembershipConfig = field(default_factory=MembershipConfig)
     replication: ReplicationConfig = field(default_factory=ReplicationConfig)

@@ -7,15 +7,39 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, get_args, get_origin
 
 import typer
+from typer.core import TyperGroup
 
+from cluster_core.common.config import Subject
 from kotoba_server.cli.options import Version, new_app
 from kotoba_server.cli.recover import recover_app
 from kotoba_server.command_errors import CommandFailed
-from kotoba_server.settings import VARIABLES_ONLY, NodeSettings, option_of
+from kotoba_server.settings import (
+    VARIABLES_ONLY,
+    NodeSettings,
+    description_of,
+    option_of,
+    subject_of,
+)
 
 __all__ = ["server_app"]
 
-server_app = new_app()
+
+class _OptionsBySubject(TyperGroup):
+    """Lists the commands in the help, and then the options under their subjects."""
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        self.format_commands(ctx, formatter)
+        sections: dict[str, list[tuple[str, str]]] = {title: [] for title in ("Options", *Subject)}
+        for option in self.get_params(ctx):
+            field = NodeSettings.model_fields.get(option.name or "")
+            if record := option.get_help_record(ctx):
+                sections[subject_of(field) if field else "Options"].append(record)
+        for title, records in sections.items():
+            with formatter.section(title):
+                formatter.write_dl(records)
+
+
+server_app = new_app(_OptionsBySubject)
 server_app.add_typer(recover_app, name="recover")
 
 
@@ -61,7 +85,7 @@ def _options_of_settings() -> inspect.Signature:
             continue
         option = typer.Option(
             *_declarations(name, field.annotation),
-            help=_help(field.description or "", field.default),
+            help=_help(description_of(field), field.default),
             show_default=False,
             metavar=_metavar(field.annotation),
         )

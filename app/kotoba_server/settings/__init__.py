@@ -15,6 +15,7 @@ command line wins. :mod:`kotoba_server.client_settings` has the settings of the 
 from __future__ import annotations
 
 from kotoba_server.client_settings import VARIABLES_ONLY, ClientSettings, SettingError, option_of
+from kotoba_server.settings.core import description_of, subject_of
 from kotoba_server.settings.loading import child_environment, load_settings, variables_of
 from kotoba_server.settings.model import NodeSettings
 from kotoba_server.settings.reference import configuration_markdown, described_settings
@@ -28,8 +29,10 @@ __all__ = [
     "child_environment",
     "configuration_markdown",
     "described_settings",
+    "description_of",
     "load_settings",
     "option_of",
     "parse_address",
+    "subject_of",
     "variables_of",
 ]

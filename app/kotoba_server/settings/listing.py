@@ -10,6 +10,7 @@ from pydantic import SecretStr, ValidationError
 from pydantic.fields import FieldInfo
 
 from cluster_core.common.deployment import Setting
+from kotoba_server.settings.core import description_of
 from kotoba_server.settings.model import NodeSettings
 
 __all__ = ["listed_settings"]
@@ -25,7 +26,7 @@ def listed_settings(settings: NodeSettings) -> list[Setting]:
             name,
             _text(getattr(settings, name)),
             _text(field.default),
-            field.description or "",
+            description_of(field),
             name in settings.model_fields_set,
             _valid_values(field),
             partial(_problem_of, settings, name),

@@ -7,13 +7,19 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import Field, SecretStr, field_validator, model_validator
+from pydantic import SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from cluster_core.common.config import CYPHER_LIMITS, ClusterConfig
+from cluster_core.common.config import CYPHER_LIMITS, ClusterConfig, Subject
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, key_in, variable_of
-from kotoba_server.settings.core import CORE_SETTINGS, DEFAULTS, CoreSettings, config_with
+from kotoba_server.settings.core import (
+    CORE_SETTINGS,
+    DEFAULTS,
+    CoreSettings,
+    config_with,
+    setting_field,
+)
 from kotoba_server.settings.memory import (
     default_column_cache_bytes,
     usable_memory_bytes,
@@ -60,154 +66,98 @@ TextList = Annotated[tuple[str, ...], NoDecode]
 class _ProcessSettings(BaseSettings):
     """Settings of the process itself: identity, network, memory, security and logs."""
 
-    node_id: str = Field(
-        "node1", description="Name of this server, unique in the cluster: letters, digits, . _ -"
-    )
-    address: str = Field(
-        "127.0.0.1:8080",
-        description="Address at which this server listens for clients, and for peers unless "
-        "--peer-address is given.",
-    )
-    advertise: str | None = Field(
-        None, description="Address at which others reach this server. Default: --address."
-    )
-    peer_address: str | None = Field(
-        None,
-        description="Separate address at which this server listens for peers; --peers then lists "
-        "such addresses. Required for TLS between peers. With 0.0.0.0, peers use the host of "
-        "--advertise.",
-    )
-    bolt_address: str | None = Field(
-        None,
-        description="Address at which this server listens for Bolt, the protocol of Neo4j's "
-        "drivers, with the same API keys and TLS. The usual port is 7687. Default: none.",
-    )
-    bolt_advertise: str | None = Field(
-        None,
-        description="Address at which drivers reach Bolt, for neo4j:// URLs. Default: "
-        "--bolt-address; with 0.0.0.0, its port at the host of --advertise.",
-    )
-    peers: TextList = Field(
-        (),
-        description="Comma-separated addresses of all servers that create the cluster, or of any "
-        "member of the cluster to join. May include this server's own. Default: a cluster of one.",
-    )
-    allowed_hosts: TextList = Field(
-        (),
-        description="Comma-separated host names, without ports, by which clients also reach this "
-        "server, such as a proxy or a container's host. A request for an unknown name gets 403 "
-        "forbidden, because a web page may have sent it.",
-    )
-    root_path: str | None = Field(
-        None,
-        description="Path prefix under which a reverse proxy serves this server, such as /graph. "
-        "The API pages and the dashboard link below it; requests are accepted with or without it.",
-    )
-    trusted_proxies: TextList = Field(
-        (),
-        description="IP addresses or networks (10.0.0.0/8) of reverse proxies, separated by "
-        "commas. For their requests, the audit log takes the client from X-Forwarded-For.",
-    )
-    data_dir: Path | None = Field(
-        None, description="Folder of this server's data. Default: ./data/<node id>."
-    )
-    processes: int | None = Field(
-        None,
-        ge=1,
-        le=64,
-        description="Run this many servers on this machine, to use its cores. They are named "
-        "<node id>-1, -2 and so on, and form one zone. Every address, also in --peers, is then "
-        "the first of this many ports. In --tls-cert and --tls-key, {node} stands for each name.",
-    )
-    column_cache_bytes_max: int | None = Field(
-        None,
-        ge=0,
-        description="Memory of each server for the column cache, which speeds up Cypher reads if "
-        "the whole graph fits. 0 turns it off. Default: a quarter of physical memory or of the "
-        "cgroup's limit, whichever is less, divided by --processes.",
-    )
-    search_index_bytes_max: int | None = Field(
-        None,
-        ge=0,
-        description="Memory of each server for all vector and full-text indexes. Searches in an "
-        "index that does not fit fail. Default: as for --column-cache-bytes-max.",
-    )
-    tls_cert: Path | None = Field(
-        None,
-        description="PEM file with this server's certificate and any intermediate certificates; "
-        "kotoba-cluster certs creates one. Changed files are reloaded within seconds.",
-    )
-    tls_key: Path | None = Field(None, description="PEM file with the private key of --tls-cert.")
-    tls_ca: Path | None = Field(
-        None,
-        description="PEM file with the certificate authorities of this cluster's servers. Peers "
-        "authenticate each other by certificates that name them.",
-    )
-    cluster_secret: SecretStr | None = Field(
-        None,
-        description="Secret of at least 16 characters that all servers share; peers without it "
-        "are refused. Prefer --cluster-secret-file or the variable, because every user of the "
-        "machine can read a command line.",
-    )
-    cluster_secret_file: Path | None = Field(
-        None, description="File that contains only the cluster secret."
-    )
-    accepted_secret: SecretStr | None = Field(
-        None,
-        description="Second secret that is accepted from peers while the cluster secret is "
-        "rotated: first the new one, then the old one.",
-    )
-    accepted_secret_file: Path | None = Field(
-        None, description="File that contains only the accepted secret."
-    )
-    admin_key_file: Path | None = Field(
-        None,
-        description="File with the API key of the first admin, the same on all servers that "
-        "create the cluster: 256 random bits, as from `openssl rand -hex 32`. Every client then "
-        "needs a key from the start. An existing cluster ignores it.",
-    )
-    admin_key: SecretStr | None = Field(
-        None, description="The admin key itself. The file takes precedence."
-    )
-    no_tls: bool = Field(
-        False,
-        description="Listen beyond this machine without TLS, because a proxy or a private network "
-        "encrypts. API keys and --cluster-secret are still required.",
-    )
-    insecure: bool = Field(
-        False,
-        description="Listen beyond this machine even without API keys, TLS or peer "
-        "authentication. Anyone who reaches the server can then read and write everything.",
-    )
-    primary_addresses: TextList = Field(
-        (),
-        description="Comma-separated URLs of the servers of the other cluster: the primary of "
-        "this one, now or after a switchover. No other URL is ever contacted.",
-    )
-    primary_key_file: Path | None = Field(
-        None, description="File with an admin's API key for the primary cluster, if it uses keys."
-    )
-    primary_ca: Path | None = Field(
-        None,
-        description="PEM file with the primary cluster's certificate authorities, trusted in "
-        "addition to the system's.",
-    )
-    forward: bool = Field(
-        False,
-        description="Forward a write to its leader instead of redirecting with 307, unless the "
-        "request says otherwise (?forward=).",
-    )
-    log_level: Literal["debug", "info", "warning", "error"] = Field(
-        "info", description="Lowest level that is logged, to stderr."
-    )
-    log_format: Literal["text", "json"] = Field(
-        "text", description="Plain text, or one JSON object per line."
-    )
-    stop_on_stdin_eof: bool = Field(
-        False,
-        description="Stop when stdin is closed, so that the server never outlives its parent "
-        "process.",
-    )
+    model_config = SettingsConfigDict(use_attribute_docstrings=True)
+
+    node_id: str = setting_field("node1", Subject.COMMON)
+    """Name of this server, unique in the cluster: letters, digits, . _ -"""
+    address: str = setting_field("127.0.0.1:8080", Subject.COMMON)
+    """Address at which this server listens for clients, and for peers unless --peer-address is
+    given."""
+    advertise: str | None = setting_field(None, Subject.COMMON)
+    """Address at which others reach this server. Default: --address."""
+    peers: TextList = setting_field((), Subject.COMMON)
+    """Comma-separated addresses of all servers that create the cluster, or of any member of the
+    cluster to join. May include this server's own. Default: a cluster of one."""
+    data_dir: Path | None = setting_field(None, Subject.COMMON)
+    """Folder of this server's data. Default: ./data/<node id>."""
+    bolt_address: str | None = setting_field(None, Subject.COMMON)
+    """Address at which this server listens for Bolt, the protocol of Neo4j's drivers, with the same
+    API keys and TLS. The usual port is 7687. Default: none."""
+    peer_address: str | None = setting_field(None, Subject.COMMON)
+    """Separate address at which this server listens for peers; --peers then lists such addresses.
+    Required for TLS between peers. With 0.0.0.0, peers use the host of --advertise."""
+    tls_cert: Path | None = setting_field(None, Subject.COMMON)
+    """PEM file with this server's certificate and any intermediate certificates; kotoba-cluster
+    certs creates one. Changed files are reloaded within seconds."""
+    tls_key: Path | None = setting_field(None, Subject.COMMON)
+    """PEM file with the private key of --tls-cert."""
+    tls_ca: Path | None = setting_field(None, Subject.COMMON)
+    """PEM file with the certificate authorities of this cluster's servers. Peers authenticate each
+    other by certificates that name them."""
+    admin_key_file: Path | None = setting_field(None, Subject.COMMON)
+    """File with the API key of the first admin, the same on all servers that create the cluster:
+    256 random bits, as from `openssl rand -hex 32`. Every client then needs a key from the start.
+    An existing cluster ignores it."""
+    bolt_advertise: str | None = setting_field(None, Subject.NETWORK)
+    """Address at which drivers reach Bolt, for neo4j:// URLs. Default: --bolt-address; with
+    0.0.0.0, its port at the host of --advertise."""
+    allowed_hosts: TextList = setting_field((), Subject.NETWORK)
+    """Comma-separated host names, without ports, by which clients also reach this server, such as a
+    proxy or a container's host. A request for an unknown name gets 403 forbidden, because a web
+    page may have sent it."""
+    root_path: str | None = setting_field(None, Subject.NETWORK)
+    """Path prefix under which a reverse proxy serves this server, such as /graph. The API pages and
+    the dashboard link below it; requests are accepted with or without it."""
+    trusted_proxies: TextList = setting_field((), Subject.NETWORK)
+    """IP addresses or networks (10.0.0.0/8) of reverse proxies, separated by commas. For their
+    requests, the audit log takes the client from X-Forwarded-For."""
+    forward: bool = setting_field(False, Subject.NETWORK)
+    """Forward a write to its leader instead of redirecting with 307, unless the request says
+    otherwise (?forward=)."""
+    cluster_secret: SecretStr | None = setting_field(None, Subject.SECURITY)
+    """Secret of at least 16 characters that all servers share; peers without it are refused. Prefer
+    --cluster-secret-file or the variable, because every user of the machine can read a command
+    line."""
+    cluster_secret_file: Path | None = setting_field(None, Subject.SECURITY)
+    """File that contains only the cluster secret."""
+    accepted_secret: SecretStr | None = setting_field(None, Subject.SECURITY)
+    """Second secret that is accepted from peers while the cluster secret is rotated: first the new
+    one, then the old one."""
+    accepted_secret_file: Path | None = setting_field(None, Subject.SECURITY)
+    """File that contains only the accepted secret."""
+    admin_key: SecretStr | None = setting_field(None, Subject.SECURITY)
+    """The first admin's API key itself. --admin-key-file takes precedence."""
+    no_tls: bool = setting_field(False, Subject.SECURITY)
+    """Listen beyond this machine without TLS, because a proxy or a private network encrypts. API
+    keys and --cluster-secret are still required."""
+    insecure: bool = setting_field(False, Subject.SECURITY)
+    """Listen beyond this machine even without API keys, TLS or peer authentication. Anyone who
+    reaches the server can then read and write everything."""
+    column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
+    """Memory of each server for the column cache, which speeds up Cypher reads if the whole graph
+    fits. 0 turns it off. Default: a quarter of physical memory or of the cgroup's limit, whichever
+    is less, divided by --processes."""
+    search_index_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
+    """Memory of each server for all vector and full-text indexes. Searches in an index that does
+    not fit fail. Default: as for --column-cache-bytes-max."""
+    primary_addresses: TextList = setting_field((), Subject.STANDBY)
+    """Comma-separated URLs of the servers of the other cluster: the primary of this one, now or
+    after a switchover. No other URL is ever contacted."""
+    primary_key_file: Path | None = setting_field(None, Subject.STANDBY)
+    """File with an admin's API key for the primary cluster, if it uses keys."""
+    primary_ca: Path | None = setting_field(None, Subject.STANDBY)
+    """PEM file with the primary cluster's certificate authorities, trusted in addition to the
+    system's."""
+    processes: int | None = setting_field(None, Subject.PROCESS, ge=1, le=64)
+    """Run this many servers on this machine, to use its cores. They are named <node id>-1, -2 and
+    so on, and form one zone. Every address, also in --peers, is then the first of this many ports.
+    In --tls-cert and --tls-key, {node} stands for each name."""
+    log_level: Literal["debug", "info", "warning", "error"] = setting_field("info", Subject.PROCESS)
+    """Lowest level that is logged, to stderr."""
+    log_format: Literal["text", "json"] = setting_field("text", Subject.PROCESS)
+    """Plain text, or one JSON object per line."""
+    stop_on_stdin_eof: bool = setting_field(False, Subject.PROCESS)
+    """Stop when stdin is closed, so that the server never outlives its parent process."""
 
 
 class NodeSettings(CoreSettings, _ProcessSettings):

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import typer
 
+from cluster_core.common.config import Subject
 from kotoba_client import AsyncClient
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -75,6 +76,16 @@ def test_every_server_setting_has_a_command_line_option(capsys: pytest.CaptureFi
     text = capsys.readouterr().out
     for name in NodeSettings.model_fields:
         assert option_of(name) in text
+
+
+def test_the_server_help_groups_the_options_by_subject(capsys: pytest.CaptureFixture[str]) -> None:
+    assert server("--help") == 0
+    sections = dict(re.findall(r"(?m)^(\S.*):\n((?: .*\n)+)", capsys.readouterr().out))
+    assert list(sections) == ["Commands", "Options", *Subject]
+    common = re.findall(r"(?m)^  (--[\w-]+)", sections[Subject.COMMON])
+    assert len(common) == 12
+    assert common[:2] == ["--node-id", "--address"]
+    assert "--tick-ms" in sections[Subject.FAILURES]
 
 
 def _commands(command: Any, name: str) -> Iterator[tuple[str, Any]]:
