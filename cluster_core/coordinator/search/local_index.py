@@ -133,11 +133,6 @@ class LocalIndex:
             self.discard()
         return self.current
 
-    def unchanged(self) -> Content | None:
-        """Return the current content if no local replica has applied anything since it was read."""
-        content = self.current
-        return None if content is None or self._feed.has_news(content.position) else content
-
     def discard(self) -> None:
         self.current = self.historic = None
 

@@ -9,7 +9,6 @@ import pytest
 
 from cluster_core.coordinator.search.feed import Position, VersionFeed
 from cluster_core.coordinator.search.local_index import LocalIndex
-from cluster_core.coordinator.search.prefetch import Prefetch
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
@@ -42,11 +41,6 @@ def searches_the_newest_rows(patch: pytest.MonkeyPatch) -> None:
     """An old snapshot sees the rows of the watermark."""
     visible = VersionedRows.visible
     patch.setattr(VersionedRows, "visible", lambda self, _: visible(self, self.watermark))
-
-
-def keeps_any_prefetch(patch: pytest.MonkeyPatch) -> None:
-    """A prefetched search is used whichever rows the snapshot sees."""
-    patch.setattr(Prefetch, "result_for", lambda self, _: self._done)
 
 
 def searches_released_rows(patch: pytest.MonkeyPatch) -> None:
@@ -132,11 +126,6 @@ MUTANTS = [
     _seen_by(
         searches_the_newest_rows,
         "a search sees no change above its timestamp",
-        schedules.search_after_each_change,
-    ),
-    _seen_by(
-        keeps_any_prefetch,
-        "a prefetched search is used only if the snapshot sees the same rows",
         schedules.search_after_each_change,
     ),
     _seen_by(

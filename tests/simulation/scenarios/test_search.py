@@ -16,7 +16,6 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
 from cluster_core.coordinator.read.version_source import VersionSource
 from cluster_core.coordinator.search import local_index
-from cluster_core.coordinator.search.prefetch import Prefetch
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import TooLarge
 from cluster_core.search import vector_space
@@ -82,24 +81,13 @@ def test_an_idle_server_reads_no_versions_and_a_busy_one_follows_unasked():
     play_searched(scenario, 0)
 
 
-def test_a_search_is_prefetched_unless_the_index_has_changed(monkeypatch):
-    result_for, used = Prefetch.result_for, []
-
-    def recorded(self, is_visible):
-        used.append(result_for(self, is_visible) is not None)
-        return result_for(self, is_visible)
-
+def test_a_query_that_the_index_refuses_fails_the_procedure():
     async def scenario(world):
-        node, other, _ = await indexed(world)
-        assert await searched(node) == [1, 2, 3]
-        await cypher(other, "CREATE (:Doc {v: [4]})")
-        assert await searched(node) == [1, 2, 3, 4]
-        assert used == [True, False]
+        (node,) = await indexed(world)
         with pytest.raises(ProcedureCallFailed, match="query vector"):
             await cypher(node, "CALL db.index.vector.queryNodes('near', 1, 'text')")
 
-    monkeypatch.setattr(Prefetch, "result_for", recorded)
-    play_searched(scenario, 0)
+    play_searched(scenario, 0, nodes=1)
 
 
 def test_a_copy_that_was_saved_before_its_graph_was_built_is_saved_again(monkeypatch):

@@ -18,7 +18,6 @@ from cluster_core.columns.arrays import EMPTY, compute
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, Timestamp
 from cluster_core.coordinator.search.local_index import Content
-from cluster_core.coordinator.search.prefetch import Prefetch
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
@@ -29,7 +28,6 @@ from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.records import EDGE
-from cluster_core.scan.host import ReadPoint
 from cluster_core.search.structure import Hits
 
 __all__ = ["IndexSearch"]
@@ -63,14 +61,13 @@ class IndexSearch:
         """The elements of the extra entries."""
         self._changed: frozenset[bytes] = frozenset()
         """The snapshot's elements that had changed when the search began."""
-        self._prefetch: Prefetch | None = None
 
     async def pages(
         self, query: IndexQuery, keep: Callable[[int], None]
     ) -> AsyncGenerator[_Page, None]:
         definition = await self._definition(query)
         self._track(definition, query)
-        point = await self._point(definition, query)
+        point = await self._reader.point()
         if point.skip_intents:
             raise Unavailable("this server has no snapshot for a search yet; try again")
         content = await self._context.searches.of(definition).at(point)
@@ -109,17 +106,6 @@ class IndexSearch:
             for label in definition.search.labels:
                 tracker.search(KINDS[query.of], (label,), None)
 
-    async def _point(self, definition: IndexDefinition, query: IndexQuery) -> ReadPoint:
-        """Return the read point. If a snapshot must be taken for it, search meanwhile."""
-        index = self._context.searches.local.get(definition.id)
-        if index is None or self._reader.snapshot is not None or self._changes.touched:
-            return await self._reader.point()
-        self._prefetch = Prefetch(index, query, _first_count(query))
-        try:
-            return await self._reader.point()
-        finally:
-            self._prefetch.cancel()
-
     async def _own_entries(self, definition: IndexDefinition, content: Content) -> list[Any]:
         """Return the entries of the changed elements, and remember whose they are."""
         assert definition.search is not None
@@ -151,16 +137,14 @@ class IndexSearch:
         structure, workers = content.structure, self._context.searches.workers
         extra = await self._own_entries(definition, content)
         is_visible = content.rows.visible_without(timestamp, self._changed)
-        done = None if self._prefetch is None else self._prefetch.result_for(is_visible)
-        parsed, hits = (_parsed(content, query), None) if done is None else (done.parsed, done.hits)
+        parsed = _parsed(content, query)
         most = len(is_visible) + len(extra)
         wanted = min(_first_count(query), most)
         seen, ceiling = EMPTY, np.inf
         while wanted:
-            if hits is None:
-                cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
-                search = partial(structure.search, parsed, wanted, is_visible, extra)
-                hits = await workers.foreground(search, cost_us)
+            cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
+            search = partial(structure.search, parsed, wanted, is_visible, extra)
+            hits = await workers.foreground(search, cost_us)
             keep(_HIT_BYTES * len(hits.rows))
             new = hits
             if len(seen):
@@ -173,7 +157,6 @@ class IndexSearch:
             if len(hits.rows) < wanted or wanted == most:
                 return
             seen, wanted = np.concatenate([seen, new.rows]), min(wanted * GROWTH, most)
-            hits = None
 
     async def _resolved(self, content: Content, hits: Hits, query: IndexQuery) -> _Page:
         """Return the elements of hits, without those that the transaction has superseded."""
