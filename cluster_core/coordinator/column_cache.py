@@ -22,7 +22,7 @@ import weakref
 from collections.abc import Callable
 from contextlib import aclosing, closing, suppress
 from itertools import compress
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -35,10 +35,15 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
-from cluster_core.common.types import META_GROUP, NodeId, Partition, Timestamp, partition_of_group
+from cluster_core.common.types import META_GROUP, NodeId, Partition, Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
-from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
+from cluster_core.coordinator.read.version_source import (
+    ChangeCursor,
+    PartitionState,
+    VersionPage,
+    VersionSource,
+)
 from cluster_core.errors import HistoryCollected, KotobaError
 from cluster_core.graph.model.records import VERTEX, record_kind
 from cluster_core.query.cached_scans import CachedGather
@@ -80,27 +85,16 @@ class _Superseded(Exception):
     """A generation cannot be advanced, because its tail is full or a mode has changed."""
 
 
-class _Current:
-    """A generation, and the state of each partition when it was last read."""
+class _Current(NamedTuple):
+    """A generation, how far it has read, and the local replicas that it has seen."""
 
-    def __init__(
-        self,
-        generation: Generation,
-        states: dict[Partition, PartitionState],
-        epoch: int,
-        replicas: dict[int, weakref.ref[Replica]],
-    ) -> None:
-        self.generation = generation
-        self.states = states
-        self.epoch = epoch
-        self.replicas = replicas
+    generation: Generation
+    cursor: ChangeCursor
+    replicas: dict[int, weakref.ref[Replica]]
 
 
 class ColumnCache:
-    """The column cache of one server.
-
-    ``epoch`` grows when the cluster's mode changes, and when a replica enters or leaves quarantine.
-    """
+    """The column cache of one server. ``epoch`` is that of :class:`ChangeCursor`."""
 
     def __init__(
         self,
@@ -202,7 +196,7 @@ class ColumnCache:
             generation = current.generation
             if point.timestamp <= generation.watermark:
                 return generation if self._has_history(generation, point) else None
-            if self._advancing is None and not self._stale(current, point):
+            if self._advancing is None and not current.cursor.stale(point):
                 generation.watermark = point.timestamp
                 return generation
             if self._advancing is None:
@@ -219,19 +213,19 @@ class ColumnCache:
     def _valid(self) -> _Current | None:
         """Return the current generation, unless rule 3 drops it."""
         current = self._current
-        if current is None:
-            return None
-        is_valid = current.epoch == self._epoch()
+        if current is not None and (self._is_replaced(current) or not current.cursor.is_valid()):
+            self._replace(None)
+        return self._current
+
+    def _is_replaced(self, current: _Current) -> bool:
+        """Return True if a local replica has been replaced. Records those that have joined."""
         for group, replica in self._host.replicas.items():
             known = current.replicas.get(group)
             if known is None and replica.has_joined:
-                known = current.replicas[group] = weakref.ref(replica)
-            if known is not None and group != META_GROUP:
-                turn = current.states[partition_of_group(group)].turn
-                is_valid = is_valid and known() is replica and replica.mode.turn <= turn
-        if not is_valid:
-            self._replace(None)
-        return self._current
+                current.replicas[group] = weakref.ref(replica)
+            elif known is not None and known() is not replica and group != META_GROUP:
+                return True
+        return False
 
     def _has_history(self, generation: Generation, point: ReadPoint) -> bool:
         """A read below the GC threshold is left to the store, which refuses it."""
@@ -239,11 +233,6 @@ class ColumnCache:
             return True
         kept_since = (replica.kept_since for replica in self._host.replicas.values())
         return point.timestamp >= max(generation.floor, *kept_since, 0)
-
-    def _stale(self, current: _Current, point: ReadPoint) -> list[Partition]:
-        """Return the partitions that may have versions between the watermark and ``point``."""
-        states = current.states
-        return [it for it, index in point.applied.items() if index > states[it].quiet_index]
 
     def _replace(self, current: _Current | None) -> None:
         if self._current is not None:
@@ -257,7 +246,7 @@ class ColumnCache:
 
     async def _advance(self, current: _Current, point: ReadPoint) -> bool:
         """Append the versions up to ``point``, and return True if that succeeded."""
-        generation, states = current.generation, dict(current.states)
+        generation, states = current.generation, dict(current.cursor.states)
         is_usable = False  # an unexpected error may leave a part of the versions in the tail
         try:
             try:
@@ -278,7 +267,7 @@ class ColumnCache:
             self._advancing = None
             if not is_usable and self._current is current:
                 self._replace(None)
-        generation.watermark, current.states = point.timestamp, states
+        generation.watermark, current.cursor.states = point.timestamp, states
         if 2 * generation.tail_rows > generation.tail_capacity and self._current is current:
             self.build(point)
         return True
@@ -305,9 +294,9 @@ class ColumnCache:
                     if bytes_left < 0:
                         raise _Overflow
 
-        servers = self._source.by_server(self._stale(current, point), point)
+        servers = self._source.by_server(current.cursor.stale(point), point)
         await together([read(server, partitions) for server, partitions in servers.items()])
-        if any(state.turn != current.states[it].turn for it, state in states.items()):
+        if not current.cursor.is_continued_by(states):
             raise _Superseded
         return vertices, edges
 
@@ -367,23 +356,22 @@ class ColumnCache:
             self._building, self._paused_until = None, loop.time() + pause_s
 
     async def _built(self, point: ReadPoint) -> _Current:
-        builder, epoch = Builder(point.timestamp), self._epoch()
+        builder, cursor = Builder(point.timestamp), ChangeCursor(self._host, self._epoch)
         began = asyncio.get_running_loop().time()
         local = self._host.replicas.items()
         replicas = {group: weakref.ref(it) for group, it in local if it.has_joined}
-        states: dict[Partition, PartitionState] = {}
         for server, partitions in self._source.by_server(sorted(point.applied), point).items():
             async with aclosing(
-                self._source.pages(server, partitions, point, None, states)
+                self._source.pages(server, partitions, point, None, cursor.states)
             ) as pages:
                 async for page in pages:
                     builder.add(*_visible(page, point.timestamp))
                     self._make_room(builder.size_bytes)
                     if len(page.finished) < len(partitions):
                         began = await _rest(began)
-                        share = (len(states) + 1) / len(point.applied)
+                        share = (len(cursor.states) + 1) / len(point.applied)
                         self._build_ends = self._build_began + (began - self._build_began) / share
-        return _Current(await builder.finish(), states, epoch, replicas)
+        return _Current(await builder.finish(), cursor, replicas)
 
     async def _derive_wanted(self, generation: Generation) -> None:
         """Build the value indexes and decode the columns that short statements keep missing."""

@@ -607,7 +607,7 @@ class Server:
             ColumnCache(
                 self._versions,
                 self.host,
-                lambda: self.mode().turn + self.comparison.quarantine_changes,
+                self._history_epoch,
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
             ),
@@ -638,7 +638,7 @@ class Server:
                 self._versions,
                 self.queries,
                 self.host,
-                lambda: self.mode().turn,
+                self._history_epoch,
                 lambda: self.comparison.quarantine_changes,
             ),
             Workers(has_threads=self._has_threads),
@@ -646,6 +646,9 @@ class Server:
             self.search_metrics,
             self.config.storage.search_index_bytes_max,
         )
+
+    def _history_epoch(self) -> int:
+        return self.mode().turn + self.comparison.quarantine_changes
 
     async def _run_searches(self) -> None:
         """Maintain the search indexes, once there are any or their saved copies are left over."""

@@ -1,15 +1,15 @@
-"""Version source: reads entity versions from replicas, local or remote, for the column cache.
+"""Version source: reads entity versions from any replica, for the column cache and search indexes.
 
 It reads a whole snapshot, or the versions written between two timestamps. The latter come from the
-change log that the changefeed and incremental backups use, so the write path does no work for the
-cache. Before a partition is read, its replica has applied the read point's index and has no intent
+change log that the changefeed and incremental backups use, so the write path does no work for
+either. Before a partition is read, its replica has applied the read point's index and has no intent
 left that could commit at or below the timestamp. Nothing can then be added to what was read.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Final, NamedTuple
@@ -27,16 +27,18 @@ from cluster_core.common.types import (
     Partition,
     Timestamp,
     group_of,
+    partition_of_group,
 )
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
+from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import decoded
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["PartitionState", "VersionPage", "VersionSource"]
+__all__ = ["ChangeCursor", "PartitionState", "VersionPage", "VersionSource"]
 
 PAGE_VERSIONS: Final = 2_000
 PAGE_BYTES: Final = 256 << 10
@@ -54,6 +56,45 @@ class PartitionState(NamedTuple):
     """The turn of its mode. A change of mode can rewrite history without a change log."""
     quiet_index: int = -1
     """A log index up to which there is neither an intent nor a version above those read."""
+
+
+class ChangeCursor:
+    """The position of derived data in the change logs of all partitions.
+
+    ``epoch`` grows when the cluster's mode changes, and when a replica enters or leaves quarantine.
+    Either can change history outside the change log.
+    """
+
+    def __init__(self, host: ReplicationHost, epoch: Callable[[], int]) -> None:
+        self.states: dict[Partition, PartitionState] = {}
+        self._host = host
+        self._epoch = epoch
+        self._first_epoch = epoch()
+
+    def stale(self, point: ReadPoint) -> list[Partition]:
+        """Return the partitions that may have unread versions at or below ``point``."""
+        states = self.states
+        return [it for it, index in point.applied.items() if index > states[it].quiet_index]
+
+    def is_valid(self) -> bool:
+        """Return False if the epoch or the mode of a local replica has changed."""
+        return self._first_epoch == self._epoch() and all(
+            replica.mode.turn <= self.states[partition_of_group(group)].turn
+            for group, replica in self._host.replicas.items()
+            if group != META_GROUP
+        )
+
+    def is_continued_by(self, states: dict[Partition, PartitionState]) -> bool:
+        """Return False if the later read that ended in ``states`` found another mode."""
+        return all(state.turn == self.states[it].turn for it, state in states.items())
+
+    def has_news(self) -> bool:
+        """Return True if the log of a local replica has grown since it was read."""
+        return any(
+            replica.applied > self.states[partition_of_group(group)].quiet_index
+            for group, replica in self._host.replicas.items()
+            if group != META_GROUP
+        )
 
 
 class VersionPage(msgspec.Struct, array_like=True):

@@ -12,16 +12,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import META_GROUP, Partition, Timestamp, id_of, partition_of_group
+from cluster_core.common.types import Partition, Timestamp, id_of
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
-from cluster_core.coordinator.read.version_source import PartitionState, VersionPage, VersionSource
+from cluster_core.coordinator.read.version_source import (
+    ChangeCursor,
+    PartitionState,
+    VersionPage,
+    VersionSource,
+)
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.blocks import encode_properties
 from cluster_core.graph.model.records import (
@@ -38,22 +42,10 @@ from cluster_core.search.rows import DIGEST_BYTES, Change
 from cluster_core.search.structure import Structure
 from cluster_core.storage import keys
 
-__all__ = ["Position", "VersionFeed"]
+__all__ = ["VersionFeed"]
 
 SNAPSHOT_TIMEOUT_S: Final = 1.0
 _SLICE_US: Final = 2_000
-
-
-@dataclass(slots=True)
-class Position:
-    """The history that an index has read: its epoch, and the state of each partition."""
-
-    epoch: int
-    states: dict[Partition, PartitionState] = field(default_factory=dict)
-
-    def stale(self, point: ReadPoint) -> list[Partition]:
-        """Return the partitions that may have unread versions at or below ``point``."""
-        return [it for it, index in point.applied.items() if index > self.states[it].quiet_index]
 
 
 class VersionFeed:
@@ -64,13 +56,13 @@ class VersionFeed:
         source: VersionSource,
         queries: Queries,
         host: ReplicationHost,
-        mode_turn: Callable[[], int],
+        epoch: Callable[[], int],
         quarantine_changes: Callable[[], int],
     ) -> None:
         self._source = source
         self._queries = queries
         self._host = host
-        self._mode_turn = mode_turn
+        self._epoch = epoch
         self._quarantine_changes = quarantine_changes
 
     @property
@@ -78,33 +70,14 @@ class VersionFeed:
         """True if some replica has been in quarantine since this server started."""
         return self._quarantine_changes() > 0
 
-    def _epoch(self) -> int:
-        return self._mode_turn() + self._quarantine_changes()
-
     async def now(self) -> ReadPoint:
         """Take a current snapshot. Raises a KotobaError."""
         snapshot, _ = await self._queries.lasting(Freshness(), None, within(SNAPSHOT_TIMEOUT_S))
         return snapshot.point
 
-    def start(self) -> Position:
-        """Return the position of an index that has read nothing."""
-        return Position(self._epoch())
-
-    def is_valid(self, position: Position) -> bool:
-        """Return False if a mode has changed, or a replica has diverged."""
-        return position.epoch == self._epoch() and all(
-            replica.mode.turn <= position.states[partition_of_group(group)].turn
-            for group, replica in self._host.replicas.items()
-            if group != META_GROUP
-        )
-
-    def has_news(self, position: Position) -> bool:
-        """Return True if the log of a local replica has grown since it was read."""
-        return any(
-            replica.applied > position.states[partition_of_group(group)].quiet_index
-            for group, replica in self._host.replicas.items()
-            if group != META_GROUP
-        )
+    def start(self) -> ChangeCursor:
+        """Return the cursor of an index that has read nothing."""
+        return ChangeCursor(self._host, self._epoch)
 
     async def changes(
         self,

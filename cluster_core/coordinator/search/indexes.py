@@ -162,16 +162,14 @@ class _Upkeep:
             await asyncio.sleep(pause_s)
 
     async def _follow(self) -> None:
-        index, feed, waited_s = self._index, self._resources.feed, self._now() - self._followed_at
+        index, waited_s = self._index, self._now() - self._followed_at
         if (content := index.valid()) is None:
             is_due = not index.is_paused
         else:
-            is_due = waited_s >= (
-                LOOK_EVERY_S if feed.has_news(content.position) else REFRESH_EVERY_S
-            )
+            is_due = waited_s >= (LOOK_EVERY_S if content.cursor.has_news() else REFRESH_EVERY_S)
         if is_due:
             del content
-            await index.at(await feed.now())
+            await index.at(await self._resources.feed.now())
             self._followed_at = self._now()
         if self._now() > index.historic_used_at + RETAINED_MS / 1000:
             index.historic = None
@@ -206,7 +204,7 @@ class _Upkeep:
         if self._index.valid() is not content:
             return
         began, definition, revision = self._now(), self._index.definition, content.rows.revision
-        turns = {partition: state.turn for partition, state in content.position.states.items()}
+        turns = {partition: state.turn for partition, state in content.cursor.states.items()}
         save = partial(saved.save, definition, turns, content.rows.image(), content.structure)
         try:
             await self._resources.workers.background(save)

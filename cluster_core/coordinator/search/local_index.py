@@ -17,8 +17,8 @@ from typing import Any, Final
 from cluster_core.common.metrics import SearchMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import Partition
-from cluster_core.coordinator.read.version_source import PartitionState
-from cluster_core.coordinator.search.feed import Position, VersionFeed
+from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState
+from cluster_core.coordinator.search.feed import VersionFeed
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -69,7 +69,7 @@ class Content:
 
     rows: VersionedRows
     structure: Structure[Any, Any]
-    position: Position
+    cursor: ChangeCursor
     saved_revision: object = None
     """The revision of the rows in the saved copy, or None if that is outdated."""
     is_historic: bool = False
@@ -129,7 +129,7 @@ class LocalIndex:
 
     def valid(self) -> Content | None:
         """Return the current content, unless history may have changed under it."""
-        if self.current is not None and not self._feed.is_valid(self.current.position):
+        if self.current is not None and not self.current.cursor.is_valid():
             self.discard()
         return self.current
 
@@ -142,7 +142,7 @@ class LocalIndex:
             content = self.valid()
             if content is None or point.timestamp > content.rows.watermark:
                 is_idle = self._task is None or self._task.done()
-                if is_idle and content is not None and not content.position.stale(point):
+                if is_idle and content is not None and not content.cursor.stale(point):
                     content.rows.settle(point.timestamp)
                     return content
                 if is_idle and content is None and self.is_paused:
@@ -165,7 +165,7 @@ class LocalIndex:
         if content is None or content.rows.floor != point.timestamp:
             return None
         self.historic_used_at = asyncio.get_running_loop().time()
-        return content if self._feed.is_valid(content.position) else None
+        return content if content.cursor.is_valid() else None
 
     def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[KotobaError | None]:
         async def run() -> KotobaError | None:
@@ -227,10 +227,10 @@ class LocalIndex:
 
     async def _advance(self, content: Content, point: ReadPoint) -> None:
         """Apply the changes up to ``point``. If they cannot all be read, none is applied."""
-        states = dict(content.position.states)
+        states = dict(content.cursor.states)
         try:
             changes = await self._changes(content, point, states)
-            if any(state.turn != content.position.states[it].turn for it, state in states.items()):
+            if not content.cursor.is_continued_by(states):
                 raise _Stale
             while changes:
                 await self._apply(content, changes.pop(0))
@@ -239,13 +239,13 @@ class LocalIndex:
         except (HistoryCollected, TooLarge):  # a build has no ended rows, so it may fit
             raise _Stale from None
         content.rows.settle(point.timestamp)
-        content.position.states = states
+        content.cursor.states = states
 
     async def _changes(
         self, content: Content, point: ReadPoint, states: dict[Partition, PartitionState]
     ) -> list[list[Change]]:
         """Return the changes of indexed content, in batches."""
-        rows, stale = content.rows, content.position.stale(point)
+        rows, stale = content.rows, content.cursor.stale(point)
         changes, digests, size = list[Change](), dict[bytes, bytes](), 0
         pages = self._feed.changes(
             self.definition, content.structure, stale, point, rows.watermark, states
@@ -275,18 +275,18 @@ class LocalIndex:
         return await self._resources.workers.foreground(partial(new_structure, self.definition))
 
     async def _built(self, point: ReadPoint, *, is_historic: bool = False) -> Content:
-        definition, position = self.definition, self._feed.start()
+        definition, cursor = self.definition, self._feed.start()
         rows = VersionedRows(point.timestamp, of_relationships=definition.for_relationships)
-        content = Content(rows, await self._structure(), position, is_historic=is_historic)
+        content = Content(rows, await self._structure(), cursor, is_historic=is_historic)
         pages = self._feed.changes(
-            definition, content.structure, sorted(point.applied), point, None, position.states
+            definition, content.structure, sorted(point.applied), point, None, cursor.states
         )
         self._unfinished.append(content)
         try:
             async with aclosing(pages):
                 async for page in pages:
                     await self._apply(content, page)
-                    self.progress = len(position.states) / len(point.applied)
+                    self.progress = len(cursor.states) / len(point.applied)
         finally:
             self._unfinished.remove(content)
             self.progress = 0.0
@@ -315,13 +315,13 @@ class LocalIndex:
         return content
 
     async def _load(self, saved: SavedCopies, point: ReadPoint) -> Content | None:
-        position, structure = self._feed.start(), await self._structure()
+        cursor, structure = self._feed.start(), await self._structure()
         load = partial(saved.load, self.definition, structure)
         if (found := await self._resources.workers.background(load)) is None:
             return None
         rows, turns = found
-        position.states = {partition: PartitionState(turn) for partition, turn in turns.items()}
-        content = Content(rows, structure, position, rows.revision)
+        cursor.states = {partition: PartitionState(turn) for partition, turn in turns.items()}
+        content = Content(rows, structure, cursor, rows.revision)
         if point.timestamp < rows.watermark:
             point = await self._feed.now()
         if point.timestamp < rows.watermark or turns.keys() != point.applied.keys():

@@ -12,7 +12,7 @@ from cluster_core.columns.read_log import ReadRecorder
 from cluster_core.columns.table import Table
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.coordinator.read.version_source import PartitionState, VersionSource
+from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState, VersionSource
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Break, Mutant, Whole
 from tests.simulation.runs import Plan
@@ -136,14 +136,8 @@ def reads_collected_changes(patch: pytest.MonkeyPatch) -> None:
 
 def outlives_a_mode(patch: pytest.MonkeyPatch) -> None:
     """A generation is kept when the mode changes."""
-    changes = ColumnCache._changes
-
-    async def careless(self: ColumnCache, current: Any, point: Any, states: Any) -> Any:
-        current.states = states  # so that no turn differs
-        return await changes(self, current, point, states)
-
     patch.setattr(ColumnCache, "_valid", lambda self: self._current)
-    patch.setattr(ColumnCache, "_changes", careless)
+    patch.setattr(ChangeCursor, "is_continued_by", lambda *_: True)
 
 
 def outlives_a_divergence(patch: pytest.MonkeyPatch) -> None:
@@ -160,14 +154,7 @@ def outlives_a_divergence(patch: pytest.MonkeyPatch) -> None:
 def outlives_a_replica(patch: pytest.MonkeyPatch) -> None:
     """A generation is kept when a local replica is replaced, also after it has diverged."""
     outlives_a_divergence(patch)
-    valid = ColumnCache._valid
-
-    def forgetful(self: ColumnCache) -> Any:
-        if self._current is not None:
-            self._current.replicas.clear()
-        return valid(self)
-
-    patch.setattr(ColumnCache, "_valid", forgetful)
+    patch.setattr(ColumnCache, "_is_replaced", lambda *_: False)
 
 
 def knows_edges_by_id(patch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.coordinator.search.feed import Position, VersionFeed
+from cluster_core.coordinator.read.version_source import ChangeCursor
 from cluster_core.coordinator.search.local_index import LocalIndex
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
@@ -24,7 +24,7 @@ AREA = "Search indexes"
 
 def searches_without_advancing(patch: pytest.MonkeyPatch) -> None:
     """The watermark moves although the logs of the partitions have grown."""
-    patch.setattr(Position, "stale", lambda *_: [])
+    patch.setattr(ChangeCursor, "stale", lambda *_: [])
 
 
 def finds_deleted_entities(patch: pytest.MonkeyPatch) -> None:
@@ -95,7 +95,7 @@ def loads_a_damaged_copy(patch: pytest.MonkeyPatch) -> None:
 
 def searches_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
     """An index is kept when a replica has diverged and is replaced."""
-    patch.setattr(VersionFeed, "is_valid", lambda *_: True)
+    patch.setattr(ChangeCursor, "is_valid", lambda *_: True)
 
 
 def reloads_a_replaced_history(patch: pytest.MonkeyPatch) -> None:

@@ -82,7 +82,7 @@ class ColumnCoherence:
             self.generations += seen[0] is not generation
             self._seen[node.name] = generation, generation.watermark
             for timestamp in sorted({generation.watermark, self._earlier(generation)}):
-                turns = {group_of(it): state.turn for it, state in current.states.items()}
+                turns = {group_of(it): state.turn for it, state in current.cursor.states.items()}
                 yield _Sample(server.node_id, generation, timestamp, turns, until)
 
     def _earlier(self, generation: Generation) -> Timestamp:
