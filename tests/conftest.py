@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -14,6 +14,8 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from kotoba_server.daemon import dev_cluster
+from tests.prerequisites import WAIVED, waived
+from tests.tiers import is_full
 
 # Hypothesis's time limits would measure the machine, not the property under test. Its examples are
 # the same in every run, unless pytest is given --hypothesis-profile=random.
@@ -25,12 +27,15 @@ settings.load_profile("repeatable")
 # These tests download from registries and take minutes, so they run only when named.
 collect_ignore = ["installed"]
 
+Report = pytest.TestReport | pytest.CollectReport
+
 SLOW_TIMEOUT_S = 600
 """The default timeout of a slow test. Some take two minutes on a busy machine."""
 
 
 def pytest_configure() -> None:
     """Give each xdist worker its own port range, so that no two pick the same port."""
+    waived()  # refuses an unknown name before any test runs
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
     first, end = dev_cluster.PORTS
     share = (end - first) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
@@ -38,12 +43,30 @@ def pytest_configure() -> None:
     dev_cluster.PORTS = (begin, begin + share)
 
 
+@pytest.hookimpl(tryfirst=True)  # before -m selects by marker
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Give slow tests their longer timeout, unless they or the command line set one."""
-    if config.getoption("timeout") is None:
-        for item in items:
-            if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
-                item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT_S))
+    """Mark the full tier, and give slow tests their longer timeout unless one is set."""
+    for item in items:
+        if is_full(item):
+            item.add_marker(pytest.mark.full)
+            item.add_marker(pytest.mark.slow)
+        has_timeout = config.getoption("timeout") is not None or item.get_closest_marker("timeout")
+        if item.get_closest_marker("slow") and not has_timeout:
+            item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT_S))
+
+
+def _failing_skips() -> Generator[None, Report, Report]:
+    """Turn a skip into a failure, unless it is for a waived prerequisite."""
+    report = yield
+    if report.skipped and f"Skipped: {WAIVED}" not in str(report.longrepr):
+        report.outcome = "failed"
+        report.longrepr = f"only a waived prerequisite may skip a test: {report.longrepr}"
+    return report
+
+
+pytest_runtest_makereport = pytest_make_collect_report = pytest.hookimpl(wrapper=True)(
+    _failing_skips
+)
 
 
 def pytest_collection_finish() -> None:

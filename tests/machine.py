@@ -14,9 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-import pytest
-
 from tests.documents import Shell
+from tests.prerequisites import missing
 
 __all__ = ["ADD_HOSTS", "HOSTS", "KEEP_NETWORK", "machine", "online", "wait_until_ready"]
 
@@ -41,14 +40,14 @@ done"""
 
 @contextmanager
 def machine(folder: Path, **settings: object) -> Iterator[Shell]:
-    """Yield an isolated shell whose servers use ``settings``. Skip the test without namespaces."""
+    """Yield an isolated shell whose servers use ``settings``. Its namespaces need root."""
     with TemporaryDirectory() as changes:
         set_up = ["sh", "-c", _SET_UP.format(add_hosts=ADD_HOSTS, changes=changes)]
         tried = subprocess.run(
             ["env", *_UNSHARE, *set_up], capture_output=True, text=True, check=False
         )
         if tried.returncode != 0:
-            pytest.skip(f"needs namespaces of its own, and so root: {tried.stderr.strip()}")
+            missing("root", tried.stderr)
         with Shell(folder, {}, disk_reserve_bytes=0, **settings) as shell:
             shell.do(KEEP_NETWORK)
             shell.run(f"exec {shlex.join(_UNSHARE)} bash --norc")

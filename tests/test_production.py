@@ -6,7 +6,6 @@ Of that page, only the multi-core commands run here. ``tests/installed`` covers 
 from __future__ import annotations
 
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -22,6 +21,7 @@ from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.settings import NodeSettings, child_environment
 from tests.documents import ROOT, typed_in
 from tests.machine import HOSTS, machine, wait_until_ready
+from tests.prerequisites import require
 
 UNIT: Final = ROOT / "systemd/kotoba.service"
 SETTINGS: Final = dict(
@@ -43,14 +43,13 @@ def test_the_systemd_unit_uses_only_valid_settings() -> None:
     assert {*SETTINGS, *in_unit} <= known
 
 
+@pytest.mark.slow
 def test_systemd_understands_the_unit(tmp_path: Path) -> None:
-    analyze = shutil.which("systemd-analyze")
-    if analyze is None:
-        pytest.skip("systemd is not installed")
+    require("systemd", "systemd-analyze")
     here = UNIT.read_text().replace("/opt/kotoba/bin/kotoba-cluster", sys.executable)
     (tmp_path / UNIT.name).write_text(here)
     done = subprocess.run(
-        [analyze, "verify", "--man=no", tmp_path / UNIT.name],
+        ["systemd-analyze", "verify", "--man=no", tmp_path / UNIT.name],
         capture_output=True,
         text=True,
         check=False,

@@ -7,12 +7,14 @@ import pytest
 from benchmarks.growth.__main__ import table
 from benchmarks.growth.run import Size, grow
 from benchmarks.usage import PROC
+from tests.prerequisites import missing
 
 
 @pytest.mark.process
 @pytest.mark.slow
-@pytest.mark.skipif(not PROC.is_dir(), reason="only Linux tells what a process takes")
 def test_a_cluster_is_filled_and_measured() -> None:
+    if not PROC.is_dir():
+        missing("linux")
     (growth,) = grow([Size(4, 2_000)], seconds=1, rounds=1)
     costs = growth.costs
     assert min(costs.write_us, costs.read_us) > 0

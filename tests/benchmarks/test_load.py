@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import shutil
 from collections import Counter
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import pytest
 
 from benchmarks.client import make_requests
 from benchmarks.load import BATCH, Measured, parse_generator, run_load, split
+from tests.prerequisites import require
 
 OUTPUT = """Running 5s test @ http://127.0.0.1:2379
   1 threads and 16 connections
@@ -73,12 +73,12 @@ def test_requests_of_the_python_client_are_unique_and_whole() -> None:
     assert read.startswith(b"GET /v1/nodes/bafy1 HTTP/1.1\r\n")
 
 
-@pytest.mark.parametrize("generator", ["wrk", "python"])
+@pytest.mark.parametrize("generator", [pytest.param("wrk", marks=pytest.mark.slow), "python"])
 async def test_a_generator_drives_a_server(
     generator: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    if generator == "wrk" and not shutil.which("wrk"):
-        pytest.skip("wrk is not installed")
+    if generator == "wrk":
+        require("wrk")
     if generator == "python":
         monkeypatch.setattr("benchmarks.load.shutil.which", lambda _: None)
     monkeypatch.chdir(Path(__file__).parents[2])

@@ -19,6 +19,7 @@ from websockets.sync.client import ClientConnection, connect
 
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster
 from tests.documents import ROOT
+from tests.prerequisites import missing
 
 SOURCE: Final = ROOT / "clients" / "typescript"
 NODE: Final = ROOT / ".venv" / "clients" / "bin" / "node"
@@ -83,10 +84,11 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
         yield nodes
 
 
-@pytest.mark.skipif(BROWSER is None, reason="there is no chromium here")
 def test_a_browser_page_writes_reads_and_subscribes(
     package: str, cluster: LocalCluster, tmp_path: Path
 ) -> None:
+    if BROWSER is None:
+        missing("chromium")
     page = f"{cluster.urls[0]}/livez"  # any page of the server's origin
     said = run_in(page, PROGRAM % (package, KEY), tmp_path / "profile")
     assert len(said["written"]) == 20

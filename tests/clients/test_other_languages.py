@@ -14,6 +14,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, blocks_of, commands_of
+from tests.prerequisites import missing, require
 
 CLIENTS: Final = ROOT / "clients"
 DOCUMENT: Final = CLIENTS / "other-languages.md"
@@ -38,8 +39,8 @@ def short_lived_jvm(monkeypatch: pytest.MonkeyPatch) -> None:
 def generator() -> Path:
     """The generator's jar. It has every dependency of the Java client except the annotations."""
     found = find_spec("openapi_generator_cli")
-    if found is None or found.origin is None or shutil.which("java") is None:
-        pytest.skip("needs java and openapi-generator: pip install --group languages")
+    assert found, "make test-full installs openapi-generator"
+    require("java")
     return Path(found.origin).with_name("openapi-generator.jar")
 
 
@@ -55,7 +56,7 @@ def test_the_go_example_prints_the_documented_output(
     generator: Path, port: str, tmp_path: Path
 ) -> None:
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/gopkg.in/validator.v2").exists():
-        pytest.skip("needs Debian's golang-go and golang-gopkg-validator.v2-dev")
+        missing("go")
     program = tmp_path / "src" / "example"
     generate("go", program.parent)
     shown = example("go", 0, port, program / "main.go")
@@ -67,7 +68,7 @@ def test_the_java_example_prints_the_documented_output(
     generator: Path, port: str, tmp_path: Path
 ) -> None:
     if shutil.which("javac") is None or not JAVA_ANNOTATIONS.exists():
-        pytest.skip("needs Debian's default-jdk-headless and libjakarta-annotation-api-java")
+        missing("java")
     generate("java", tmp_path)
     program = tmp_path / "Example.java"
     shown = example("java", 1, port, program)

@@ -1,7 +1,4 @@
-"""Fixtures for the dashboard tests: a real browser and a real cluster.
-
-The tests are skipped without ``chromium`` or Playwright (``pip install --group browser``).
-"""
+"""Fixtures for the dashboard tests: a real browser and a real cluster."""
 
 from __future__ import annotations
 
@@ -13,6 +10,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.visit import BROWSER, OPTIONS, PATIENCE_MS, Visitor
+from tests.prerequisites import require
 
 START_S: Final = 60.0
 
@@ -20,9 +18,9 @@ START_S: Final = 60.0
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Any]:
     """Module-scoped, because no other test in the process can run an event loop while it lives."""
-    playwright = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed")
-    if BROWSER is None:
-        pytest.skip("there is no chromium here")
+    require("chromium")
+    import playwright.sync_api as playwright
+
     playwright.expect.set_options(timeout=PATIENCE_MS)
     with playwright.sync_playwright() as started:
         running = started.chromium.launch(executable_path=BROWSER, args=OPTIONS)

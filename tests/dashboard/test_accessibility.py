@@ -7,10 +7,8 @@ from typing import Any
 import pytest
 
 from kotoba_client import Client
-from tests.dashboard.visit import Visitor, drawn, eventually, place_of, run
+from tests.dashboard.visit import Visitor, drawn, eventually, expect, place_of, run
 from tests.documents import ROOT
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

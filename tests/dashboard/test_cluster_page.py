@@ -9,9 +9,7 @@ import httpx
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor, eventually
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import Visitor, eventually, expect
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

@@ -10,9 +10,7 @@ from typing import Any
 import pytest
 
 from kotoba_client import Client, KotobaError
-from tests.dashboard.visit import Visitor, button, drawn, eventually, place_of, run, write
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import Visitor, button, drawn, eventually, expect, place_of, run, write
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

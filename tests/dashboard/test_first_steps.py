@@ -6,9 +6,7 @@ import pytest
 
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor, drawn, eventually
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import Visitor, drawn, eventually, expect
 
 pytestmark = pytest.mark.process
 

@@ -9,9 +9,7 @@ import pytest
 
 from kotoba_client import Client, CreateEdge, CreateNode
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import CORE, Visitor, button, drawn, eventually, place_of, run
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import CORE, Visitor, button, drawn, eventually, expect, place_of, run
 
 pytestmark = pytest.mark.process
 

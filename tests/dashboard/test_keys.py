@@ -7,9 +7,7 @@ from typing import Any
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor, eventually, run
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import Visitor, eventually, expect, run
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

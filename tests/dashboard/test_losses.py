@@ -10,9 +10,7 @@ import pytest
 
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import Visitor, expect
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

@@ -11,9 +11,7 @@ import pytest
 
 from kotoba_client import Client, CreateNode
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import CORE, Visitor, drawn, eventually, place_of, run
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import CORE, Visitor, drawn, eventually, expect, place_of, run
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

@@ -5,9 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kotoba_client import Client
-from tests.dashboard.visit import drawn, eventually
-
-expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+from tests.dashboard.visit import drawn, eventually, expect
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

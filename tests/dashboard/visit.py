@@ -17,6 +17,7 @@ __all__ = [
     "button",
     "drawn",
     "eventually",
+    "expect",
     "place_of",
     "run",
     "write",
@@ -85,6 +86,13 @@ class Visitor:
     def _look(self, request: Any) -> None:
         if not request.url.startswith((*self._urls, "data:", "blob:")):
             self.wrong.append(f"it asks {request.url}")
+
+
+def expect(actual: Any) -> Any:
+    """Playwright's ``expect``. The import is late, because ``make test`` does not install it."""
+    from playwright import sync_api
+
+    return sync_api.expect(actual)
 
 
 def eventually(holds: Callable[[], Any], within_s: float = PATIENCE_MS / 1_000) -> Any:

@@ -7,19 +7,17 @@ the host's services or network and cannot set the clock. It runs under its own c
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, NoReturn
-
-import pytest
+from typing import Final
 
 from tests.documents import COMMAND_S, Shell
 from tests.machine import ADD_HOSTS, KEEP_NETWORK
+from tests.prerequisites import missing, require
 from tests.waiting import PAUSE_S, eventually
 
 __all__ = ["booted"]
@@ -52,16 +50,15 @@ _CONFINED: Final = (
 
 @contextmanager
 def booted(folder: Path) -> Iterator[Shell]:
-    """Yield a shell in the shared ``folder``. Skip the test if the container cannot boot."""
-    if shutil.which("systemd-nspawn") is None:
-        _skip("there is no systemd-nspawn (Debian: systemd-container)")
+    """Yield a shell in the shared ``folder``. Booting the container needs root."""
+    require("systemd", "systemd-nspawn")
     with _control_group() as group, _systemd(group, folder) as first, Shell(folder, {}) as shell:
         shell.do(KEEP_NETWORK)
         enter = f"nsenter --target {first} --mount --uts --ipc --net --pid --root"
         tries = f"until {_CONFINED}; do sleep 1; done; {ADD_HOSTS} && echo it works"
         said = shell.run(f"timeout --foreground {_BOOT_S} {enter} sh -c '{tries}'")
         if "it works" not in said:
-            _skip(said[-1_000:])
+            missing("systemd", said[-1_000:])
         shell.run(f"exec {enter} bash --norc")
         shell.do(f"cd {_FOLDER}")
         yield shell
@@ -74,10 +71,10 @@ def _control_group() -> Iterator[Path]:
         group = _own_group() / f"kotoba-test-{os.getpid()}"
         group.mkdir()
     except OSError as error:
-        _skip(f"no control group can be made: {error}")
+        missing("systemd", f"no control group can be made: {error}")
     try:
         if not (group / "cgroup.kill").exists():
-            _skip("Linux is older than 5.14")
+            missing("systemd", "Linux is older than 5.14")
         try:
             yield group
         finally:
@@ -118,7 +115,9 @@ def _systemd(group: Path, folder: Path) -> Iterator[int]:
             ) as machine,
         ):
             try:
-                yield _first_process(group, machine) or _skip(console.read_text()[-1_000:])
+                yield _first_process(group, machine) or missing(
+                    "systemd", console.read_text()[-1_000:]
+                )
             finally:
                 machine.kill()
 
@@ -133,7 +132,3 @@ def _first_process(group: Path, machine: subprocess.Popen[bytes]) -> int | None:
                     return int(process)
         time.sleep(PAUSE_S)
     return None
-
-
-def _skip(reason: str) -> NoReturn:
-    pytest.skip(f"needs a machine on which it can start systemd, and so root: {reason.strip()}")

@@ -26,6 +26,7 @@ from tests.documents import (
     copy_of_the_project,
     typed_in,
 )
+from tests.prerequisites import missing
 from tests.sessions import START, check, session_of, wait_until_ready
 from tests.waiting import eventually
 
@@ -47,7 +48,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for question in (("docker", "version"), ("docker", "compose", "version")):
         asked = subprocess.run(["env", *question], capture_output=True, text=True, check=False)
         if asked.returncode != 0:
-            pytest.skip(f"needs Docker with Compose: {asked.stderr.strip()}")
+            missing("docker", asked.stderr)
     assert are_free(8080, 5), "something listens at one of the ports 8080 to 8084"
     folder = copy_of_the_project(tmp_path_factory.mktemp("containers") / "copy")
     subprocess.run(["docker", "compose", "build", "node1"], cwd=folder, check=True)
@@ -179,7 +180,7 @@ def test_with_keys_and_tls_a_key_is_required_and_prometheus_has_one(
 def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
     """Three loopback addresses stand in for the three machines."""
     if os.geteuid() != 0:
-        pytest.skip("only root gives files to the user of the image")
+        missing("root", "it gives files to the user of the image")
     make_key, certs, *_ = typed_in(ROOT / "docs/operate/tls.md")
     build, chown, run = typed_in(DOCUMENT, under="On several machines")
     for command in (make_key, certs, f"cp admin.key certs/* {tmp_path}", build, chown):

@@ -14,6 +14,7 @@ import pytest
 
 from tests.documents import ROOT, Shell, blocks_of, commands_of, copy_of_the_project, typed_in
 from tests.machine import machine, online
+from tests.prerequisites import missing
 from tests.sessions import session_of
 
 README: Final = ROOT / "README.md"
@@ -37,7 +38,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
 def use_the_python_of_the_system(shell: Shell) -> None:
     shell.do(f"unset PYTHONPATH PYTHONSAFEPATH KOTOBA_URL MAKEFLAGS; PATH={SYSTEM_PATH}")
     if shell.run("python3 -c 'import ensurepip, tomllib'"):
-        pytest.skip("the system needs Python 3.11 or newer, with venv (Debian: python3-venv)")
+        missing("system-python")
 
 
 def do(shell: Shell, command: str) -> str:

@@ -5,7 +5,6 @@ To keep tests short, it scrapes every second and its alerts fire without delay.
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -13,26 +12,22 @@ from types import TracebackType
 from typing import Any, Final
 
 import httpx
-import pytest
 import yaml
 
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from tests.documents import ROOT
+from tests.prerequisites import require
 
-__all__ = ["MONITORING", "Prometheus", "needs_prometheus", "promtool"]
+__all__ = ["MONITORING", "Prometheus", "promtool"]
 
 MONITORING: Final = ROOT / "monitoring"
 HURRY: Final = "1s"
 STOP_S: Final = 20.0
 
-needs_prometheus: Final = pytest.mark.skipif(
-    shutil.which("prometheus") is None or shutil.which("promtool") is None,
-    reason="there is no Prometheus here (Debian: apt-get install prometheus)",
-)
-
 
 def promtool(*arguments: str | Path, given: str | None = None) -> None:
     """Assert that ``promtool`` succeeds with these arguments."""
+    require("prometheus", "promtool")
     done = subprocess.run(
         ["promtool", *arguments], input=given, capture_output=True, text=True, check=False
     )
@@ -47,6 +42,7 @@ class Prometheus:
     """
 
     def __init__(self, folder: Path, urls: Sequence[str], tls: Path | None = None) -> None:
+        require("prometheus")
         (port,) = free_ports(1)
         self._url = f"http://{HOST}:{port}"
         self._log = folder / "prometheus.log"

@@ -18,7 +18,7 @@ from kotoba_server.cli.client import client_app
 from kotoba_server.gateway.main import create_app
 from tests.app.fake_database import FakeDatabase
 from tests.documents import ROOT, blocks_of
-from tests.monitoring.prometheus import MONITORING, needs_prometheus, promtool
+from tests.monitoring.prometheus import MONITORING, promtool
 
 PAGE: Final = ROOT / "docs/operate/monitoring.md"
 RULES: Final = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]
@@ -43,7 +43,7 @@ def queries() -> Iterator[str]:
         yield from (target["expr"] for target in panel.get("targets", ()))
 
 
-@needs_prometheus
+@pytest.mark.slow
 async def test_promtool_finds_nothing_wrong(metrics: str) -> None:
     promtool("check", "metrics", given=metrics)
     for configuration in sorted(MONITORING.glob("prometheus*.yml")):
@@ -51,7 +51,6 @@ async def test_promtool_finds_nothing_wrong(metrics: str) -> None:
 
 
 @pytest.mark.slow
-@needs_prometheus
 def test_each_alert_fires_in_its_situation_and_in_no_other() -> None:
     situations = Path(__file__).with_name("alerts.yml")
     promtool("test", "rules", situations)

@@ -15,7 +15,7 @@ import pytest
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.monitoring.prometheus import MONITORING, Prometheus, needs_prometheus
+from tests.monitoring.prometheus import MONITORING, Prometheus
 from tests.process.test_full_disk import disk, fill_to_the_last_byte
 from tests.waiting import eventually
 
@@ -24,7 +24,6 @@ __all__ = ["disk"]
 pytestmark = [
     pytest.mark.process,
     pytest.mark.slow,
-    needs_prometheus,
 ]
 
 START_S: Final = 60.0

@@ -28,7 +28,6 @@ def kotoba(*arguments: str) -> int:
 
 @pytest.fixture
 def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    pytest.importorskip("moto", reason="moto is not installed: pip install --group s3")
     with s3_server() as environment:
         for name, value in environment.items():
             monkeypatch.setenv(name, value)

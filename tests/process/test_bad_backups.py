@@ -18,6 +18,7 @@ from kotoba_client import Client
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports
+from tests.prerequisites import missing
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -97,7 +98,7 @@ def small(tmp_path: Path) -> Iterator[Path]:
         not shutil.which("mount")
         or subprocess.run(mount, check=False, capture_output=True).returncode
     ):
-        pytest.skip("a small file system cannot be mounted here")
+        missing("root", "a small file system cannot be mounted")
     try:
         yield folder
     finally:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +15,7 @@ import httpx
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
+from tests.prerequisites import missing, require
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -28,11 +28,10 @@ WITHIN_S: Final = 90.0
 def disk(tmp_path: Path) -> Iterator[Path]:
     folder = tmp_path / "disk"
     folder.mkdir()
-    if shutil.which("mount") is None:
-        pytest.skip("there is no mount command here to make a small file system with")
+    require("root", "mount")
     mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(folder)]
     if subprocess.run(mount, check=False, capture_output=True).returncode:
-        pytest.skip("mounting a small file system is not allowed here")
+        missing("root", "a small file system cannot be mounted")
     try:
         yield folder
     finally:

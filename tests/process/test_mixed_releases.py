@@ -14,6 +14,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT
+from tests.prerequisites import missing
 from tests.process.recorded import Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -31,7 +32,7 @@ def previous_release(tmp_path):
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"the git history with release {PREVIOUS} is not available")
+        missing("git-history", PREVIOUS)
     folder = tmp_path / "previous"
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4

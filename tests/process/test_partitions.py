@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -15,6 +14,7 @@ from typing import Final
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
+from tests.prerequisites import missing, require
 from tests.process.recorded import OVERTIME_S, Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -105,15 +105,14 @@ class NamespaceCluster(LocalCluster):
 @pytest.fixture
 def network() -> Iterator[Network]:
     made = Network(3)
-    if shutil.which("ip") is None:
-        pytest.skip("there is no ip command here to make network namespaces with")
+    require("root", "ip")
     try:
         try:
             made.up()
         except subprocess.CalledProcessError as error:
-            pytest.skip(f"network namespaces are not allowed here: {error.stderr.decode().strip()}")
+            missing("root", error.stderr.decode())
         if not made.is_open():
-            pytest.skip("a firewall of this machine drops what its namespaces send each other")
+            missing("root", "a firewall drops the traffic between network namespaces")
         yield made
     finally:
         made.down()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import socket
 import subprocess
 import sys
@@ -20,6 +19,7 @@ import typer
 from kotoba_server.cli import completion
 from kotoba_server.cli.client import client_app
 from kotoba_server.settings import child_environment
+from tests.prerequisites import require
 
 MEMBERS: Final = {
     "members": [{"node_id": f"node{number}"} for number in (1, 2)],
@@ -70,8 +70,8 @@ def url() -> Iterator[str]:
 
 def proposed(shell: str, line: str, folder: Path) -> list[str]:
     """The proposals behind ``line``, without their help."""
-    if shutil.which(shell) is None:
-        pytest.skip(f"{shell} is not installed")
+    if shell != "bash":
+        require(shell)
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(
         [shell, "-c", PRESS[shell]],

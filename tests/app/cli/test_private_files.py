@@ -16,6 +16,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.private_files import close_to_others, give_to_owner
 from tests.app.bulk_io.fake_node import FakeNode
 from tests.app.bulk_io.test_exporter import page
+from tests.prerequisites import missing
 
 START_S = 30.0
 
@@ -100,8 +101,10 @@ def test_an_export_to_a_device_does_not_replace_it(tmp_path: Path, node: FakeNod
     assert pipe.is_fifo()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
+@pytest.mark.slow
 def test_files_created_by_root_are_chowned_without_following_links(tmp_path: Path) -> None:
+    if os.geteuid() != 0:
+        missing("root")
     folder, secret = tmp_path / "data", tmp_path / "secret"
     folder.mkdir()
     os.chown(folder, 4711, 4712)
