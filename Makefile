@@ -1,8 +1,13 @@
 # Every target sets up what it needs in .venv by itself: Python 3.11 to 3.14 and make are enough.
 
 PYTHON ?= python3
-BIN := .venv/bin
-READY := .venv/.ready
+VENV := .venv
+BIN := $(VENV)/bin
+READY := $(VENV)/.ready
+TOOLS_READY := $(VENV)/.tools
+PIP := $(BIN)/python -m pip
+# Pins what pip installs to build a package, too.
+PINNED := install --quiet --disable-pip-version-check -c constraints.txt --build-constraint constraints.txt
 CLIENTS := .venv/clients
 CLIENTS_READY := $(CLIENTS)/.ready
 DOCS := .venv/docs
@@ -15,24 +20,35 @@ unexport PYTHONDONTWRITEBYTECODE
 
 FAST_TESTS := $(addprefix tests/cluster_core/,common cypher graph raft replication storage topology txn)
 
+HASH_SEED ?= 0
+SEEDED := PYTHONHASHSEED=$(HASH_SEED) $(BIN)/python
+PYTEST := $(SEEDED) -m pytest --durations 10
+PARALLEL := -n 2 --dist worksteal
+SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements
+
+# Prerequisites that may be missing; tests/prerequisites.py has their names.
+export WAIVE
+comma := ,
+waived_or_fail = $(if $(filter $(1),$(subst $(comma), ,$(WAIVE))),echo "waived: $(2)",{ echo "$(2); to run without it, set WAIVE=$(1)" >&2; exit 2; })
+
 CACHE ?= on
 SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck manual soak bench bench-graph bench-cypher clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual soak bench bench-graph bench-cypher clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
 	@echo "make demo             start three servers, load a graph, kill the leader (under 3 minutes)"
 	@echo "make test-fast        unit tests of the core, without processes or simulation (under 1 minute)"
-	@echo "make test             all tests except the slow ones (under 5 minutes)"
-	@echo "make test-slow        the slow tests: real clusters, a browser, long simulations, mutants"
-	@echo "make test-install     installation with pip and systemd, other uvicorn versions (needs root)"
-	@echo "make test-containers  the Docker instructions, if an engine is running"
+	@echo "make test             the quick tests, which need no other program (under 5 minutes)"
+	@echo "make test-slow        the other tests of the CI gate: simulations, real clusters, a browser"
+	@echo "make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker"
+	@echo "make explore          the randomized tests, with fresh seeds"
 	@echo "make lint             formatting, lints, types and import layers"
 	@echo "make sim              simulate clusters under all faults: SEEDS=1000 FIRST=0"
-	@echo "make sim-ci           simulate fresh seeds for a minute, and all regression seeds"
+	@echo "make sim-ci           simulate the regression seeds, and twelve fixed ones"
 	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting"
@@ -51,26 +67,30 @@ help:
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' || \
 	  { echo "Python 3.11 to 3.14 is needed; run make PYTHON=/path/to/python3.11" >&2; exit 2; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	@echo "setting up .venv (once; takes a minute)"
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt "pip>=25.1"
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt --group dev -e .
+	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@echo "setting up $(VENV) (once; takes a minute)"
+	@$(PIP) install --quiet --disable-pip-version-check -c constraints.txt --upgrade pip
+	@$(PIP) $(PINNED) --group dev -e .
 	@touch $(READY)
+
+# The large packages that only slow tests need.
+$(TOOLS_READY): $(READY)
+	@$(PIP) $(PINNED) --group browser --group languages --group s3
+	@touch $(TOOLS_READY)
 
 # A separate environment that has only the clients' declared dependencies.
 $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json clients/dashboard/package-lock.json | $(READY)
 	@echo "setting up $(CLIENTS), with Node.js (once; half a minute)"
 	@$(PYTHON) -m venv --without-pip $(CLIENTS)
-	@$(BIN)/python -m pip --python $(CLIENTS) install --quiet --disable-pip-version-check \
-	  -r clients/requirements.txt -e clients/python
+	@$(PIP) --python $(CLIENTS) install --quiet --disable-pip-version-check \
+	  --build-constraint constraints.txt -r clients/requirements.txt -e clients/python
 	@for package in typescript dashboard; do PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" \
 	  npm ci --prefix clients/$$package --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null || exit; done
 	@touch $(CLIENTS_READY)
 
 $(DOCS_READY): pyproject.toml constraints.txt | $(READY)
 	@$(PYTHON) -m venv --without-pip $(DOCS)
-	@$(BIN)/python -m pip --python $(DOCS) install --quiet --disable-pip-version-check \
-	  -c constraints.txt --group docs
+	@$(PIP) --python $(DOCS) $(PINNED) --group docs
 	@touch $(DOCS_READY)
 
 # An installation builds the dashboard through clients/dashboard/hatch_build.py instead.
@@ -84,21 +104,41 @@ demo: $(READY)
 	@$(BIN)/kotoba-cluster demo
 
 test: $(READY) $(CLIENTS_READY) $(DASHBOARD)
-	$(BIN)/python -m pytest -n 2 --dist worksteal -m "not slow"
+	$(PYTEST) $(PARALLEL) -m "not slow"
 
 test-fast: $(READY)
-	$(BIN)/python -m pytest -n 2 --dist worksteal -m "not (slow or process or simulation)" $(FAST_TESTS)
+	$(PYTEST) $(PARALLEL) -m "not (slow or process or simulation)" $(FAST_TESTS)
 
-test-slow: $(READY) $(CLIENTS_READY) $(DASHBOARD)
-	$(BIN)/python -m pytest -n 2 --dist worksteal -m slow
+test-slow: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
+	$(PYTEST) $(PARALLEL) -m "slow and not full"
 
 test-operations: test-slow # its earlier name
 
+# The installation tests use one core, so the TCK and the simulator run beside them.
+test-all: test test-slow test-full test-containers test-newest-python
+	@$(MAKE) --no-print-directory -j 2 test-install tck-all sim-ci
+
+test-full: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
+	$(PYTEST) $(PARALLEL) -m full
+
 test-install: $(READY) $(CLIENTS_READY)
-	$(BIN)/python -m pytest -n 0 tests/installed/test_pip.py tests/installed/test_systemd.py tests/installed/test_uvicorn.py
+	$(PYTEST) -n 0 tests/installed/test_pip.py tests/installed/test_systemd.py tests/installed/test_uvicorn.py
 
 test-containers: $(READY)
-	$(BIN)/python -m pytest -n 0 tests/installed/test_containers.py
+	$(PYTEST) -n 0 tests/installed/test_containers.py
+
+test-newest-python: $(CLIENTS_READY) $(DASHBOARD)
+ifeq ($(shell command -v python3.14),)
+	@$(call waived_or_fail,python3.14,python3.14 is not on the PATH)
+else
+	@$(MAKE) --no-print-directory test PYTHON=python3.14 VENV=.venv/python3.14
+endif
+
+explore: HASH_SEED := random
+explore: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
+	$(SIMULATE) --backups --first now --for $(SECONDS)
+	KOTOBA_TEST_SEED=now $(PYTEST) $(PARALLEL) --hypothesis-profile random -m "not (full or simulation)"
+	KOTOBA_TEST_SEED=now $(PYTEST) -n 0 tests/process/test_members.py tests/fuzz/test_schema.py tests/installed/test_uvicorn.py
 
 lint: $(READY) $(CLIENTS_READY)
 	$(BIN)/ruff format --check .
@@ -108,25 +148,32 @@ lint: $(READY) $(CLIENTS_READY)
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent check
 
 sim: $(READY)
-	@$(BIN)/python -m tests.simulation --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --backups --nodes 3 5 --first $(FIRST) --count $(SEEDS)
+	@$(SIMULATE) --backups --first $(FIRST) --count $(SEEDS)
 
 sim-ci: $(READY)
-	@$(BIN)/python -m tests.simulation --regressions --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --nodes 3 5 --first now --for 60
+	@$(SIMULATE) --regressions --first 0 --count 12
 
 sim-mutants: $(READY)
-	@$(BIN)/python -m tests.simulation.mutants
+	@$(SEEDED) -m tests.simulation.mutants
 
 fuzz: $(READY)
 	KOTOBA_FUZZ_SECONDS=$(SECONDS) KOTOBA_FUZZ_FIRST=$(patsubst 0,now,$(FIRST)) \
 	  $(BIN)/python -m pytest -q -s --timeout 0 tests/fuzz
 
 tck: $(READY)
-	@$(BIN)/python -m tests.tck "$(or $(TCK),$(error set TCK to the folder of the openCypher TCK))" '$(value ONLY)' --cache $(CACHE)
+ifdef TCK
+	@$(SEEDED) -m tests.tck "$(TCK)" '$(value ONLY)' --cache $(CACHE)
+else
+	@$(call waived_or_fail,tck,TCK does not name the folder of the openCypher TCK)
+endif
+
+tck-all: $(READY)
+	@for cache in on off evicting; do $(MAKE) --no-print-directory tck CACHE=$$cache || exit; done
 
 manual: $(READY)
 	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'
 
-soak: $(READY)
+soak: $(TOOLS_READY)
 	KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process
 
 bench: $(READY)
@@ -153,8 +200,7 @@ reference: $(READY)
 	@$(BIN)/python -m kotoba_server.cli.reference > docs/reference/cli.md
 	@$(BIN)/python -m kotoba_server.settings > docs/configuration.md
 
-screenshots: $(READY) $(DASHBOARD)
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt --group browser
+screenshots: $(TOOLS_READY) $(DASHBOARD)
 	@$(BIN)/python -m tests.dashboard.screenshots
 
 clean:

@@ -97,10 +97,10 @@ CLAIMS: Final = (
 
 TOO_LONG: Final = {
     "test-fast": "make test includes its tests",
-    "sim": "make sim-ci plays fresh seeds for a minute, by the same program",
-    "sim-mutants": "make test-slow hunts the quick ones, and tests/simulation/README.md runs one",
+    "sim": "make sim-ci plays a few seeds with the same program",
+    "sim-mutants": "make test-all tests every mutant, and tests/simulation/README.md runs one",
 }
-"""Make targets that neither a test nor ``.ci/run`` runs, and what covers them instead."""
+"""Make targets that neither a test nor a script in ``.ci/`` runs, and what covers them instead."""
 
 
 def all_typed() -> Iterator[Typed]:
@@ -143,7 +143,8 @@ def test_each_test_assignment_matches_commands_in_its_document(claim: Claim) -> 
 
 def test_documented_make_targets_run_in_ci_or_are_listed_as_too_slow() -> None:
     targets = {word for text in unclaimed(MAKE) for word in text.split()[1:] if "=" not in word}
-    by_ci = re.findall(r"^ *make ([\w-]+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    scripts = "".join((ROOT / ".ci" / name).read_text() for name in ("run", "run-all"))
+    by_ci = " ".join(re.findall(r"^step make (.+)", scripts, re.MULTILINE)).split()
     set_up = ".venv/.ready"  # a prerequisite of all the others
     assert targets - {*by_ci, set_up} == TOO_LONG.keys()
     makefile = (ROOT / "Makefile").read_text()
