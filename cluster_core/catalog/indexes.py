@@ -26,10 +26,8 @@ from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, NodeId, Timestamp
 from cluster_core.common.versions import (
     BULK_KEY_CLAIMS,
-    CONSTRAINTS,
     INDEX_KINDS,
     MANY_INDEXES,
-    SEARCH_INDEXES,
     require_version,
 )
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
@@ -37,15 +35,16 @@ from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
     SearchSchema,
+    declared_kind,
     decode_definition,
     has_node_keys,
     is_constraint,
-    is_extended_constraint,
     is_plain,
     name_of,
     properties_of,
     target_of,
 )
+from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import Problem, invalid
 from cluster_core.graph.requests.operations import CreateNode
@@ -440,12 +439,9 @@ def require_room_for(count: int, limits: LimitConfig, cluster_version: int) -> N
 
 def require_kinds(indexes: Collection[IndexDefinition], cluster_version: int) -> None:
     """Raise InvalidRequest if an older server, which would misread an index, may be a member."""
-    if any(map(is_extended_constraint, indexes)):
-        require_version(cluster_version, CONSTRAINTS, "this kind of constraint")
-    if any(one.search is not None for one in indexes):
-        require_version(cluster_version, SEARCH_INDEXES, "a vector or full-text index")
-    if not all(map(is_plain, indexes)):
-        require_version(cluster_version, INDEX_KINDS, "a composite, text, point or lookup index")
+    for index in indexes:
+        if not is_plain(index):
+            require_version(cluster_version, *kind_named(declared_kind(index)).gate)
 
 
 def declare_in(

@@ -7,6 +7,7 @@ from cluster_core.cypher.index_options import check_options, search_schema
 from cluster_core.cypher.parser.clauses import CreateIndex
 from cluster_core.cypher.store import Index, Store
 from cluster_core.cypher.values import Datum
+from cluster_core.graph.indexes.kinds import kind_named
 
 __all__ = ["checked_name", "create_index"]
 
@@ -25,7 +26,7 @@ async def create_index(command: CreateIndex, name: str, options: Datum, store: S
     wanted = Index(
         command.label,
         tuple(command.properties),
-        command.kind in ("unique", "key"),
+        kind_named(command.kind).is_unique,
         name,
         for_relationships=command.for_relationships,
         kind=command.kind,

@@ -12,21 +12,10 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.indexes.definitions import SearchSchema
+from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.search.kinds import normalized_config
 
-__all__ = ["PROVIDERS", "check_options", "search_schema"]
-
-PROVIDERS: Final = {
-    "range": ("range-1.0",),
-    "unique": ("range-1.0",),
-    "key": ("range-1.0",),
-    "text": ("text-2.0", "text-1.0"),
-    "point": ("point-1.0",),
-    "lookup": ("token-lookup-1.0",),
-    "vector": ("vector-2.0", "vector-1.0"),
-    "fulltext": ("fulltext-1.0",),
-}
-"""Neo4j's index providers for each kind that has an index. The first is the default."""
+__all__ = ["check_options", "search_schema"]
 
 _POINT_DIMENSIONS: Final = {
     f"spatial.{system}{suffix}.{end}": dimensions
@@ -55,12 +44,12 @@ def search_schema(kind: str, labels: Sequence[str], options: Datum) -> SearchSch
         settings: dict[str, Any] = normalized_config(kind, config)
     except InvalidRequest as error:
         raise argument_error(error.detail) from None
-    provider = given.get("indexprovider", PROVIDERS[kind][0])
+    provider = given.get("indexprovider", kind_named(kind).providers[0])
     return SearchSchema(tuple(labels), provider, tuple(sorted(settings.items())))
 
 
 def _options(kind: str, options: Datum) -> dict[str, Datum]:
-    providers = PROVIDERS.get(kind, ())
+    providers = kind_named(kind).providers
     given = _entries("OPTIONS", options, ("indexProvider", "indexConfig") if providers else ())
     if "indexprovider" in given and given["indexprovider"] not in providers:
         raise argument_error(f"indexProvider must be {' or '.join(map(repr, providers))} here")

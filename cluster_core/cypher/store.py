@@ -33,6 +33,7 @@ from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import SearchSchema, default_name
+from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
 
@@ -97,7 +98,7 @@ class Index(NamedTuple):
     """``label`` is a relationship type."""
     population_percent: float = 100.0
     kind: str = "range"
-    """range, text, point, lookup, vector or fulltext; or unique, key, exists or type."""
+    """A name from ``graph/indexes/kinds.py``."""
     property_type: str = ""
     """The normalized name of the type that a type constraint requires."""
     id: int = 0
@@ -114,7 +115,7 @@ class Index(NamedTuple):
 
     @property
     def is_constraint(self) -> bool:
-        return self.unique or self.kind in ("exists", "type")
+        return self.unique or kind_named(self.kind).has_rule
 
     @property
     def default_name(self) -> str:

@@ -1,4 +1,4 @@
-"""The kinds of search indexes. Each library is imported when its kind is first used."""
+"""The structure of each search kind. Its library is imported when the kind is first used."""
 
 from __future__ import annotations
 

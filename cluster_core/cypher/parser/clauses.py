@@ -13,6 +13,7 @@ from cluster_core.cypher.parser.expressions import (
     Placed,
     Variable,
 )
+from cluster_core.graph.indexes.kinds import kind_named
 
 
 @dataclass(slots=True)
@@ -223,7 +224,7 @@ class CreateIndex(Placed):
 
     @property
     def is_constraint(self) -> bool:
-        return self.kind in ("unique", "key", "exists", "type")
+        return kind_named(self.kind).is_constraint
 
 
 @dataclass(slots=True)

@@ -10,11 +10,11 @@ from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import Constant, Expression, Parameter
 from cluster_core.cypher.parser.lexer import PARAMETER
 from cluster_core.cypher.parser.types import type_spec
-from cluster_core.graph.indexes.definitions import SEARCH_KINDS
+from cluster_core.graph.indexes.kinds import KINDS
 
 __all__ = ["schema_command", "shown", "shown_schema"]
 
-_INDEX_KINDS: Final = ("RANGE", "TEXT", "POINT", "LOOKUP", "FULLTEXT", "VECTOR")
+_INDEX_KINDS: Final = {name.upper() for name, kind in KINDS.items() if not kind.is_constraint}
 _ENTITIES: Final = {"NODE": "NODE", "REL": "RELATIONSHIP", "RELATIONSHIP": "RELATIONSHIP"}
 _CONSTRAINT_FILTERS: Final = {
     ("UNIQUE",): "unique",
@@ -121,14 +121,14 @@ def _head(parser: ExpressionParser, kind: str) -> tuple[CreateIndex, str]:
     variable, labels = parser.variable().name, list[str]()
     if kind != "lookup":
         parser.expect(":")
-        while not labels or (kind == "fulltext" and parser.accept("|")):
+        while not labels or (KINDS[kind].is_multi_label and parser.accept("|")):
             labels.append(parser.name("a relationship type" if for_relationships else "a label"))
     if for_relationships:
         parser.expect("]", "-")
         parser.accept(">")
         parser.expect("(")
     parser.expect(")")
-    if kind in SEARCH_KINDS:
+    if KINDS[kind].is_search:
         return CreateIndex(
             name, kind, "", for_relationships, if_not_exists, labels=labels
         ), variable
@@ -138,7 +138,7 @@ def _head(parser: ExpressionParser, kind: str) -> tuple[CreateIndex, str]:
 def _create_index(parser: ExpressionParser, kind: str) -> CreateIndex:
     command, variable = _head(parser, kind)
     parser.expect("ON")
-    if kind == "fulltext":
+    if KINDS[kind].is_multi_label:
         parser.expect("EACH", "[")
         command.properties = parser.separated(lambda: _property(parser, variable))
         parser.expect("]")
@@ -176,10 +176,9 @@ def _create_constraint(parser: ExpressionParser) -> CreateIndex:
 
 def _finish(parser: ExpressionParser, command: CreateIndex) -> CreateIndex:
     """Check the number of properties, and parse ``OPTIONS``."""
-    if len(command.properties) > 1 and command.kind not in ("range", "unique", "key", "fulltext"):
-        noun = {"exists": "an existence constraint", "type": "a type constraint"}
-        what = noun.get(command.kind, f"a {command.kind} index")
-        raise parser.refusal(f"{what} has exactly one property")
+    kind = KINDS[command.kind]
+    if len(command.properties) > 1 and not kind.is_composite:
+        raise parser.refusal(f"{kind.noun} has exactly one property")
     if parser.accept("OPTIONS"):
         if parser.key not in ("{", PARAMETER):
             raise parser.unexpected("a map or a parameter")

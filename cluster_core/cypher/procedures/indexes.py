@@ -10,21 +10,15 @@ from operator import attrgetter
 from typing import Final
 
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, argument_error
-from cluster_core.cypher.index_options import PROVIDERS
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Index, Store
 from cluster_core.cypher.values import Datum, Kind
+from cluster_core.graph.indexes.kinds import kind_named
 
-__all__ = ["SHOWN", "TABLE", "name_of"]
+__all__ = ["SHOWN", "TABLE", "constraint_type", "name_of"]
 
 _AWAIT_POLL_S: Final = 0.05
 _STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
-_CONSTRAINT_TYPES: Final = {
-    "unique": "UNIQUENESS",
-    "key": "KEY",
-    "exists": "PROPERTY_EXISTENCE",
-    "type": "PROPERTY_TYPE",
-}
 
 
 def name_of(index: Index) -> str:
@@ -45,16 +39,17 @@ def _constraint_kind(index: Index) -> str:
     return index.kind if index.is_constraint else ""
 
 
-def _constraint_type(index: Index) -> str:
-    name = f"{_entity(index)}_{_CONSTRAINT_TYPES[index.kind]}"
+def constraint_type(index: Index) -> str:
+    """Return the type that ``SHOW CONSTRAINTS`` reports."""
+    name = f"{_entity(index)}_{kind_named(index.kind).constraint_type}"
     return "UNIQUENESS" if name == "NODE_UNIQUENESS" else name
 
 
 def _options(index: Index) -> Datum:
     if index.search is not None:
         return {"indexConfig": dict(index.search.config), "indexProvider": index.search.provider}
-    providers = PROVIDERS.get(index.kind)
-    return providers and {"indexConfig": {}, "indexProvider": providers[0]}
+    providers = kind_named(index.kind).providers
+    return {"indexConfig": {}, "indexProvider": providers[0]} if providers else None
 
 
 def _failure(index: Index) -> str:
@@ -72,6 +67,7 @@ def _literal(setting: object) -> str:
 
 
 def _create_statement(index: Index) -> str:
+    kind = kind_named(index.kind)
     variable = "r" if index.for_relationships else "n"
     element = f"{variable}:{'|'.join(map(_quoted, index.labels))}" if index.labels else variable
     pattern = f"()-[{element}]-()" if index.for_relationships else f"({element})"
@@ -79,20 +75,15 @@ def _create_statement(index: Index) -> str:
     properties = f"({', '.join(f'{variable}.{_quoted(it)}' for it in index.properties)})"
     if index.kind == "lookup":
         properties = "EACH type(r)" if index.for_relationships else "EACH labels(n)"
-    if index.kind == "fulltext":
+    if kind.is_multi_label:
         properties = f"EACH [{properties[1:-1]}]"
     if (search := index.search) is not None:
         config = ",".join(f"{_quoted(name)}: {_literal(value)}" for name, value in search.config)
         properties += f" OPTIONS {{indexConfig: {{{config}}}, indexProvider: '{search.provider}'}}"
     if not index.is_constraint:
         return f"CREATE {index.kind.upper()} INDEX {head} ON {properties}"
-    requirements = {
-        "unique": "UNIQUE",
-        "key": f"{_entity(index)} KEY",
-        "exists": "NOT NULL",
-        "type": f":: {index.property_type}",
-    }
-    return f"CREATE CONSTRAINT {head} REQUIRE {properties} IS {requirements[index.kind]}"
+    requirement = kind.requirement.format(entity=_entity(index), type=index.property_type)
+    return f"CREATE CONSTRAINT {head} REQUIRE {properties} IS {requirement}"
 
 
 _Columns = dict[str, tuple[Kind, Callable[[Index], Datum]]]
@@ -124,7 +115,7 @@ _INDEX_COLUMNS: Final[_Columns] = {
 }
 _CONSTRAINT_COLUMNS: Final[_Columns] = {
     **_NAMED,
-    "type": (Kind.STRING, _constraint_type),
+    "type": (Kind.STRING, constraint_type),
     **_SCHEMA,
     "ownedIndex": (Kind.STRING, lambda it: it.name if it.unique else None),
     "propertyType": (Kind.STRING, lambda it: it.property_type or None),

@@ -33,6 +33,7 @@ from typing import Any, Final
 import msgspec
 
 from cluster_core.common.types import GroupId, Name, Timestamp
+from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
@@ -41,13 +42,13 @@ from cluster_core.storage import keys
 __all__ = [
     "NO_INDEXES",
     "PRESENT",
-    "SEARCH_KINDS",
     "VALUE_BYTES_MAX",
     "IndexDefinition",
     "IndexState",
     "Indexes",
     "SearchSchema",
     "content_labels",
+    "declared_kind",
     "decode_definition",
     "default_name",
     "encode_definition",
@@ -95,9 +96,6 @@ class IndexState(IntEnum):
     GONE = 4
 
 
-SEARCH_KINDS: Final = ("vector", "fulltext")
-
-
 class SearchSchema(msgspec.Struct, frozen=True, gc=False):
     """The labels or relationship types of a search index, and its normalized options."""
 
@@ -128,9 +126,7 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     (``catalog/key_claims.py``).
     """
     kind: str = "range"
-    """range, text, point, lookup, vector or fulltext; or the rule of a property constraint: exists,
-    type or key.
-    """
+    """A name from ``kinds.py``, but ``range`` for a uniqueness constraint."""
     composite: tuple[str, ...] = ()
     """The properties in the declared order, if there are several or this is a search index."""
     property_type: str = ""
@@ -162,7 +158,7 @@ def has_node_keys(index: IndexDefinition) -> bool:
 
 def has_rule(index: IndexDefinition) -> bool:
     """Return True for a property constraint. Only a key, which is also unique, has entries."""
-    return index.kind in ("exists", "type", "key")
+    return kind_named(index.kind).has_rule
 
 
 def is_constraint(index: IndexDefinition) -> bool:
@@ -206,24 +202,28 @@ def indexed_by(index: IndexDefinition) -> IndexedBy:
 
 
 def is_plain(index: IndexDefinition) -> bool:
-    """Return True if servers below ``versions.INDEX_KINDS`` understand the definition."""
-    return index.kind == "range" and bool(index.unique or not index.composite)
+    """Return True if it needs no version gate: unique on nodes, or a range on one property."""
+    is_extended = index.for_relationships if index.unique else index.composite
+    return index.kind == "range" and not is_extended
+
+
+def declared_kind(index: IndexDefinition) -> str:
+    """Return the name of the index's row in ``kinds.py``."""
+    return "unique" if index.unique and index.kind == "range" else index.kind
 
 
 def name_of(index: IndexDefinition) -> str:
     if index.name:
         return index.name
-    kind = "unique" if index.unique and index.kind == "range" else index.kind
-    names = properties_of(index)
     label = index.label if index.search is None else "_".join(index.search.labels)
-    return default_name(kind, label, names, index.for_relationships)
+    return default_name(declared_kind(index), label, properties_of(index), index.for_relationships)
 
 
 def default_name(kind: str, label: str, properties: Sequence[str], for_relationships: bool) -> str:
     """Return the name of an index or constraint that was declared without one."""
     if kind == "lookup":
         return "lookup_types" if for_relationships else "lookup_labels"
-    names = sorted(properties) if kind in ("unique", "key") else properties
+    names = sorted(properties) if kind_named(kind).is_unique else properties
     return "_".join(("index" if kind == "range" else kind, label, *names))
 
 

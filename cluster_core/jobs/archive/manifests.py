@@ -17,7 +17,8 @@ from msgspec import Meta
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, InvalidRequest
-from cluster_core.graph.indexes.definitions import SEARCH_KINDS, SearchSchema
+from cluster_core.graph.indexes.definitions import SearchSchema
+from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.graph.model.cid import cid_text, parse_cid
 from cluster_core.jobs.archive.rows import added
@@ -78,9 +79,10 @@ class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
     search: SearchSchema | None = None
 
     def __post_init__(self) -> None:
-        if self.search is not None or self.kind in SEARCH_KINDS:
+        is_search = kind_named(self.kind).is_search
+        if self.search is not None or is_search:
             is_complete = self.search and self.search.labels and self.composite
-            if self.label or self.unique or self.kind not in SEARCH_KINDS or not is_complete:
+            if self.label or self.unique or not is_search or not is_complete:
                 raise ValueError("a vector or full-text index has labels, properties and options")
         elif {bool(self.label), bool(self.property)} != {self.kind != "lookup"}:
             raise ValueError("an index has a label and a property, unless it is a lookup index")

@@ -18,7 +18,7 @@ from cluster_core.errors import NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
-    has_rule,
+    declared_kind,
     is_constraint,
     name_of,
     properties_of,
@@ -183,7 +183,7 @@ def _as_index(definition: IndexDefinition, state: str = "ready", percent: float 
         state,
         definition.for_relationships,
         percent,
-        "unique" if definition.unique and not has_rule(definition) else definition.kind,
+        declared_kind(definition),
         definition.property_type,
         id=definition.id,
         search=definition.search,

@@ -8,6 +8,7 @@ from typing import Final
 
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.procedures.arguments import option, present, strings
+from cluster_core.cypher.procedures.indexes import constraint_type
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.procedures.survey import sampled
 from cluster_core.cypher.sizes import require_room, weight
@@ -16,12 +17,6 @@ from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]
 
-_CONSTRAINTS: Final = {
-    "unique": "UNIQUENESS",
-    "key": "NODE_KEY",
-    "exists": "NODE_PROPERTY_EXISTENCE",
-    "type": "NODE_PROPERTY_TYPE",
-}
 _STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
 _INDEX: Final = {
     "name": Kind.STRING,
@@ -47,7 +42,7 @@ async def _nodes(call: Invocation, config: Datum) -> Pages:
             continue
         head = [f":{it.label}({','.join(it.properties)})", it.label, list(it.properties)]
         if it.is_constraint:
-            yield [[*head, "", _CONSTRAINTS[it.kind], 0.0, 0, 0.0]]
+            yield [[*head, "", constraint_type(it), 0.0, 0, 0.0]]
         if it.unique or not it.is_constraint:
             nodes = (await call.store.graph_stats([it.label], [])).nodes[it.label]
             per_value = 1.0 if it.unique else min(map(nodes.per_value, it.properties))

@@ -1,0 +1,110 @@
+"""The kinds of indexes and constraints, in one table.
+
+The parser, the options, the version gate and the ``SHOW`` commands read a kind's row. A search kind
+also has a structure, which ``search/kinds.py`` imports on first use.
+
+The names are those of Cypher. A stored definition has them too, except that it records a uniqueness
+constraint as a range index with ``unique`` properties.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from cluster_core.common.versions import CONSTRAINTS, INDEX_KINDS, SEARCH_INDEXES
+
+__all__ = ["KINDS", "IndexKind", "kind_named"]
+
+_Gate = tuple[int, str]
+
+_INDEX_GATE: Final = INDEX_KINDS, "a composite, text, point or lookup index"
+_SEARCH_GATE: Final = SEARCH_INDEXES, "a vector or full-text index"
+_CONSTRAINT_GATE: Final = CONSTRAINTS, "this kind of constraint"
+
+
+class IndexKind(NamedTuple):
+    """The traits of one kind of index or constraint."""
+
+    noun: str
+    """Its name in an error message."""
+    gate: _Gate
+    """The cluster version that it needs, unless it ``is_plain``, and its name in the refusal."""
+    providers: tuple[str, ...] = ()
+    """Neo4j's index providers, if it has an index. The first is the default."""
+    is_composite: bool = False
+    """It may have several properties."""
+    is_search: bool = False
+    """Each server derives its content, so it has a ``SearchSchema`` and no entries."""
+    is_multi_label: bool = False
+    """It is declared as ``FOR (n:A|B) ON EACH [n.a, n.b]``."""
+    is_unique: bool = False
+    """Each combination of values has at most one owner (``unique.py``)."""
+    has_rule: bool = False
+    """Each record is checked on its own (``constraints.py``)."""
+    constraint_type: str = ""
+    """The type in ``SHOW CONSTRAINTS``, without ``NODE_`` or ``RELATIONSHIP_``."""
+    requirement: str = ""
+    """The text after ``REQUIRE … IS``, as a template with ``entity`` and ``type``."""
+
+    @property
+    def is_constraint(self) -> bool:
+        return self.is_unique or self.has_rule
+
+
+KINDS: Final = {
+    "range": IndexKind("a range index", _INDEX_GATE, ("range-1.0",), is_composite=True),
+    "text": IndexKind("a text index", _INDEX_GATE, ("text-2.0", "text-1.0")),
+    "point": IndexKind("a point index", _INDEX_GATE, ("point-1.0",)),
+    "lookup": IndexKind("a lookup index", _INDEX_GATE, ("token-lookup-1.0",)),
+    "vector": IndexKind(
+        "a vector index", _SEARCH_GATE, ("vector-2.0", "vector-1.0"), is_search=True
+    ),
+    "fulltext": IndexKind(
+        "a full-text index",
+        _SEARCH_GATE,
+        ("fulltext-1.0",),
+        is_composite=True,
+        is_search=True,
+        is_multi_label=True,
+    ),
+    "unique": IndexKind(
+        "a uniqueness constraint",
+        _CONSTRAINT_GATE,
+        ("range-1.0",),
+        is_composite=True,
+        is_unique=True,
+        constraint_type="UNIQUENESS",
+        requirement="UNIQUE",
+    ),
+    "key": IndexKind(
+        "a key constraint",
+        _CONSTRAINT_GATE,
+        ("range-1.0",),
+        is_composite=True,
+        is_unique=True,
+        has_rule=True,
+        constraint_type="KEY",
+        requirement="{entity} KEY",
+    ),
+    "exists": IndexKind(
+        "an existence constraint",
+        _CONSTRAINT_GATE,
+        has_rule=True,
+        constraint_type="PROPERTY_EXISTENCE",
+        requirement="NOT NULL",
+    ),
+    "type": IndexKind(
+        "a type constraint",
+        _CONSTRAINT_GATE,
+        has_rule=True,
+        constraint_type="PROPERTY_TYPE",
+        requirement=":: {type}",
+    ),
+}
+
+_UNKNOWN: Final = IndexKind("an index", _INDEX_GATE)
+
+
+def kind_named(name: str) -> IndexKind:
+    """Return a kind's row. A backup or a primary may name an unknown one: an ordinary index."""
+    return KINDS.get(name, _UNKNOWN)
