@@ -8,8 +8,13 @@ simulation runs deterministic.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator, Iterable, Iterator
+from itertools import islice
+from typing import TypeVar
 
-__all__ = ["TimeSlice"]
+__all__ = ["TimeSlice", "in_chunks", "in_slices"]
+
+T = TypeVar("T")
 
 
 class TimeSlice:
@@ -50,3 +55,31 @@ class TimeSlice:
         else:
             async with self._lock:
                 await asyncio.sleep(0)
+
+
+def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
+    """Split ``items`` into lists of ``size``; the last may be shorter."""
+    iterator = iter(items)
+    while chunk := list(islice(iterator, size)):
+        yield chunk
+
+
+def in_slices(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
+    """Like :func:`in_chunks`, and yield to the event loop between chunks: for one chunk, never."""
+    return _Slices(in_chunks(items, size))
+
+
+class _Slices(AsyncIterator[list[T]]):
+    """Not a generator, which asyncio would have to close in a task if its loop is left early."""
+
+    def __init__(self, chunks: Iterator[list[T]]) -> None:
+        self._chunks = chunks
+        self._is_first = True
+
+    async def __anext__(self) -> list[T]:
+        if (chunk := next(self._chunks, None)) is None:
+            raise StopAsyncIteration
+        if not self._is_first:
+            await asyncio.sleep(0)
+        self._is_first = False
+        return chunk

@@ -35,6 +35,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
+from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import META_GROUP, NodeId, Partition, Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
@@ -50,7 +51,7 @@ from cluster_core.query.cached_scans import CachedGather
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.host import QueryHost, ReadPoint
-from cluster_core.scan.scatter_gather import in_chunks, together
+from cluster_core.scan.scatter_gather import together
 from cluster_core.storage import keys
 
 __all__ = ["ColumnCache"]
@@ -449,8 +450,6 @@ def _versions_of(page: VersionPage) -> list[Version]:
 
 async def _apply(change: Callable[[Version], None], versions: list[Version]) -> None:
     """Append versions. Readers ignore them until the watermark moves, so this may yield."""
-    for number, some in enumerate(in_chunks(versions, _CHANGES_PER_TURN)):
-        if number:
-            await asyncio.sleep(0)
+    async for some in in_slices(versions, _CHANGES_PER_TURN):
         for version in some:
             change(version)

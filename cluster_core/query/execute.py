@@ -9,6 +9,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import NotFound, OutcomeUnknown
 from cluster_core.graph.model.cid import cid_text
@@ -41,7 +42,7 @@ from cluster_core.scan.results import (
     VersionRow,
 )
 from cluster_core.scan.scans import count, find
-from cluster_core.scan.scatter_gather import Hop, ScatterGather, decode_rows, in_chunks
+from cluster_core.scan.scatter_gather import Hop, ScatterGather, decode_rows
 from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import ExpandResult, HistoryResult, HistoryTask, Stored
 from cluster_core.storage import keys

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.model.cid import cid_text
@@ -32,7 +32,6 @@ from cluster_core.scan.scatter_gather import (
     as_edge,
     as_vertex,
     flip,
-    in_chunks,
     together,
 )
 from cluster_core.scan.tasks import Stored

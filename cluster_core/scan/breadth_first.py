@@ -17,8 +17,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import EntityId
-from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["Expand", "ReadBatch", "Side", "meet"]
 

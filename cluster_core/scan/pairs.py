@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, NodeId
 from cluster_core.scan.scatter_gather import (
     CHUNK,
@@ -12,7 +13,6 @@ from cluster_core.scan.scatter_gather import (
     PIECE_GROWTH,
     Hop,
     ScatterGather,
-    in_chunks,
     together,
 )
 from cluster_core.scan.tasks import ExpandResult, ExpandTask

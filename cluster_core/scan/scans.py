@@ -12,6 +12,7 @@ from typing import NamedTuple, cast
 
 from msgspec import structs
 
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, NodeId
 from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.model.entities import Edge, Entity
@@ -28,7 +29,6 @@ from cluster_core.scan.scatter_gather import (
     PIECE_GROWTH,
     ScatterGather,
     decode_rows,
-    in_chunks,
     together,
 )
 from cluster_core.scan.task_context import PAUSE_AFTER

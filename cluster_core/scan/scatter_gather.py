@@ -7,14 +7,13 @@ query keeps using the server that it first chose for a partition.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
-from itertools import islice
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of, partitions_of
 from cluster_core.errors import InternalError
 from cluster_core.graph.indexes.unique import UniqueKey, lock_of
@@ -56,7 +55,6 @@ __all__ = [
     "decode_chunk",
     "decode_rows",
     "flip",
-    "in_chunks",
     "together",
 ]
 
@@ -110,13 +108,6 @@ class Entries(msgspec.Struct, frozen=True):
 def flip(direction: Direction) -> Direction:
     """Return the direction that follows the same edges from their other ends."""
     return {"out": "in", "in": "out"}.get(direction, "both")  # type: ignore[return-value]
-
-
-def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
-    """Split ``items`` into lists of ``size``; the last may be shorter."""
-    iterator = iter(items)
-    while chunk := list(islice(iterator, size)):
-        yield chunk
 
 
 class ScatterGather:

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from cluster_core.common.metrics import SearchMetrics
 from cluster_core.common.supervision import spawn
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Partition
 from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState
 from cluster_core.coordinator.search.feed import VersionFeed
@@ -29,7 +30,6 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
 from cluster_core.scan.host import ReadPoint
-from cluster_core.scan.scatter_gather import in_chunks
 from cluster_core.search.kinds import new_structure
 from cluster_core.search.rows import Change, VersionedRows
 from cluster_core.search.saved import SavedCopies

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.time_slice import TimeSlice, in_slices
 
 
 async def yields(step: Awaitable[None]) -> bool:
@@ -43,3 +43,14 @@ async def test_tasks_that_share_a_lock_resume_in_separate_iterations() -> None:
         await asyncio.sleep(0)
         assert len(resumed) <= before + 1
     assert resumed == [0, 1, 2]
+
+
+async def test_slices_yield_between_chunks_but_not_before_the_first_or_after_the_last() -> None:
+    steps = []
+    loop = asyncio.get_running_loop()
+    loop.call_soon(steps.append, "turn")
+    async for chunk in in_slices(range(5), 2):
+        steps.append(chunk)
+        if len(steps) > 1:
+            loop.call_soon(steps.append, "turn")
+    assert steps == [[0, 1], "turn", [2, 3], "turn", [4]]

@@ -20,11 +20,11 @@ from cluster_core.common.activity import (
     Termination,
 )
 from cluster_core.common.deadlines import within
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
 from cluster_core.errors import KotobaError
 from cluster_core.replication.rpc import PeerRpc, decoded
-from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["ClusterActivity"]
 

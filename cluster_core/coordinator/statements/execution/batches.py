@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.supervision import spawn
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.statements.activity.registry import Activity, Statement
 from cluster_core.coordinator.statements.execution.batch_commit import commit_batch
@@ -38,7 +39,7 @@ from cluster_core.errors import (
     RetryError,
     Terminated,
 )
-from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+from cluster_core.scan.scatter_gather import CHUNK
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["Batches"]

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.write.writes import Writes
@@ -34,7 +35,6 @@ from cluster_core.scan.cursor import encode_cursor
 from cluster_core.scan.local_scan import scan_position
 from cluster_core.scan.plan import Count, FindEdges, FindNodes, Get, Query, Traverse
 from cluster_core.scan.results import CountRow, QueryResult, TraversedEdge
-from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["BulkDelete", "Cleared"]
 

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.common.versions import SEGMENTS
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -24,7 +25,7 @@ from cluster_core.cypher.errors import StillConnected
 from cluster_core.cypher.store import Links
 from cluster_core.cypher.values import Element, Node
 from cluster_core.errors import TooLarge
-from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+from cluster_core.scan.scatter_gather import CHUNK
 from cluster_core.scan.task_context import PAUSE_AFTER
 
 __all__ = ["Deletion"]

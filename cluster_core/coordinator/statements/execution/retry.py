@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import wall_of
+from cluster_core.common.time_slice import in_slices
 from cluster_core.coordinator.statements.activity.registry import Activity, Statement
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
@@ -45,7 +46,7 @@ from cluster_core.errors import (
 from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
-from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+from cluster_core.scan.scatter_gather import CHUNK
 from cluster_core.txn.items import StoredResponse, TransactionItem
 from cluster_core.txn.segmentation import needs_segments, segmented
 
@@ -328,9 +329,7 @@ async def committed(
         return decode_stored_result(done.answer, done.timestamp)
     if item is None:
         return result
-    for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):
-        if number:
-            await asyncio.sleep(0)
+    async for some in in_slices(elements_in(result.rows), CHUNK):
         for element in some:
             stamp(element, done.timestamp)
     return replace(result, timestamp=done.timestamp)

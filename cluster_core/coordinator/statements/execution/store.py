@@ -23,6 +23,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.deployment import Deployment
+from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -67,7 +68,6 @@ from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy
-from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["InnerTransaction", "SnapshotStore"]
 
@@ -399,9 +399,7 @@ class SnapshotStore:
         most, before = self._context.limits.query_bytes_max, self.snapshot_reader.loaded_bytes
         presented: list[list[Datum]] = []
         copies: dict[int, Element] = {}
-        for some in in_chunks(rows, PAGE_MAX):
-            if presented:
-                await asyncio.sleep(0)
+        async for some in in_slices(rows, PAGE_MAX):
             if are_scalars(some):
                 presented += some
                 continue

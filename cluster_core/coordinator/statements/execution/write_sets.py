@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import Partition, group_of
 from cluster_core.common.versions import SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -24,7 +24,6 @@ from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_record
 from cluster_core.graph.requests.validation import check_size
-from cluster_core.scan.scatter_gather import in_chunks
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["as_operations", "as_write_sets", "commit_item"]

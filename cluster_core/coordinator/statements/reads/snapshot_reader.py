@@ -15,6 +15,7 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.columns.read_log import ReadLog
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import in_chunks, in_slices
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp
 from cluster_core.common.versions import PAIR_LOOKUPS
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
@@ -45,7 +46,6 @@ from cluster_core.scan.scatter_gather import (
     ScatterGather,
     decode_chunk,
     decode_rows,
-    in_chunks,
     together,
 )
 from cluster_core.scan.task_context import PAUSE_AFTER
@@ -444,9 +444,7 @@ def _loaded_bytes(stored: Stored | None, entity: Entity | None) -> int:
 async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
     """Decode records, yielding to the event loop only between chunks."""
     found: list[Entity | None] = []
-    for some in in_chunks(records, PAUSE_AFTER):
-        if found:
-            await asyncio.sleep(0)
+    async for some in in_slices(records, PAUSE_AFTER):
         live = decode_chunk([one for one in some if one is not None and one.record])
         if len(live) == len(some):
             found += live

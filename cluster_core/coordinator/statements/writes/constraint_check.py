@@ -11,10 +11,10 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.graph.indexes.constraints import constraints_by_label, is_satisfied, violation
-from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["check_constraints"]
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import identity_of
@@ -28,7 +29,6 @@ from cluster_core.graph.indexes.unique import (
 )
 from cluster_core.graph.model.entities import Edge
 from cluster_core.graph.model.records import EDGE
-from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["EdgeUniqueness"]
 

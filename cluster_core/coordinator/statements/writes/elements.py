@@ -6,12 +6,12 @@ statement keeps one object per entity, so that every reference sees its changes.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
 from itertools import chain
 from typing import Final, Literal, cast
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.results import load_record
@@ -26,7 +26,7 @@ from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.graph.requests.validation import values_in
-from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+from cluster_core.scan.scatter_gather import CHUNK
 
 __all__ = ["Elements", "identity_of", "is_new", "weight_of_all", "weight_of_short"]
 
@@ -194,9 +194,7 @@ class Elements:
         """Load the unloaded elements. A deleted element gets its last record."""
         nodes: dict[bytes, list[Element]] = {}
         relationships: dict[bytes, list[Element]] = {}
-        for number, some in enumerate(in_chunks(elements, CHUNK)):
-            if number:
-                await asyncio.sleep(0)
+        async for some in in_slices(elements, CHUNK):
             for one in some:
                 if one.properties is None:
                     if type(one) is Node:
@@ -213,9 +211,7 @@ class Elements:
         found = zip(
             unread.values(), await self._snapshot_reader.entities(kind, ids, sources), strict=True
         )
-        for number, some in enumerate(in_chunks(found, CHUNK)):
-            if number:
-                await asyncio.sleep(0)
+        async for some in in_slices(found, CHUNK):
             for same, entity in some:
                 for element in same:
                     if element.properties is not None:

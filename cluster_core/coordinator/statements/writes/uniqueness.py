@@ -13,6 +13,7 @@ from itertools import islice
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
@@ -27,7 +28,6 @@ from cluster_core.graph.indexes.unique import (
     unique_indexes,
     unique_keys,
 )
-from cluster_core.scan.scatter_gather import in_chunks
 
 __all__ = ["UniquenessCheck", "name_duplicate"]
 

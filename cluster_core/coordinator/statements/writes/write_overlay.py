@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 from collections.abc import (
     AsyncGenerator,
@@ -19,6 +18,7 @@ from math import prod
 from typing import Final, NamedTuple, cast
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
@@ -51,7 +51,7 @@ from cluster_core.scan.plan import (
 )
 from cluster_core.scan.predicates import compile_where, encode_where
 from cluster_core.scan.ranges import RANGES_MAX
-from cluster_core.scan.scatter_gather import Hop, in_chunks
+from cluster_core.scan.scatter_gather import Hop
 from cluster_core.scan.task_context import PAUSE_AFTER
 
 __all__ = ["WriteOverlay"]
@@ -211,7 +211,7 @@ class WriteOverlay:
         found: list[Element] = []
         if self._changes.touched and (candidates := await self._changed_candidates(search)):
             fits = _fitting(search)
-            async for some in _in_turns(list(candidates)):
+            async for some in in_slices(list(candidates), PAUSE_AFTER):
                 found += [one for one in some if fits(labels_of(one), one.properties or {})]
         return found
 
@@ -230,7 +230,7 @@ class WriteOverlay:
     async def _replaced(self, of: Of) -> AsyncGenerator[list[Entity], None]:
         """Yield the snapshot's records of the changed elements."""
         changed = map(self._changes.touched.__getitem__, list(self._changes.superseded))
-        async for some in _in_turns(changed):
+        async for some in in_slices(changed, PAUSE_AFTER):
             await self._elements.load(wanted := [it for it in some if type(it) is _CLASSES[of]])
             yield [one.record for one in wanted if one.record is not None]
 
@@ -258,7 +258,7 @@ class WriteOverlay:
         counts = Counter({row.group: row.count for row in rows if isinstance(row.group, str)})
         async for replaced in self._replaced(of):
             counts.subtract(label for one in replaced for label in _stored_labels(one))
-        async for changed in _in_turns(await self._changed(Search(of))):
+        async for changed in in_slices(await self._changed(Search(of)), PAUSE_AFTER):
             counts.update(label for one in changed for label in labels_of(one))
         return dict(+counts)
 
@@ -272,9 +272,7 @@ class WriteOverlay:
         known = self._sought.setdefault((labels, names), {}) if self._caches else {}
         keys: list[Hashable] = []
         missing: _Wanted = {}
-        for some in in_chunks(wanted, PAUSE_AFTER):
-            if keys:
-                await asyncio.sleep(0)
+        async for some in in_slices(wanted, PAUSE_AFTER):
             keys += (more := _lookup_keys(some))
             missing |= {key: it for key, it in zip(more, some, strict=True) if key not in known}
         missing.pop(None, None)
@@ -470,14 +468,6 @@ def _can_equal(values: Sequence[Datum]) -> bool:
         one is not None and problem_of(one) is None and not (type(one) is list and None in one)
         for one in values
     )
-
-
-async def _in_turns(elements: Iterable[Element]) -> AsyncGenerator[list[Element], None]:
-    """Yield chunks, and between them yield to the event loop."""
-    for number, some in enumerate(in_chunks(elements, PAUSE_AFTER)):
-        if number:
-            await asyncio.sleep(0)
-        yield some
 
 
 def _stored_labels(entity: Entity) -> Sequence[str]:
