@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 from typing import Final, Literal
 
+from cluster_core.csv_input.files import CsvFormat
 from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.batching import LaterClauses, bind_batching
 from cluster_core.cypher.binder.calls import bind_call
-from cluster_core.cypher.binder.commands import bind_command
-from cluster_core.cypher.binder.expressions import bind, is_aggregate
+from cluster_core.cypher.binder.expressions import bind, is_aggregate, slots_of
 from cluster_core.cypher.binder.hints import bind_hints
 from cluster_core.cypher.binder.labels import bind_label_values
-from cluster_core.cypher.binder.load_csv import bind_load_csv
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
-from cluster_core.cypher.binder.projections import bind_projection
+from cluster_core.cypher.binder.projections import bind_projection, bind_row_count
 from cluster_core.cypher.binder.scopes import Scope, StatementInfo
 from cluster_core.cypher.binder.type_inference import item_kind, require
 from cluster_core.cypher.errors import CypherError, syntax_error
@@ -22,6 +21,8 @@ from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Placed, Slot, Variable
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
+from cluster_core.cypher.procedures import SHOWN
+from cluster_core.cypher.transaction_commands import TRANSACTION_COMMANDS
 from cluster_core.cypher.values import Kind
 
 __all__ = ["bind_statement"]
@@ -89,7 +90,7 @@ class _Branch:
         self.alone = place == "statement" and len(clauses) == 1
         self.columns: dict[str, int] = {}
         self.clauses: list[bound_tree.Clause] = []
-        self._after_batching: LaterClauses | None = None
+        self._after_batching: _LaterClauses | None = None
         self._outer_csv_slots = self.info.csv_slots
         for clause in clauses:
             if _ends(clause) and clause is not clauses[-1]:
@@ -109,7 +110,7 @@ class _Branch:
             and all(isinstance(it, tree.Command | tree.Projection) for it in clauses)
         ):
             raise _misplaced("TERMINATE can be combined only with SHOW, WITH and RETURN", command)
-        bound, self.scope = bind_command(command, self.scope)
+        bound, self.scope = _command(command, self.scope)
         self.clauses += bound
 
     def _conclude(self, clauses: list[tree.Clause]) -> None:
@@ -137,7 +138,7 @@ class _Branch:
                 slot = scope.declare(clause.variable, item_kind(source, self.info))
                 return bound_tree.Unwind(source, slot)
             case tree.LoadCsv():
-                return bind_load_csv(clause, scope)
+                return _load_csv(clause, scope)
             case tree.Projection():
                 return self._projection(clause)
             case tree.CallSubquery():
@@ -180,8 +181,8 @@ class _Branch:
             scope.own[name] = slot
         batching = None
         if call.batching is not None:
-            batching = bind_batching(call.batching, scope)
-            self._after_batching = LaterClauses(batching, info, len(self.clauses) + 1)
+            batching = _batching_options(call.batching, scope)
+            self._after_batching = _LaterClauses(batching, info, len(self.clauses) + 1)
         return bound_tree.CallSubquery(query, call.optional, batching)
 
 
@@ -191,6 +192,90 @@ def _ends(clause: tree.Clause) -> bool:
 
 def _misplaced(message: str, where: Placed) -> CypherError:
     return syntax_error("InvalidClauseComposition", message, where.start)
+
+
+def _load_csv(clause: tree.LoadCsv, scope: Scope) -> bound_tree.LoadCsv:
+    """``linenumber()`` and ``file()`` become anonymous variables."""
+    info = scope.info
+    url = require(bind(clause.url, scope), Kind.STRING, info, "LOAD CSV")
+    slot = scope.declare(clause.variable, Kind.MAP if clause.has_headers else Kind.LIST)
+    number_slot, path_slot = info.slot(Kind.INTEGER), info.slot(Kind.STRING)
+    info.csv_slots = {"linenumber": number_slot, "file": path_slot}
+    info.reads_files = True
+    csv_format = CsvFormat(clause.delimiter, clause.has_headers)
+    return bound_tree.LoadCsv(url, csv_format, slot, number_slot, path_slot)
+
+
+def _command(command: tree.Command, scope: Scope) -> tuple[list[bound_tree.Clause], Scope]:
+    """Bind ``SHOW`` or ``TERMINATE`` as a procedure call, and a projection for its ``YIELD``.
+
+    Return the clauses and the next scope, which has the earlier and the yielded variables.
+    """
+    procedure = (SHOWN | TRANSACTION_COMMANDS)[command.subject]
+    call = tree.CallProcedure(command.subject, command.arguments, [], None, start=command.start)
+    bound = bind_call(call, scope, alone=True, procedure=procedure)
+    # A column may have the name of an earlier variable, so that is kept under a hidden name.
+    kept = [tree.Item(Variable(f"\0{name}"), name, True) for name in scope.own]
+    hidden = {f"\0{name}": slot for name, slot in scope.own.items()}
+    inner = Scope(scope.info, scope.own | hidden, scope.outer)
+    for index, (name, kind) in enumerate(procedure.gives.items()):
+        bound.yields.append((inner.shadow(Variable(name), kind), index))
+    items = command.projection.items
+    for item in items:
+        column = item.expression
+        if isinstance(column, Variable) and column.name not in procedure.gives:
+            known = ", ".join(procedure.gives)
+            message = f"{procedure.name} has no column `{column.name}`, only {known}"
+            raise syntax_error("UndefinedVariable", message, column.start)
+    if command.projection.everything:
+        names = procedure.brief if procedure.brief and not command.has_yield else procedure.gives
+        items = [*(tree.Item(Variable(name), name, True) for name in names), *items]
+    chosen = replace(command.projection, everything=False, items=kept + items)
+    projection, following = bind_projection(chosen, inner)
+    return [bound, projection], following
+
+
+def _batching_options(batching: tree.Batching, scope: Scope) -> bound_tree.Batching:
+    rows = bind_row_count(batching.rows, scope, "IN TRANSACTIONS")
+    assert rows is not None
+    if (concurrency := batching.concurrency) is not None:
+        concurrency = require(bind(concurrency, scope), Kind.INTEGER, scope.info, "CONCURRENT")
+        if slots_of(concurrency):
+            message = "CONCURRENT must be the same for all rows, so it cannot use a variable"
+            raise syntax_error("NonConstantExpression", message, concurrency.start)
+    status = None if batching.status is None else scope.declare(batching.status, Kind.MAP)
+    return bound_tree.Batching(rows, concurrency, batching.on_error, status)
+
+
+class _LaterClauses:
+    """Observes the binding of the clauses after ``IN TRANSACTIONS``, from the index ``first`` on,
+    to find whether its output may be streamed.
+    """
+
+    def __init__(self, batching: bound_tree.Batching, info: StatementInfo, first: int) -> None:
+        self._batching = batching
+        self._info = info
+        self._first = first
+        self._first_use = len(info.uses)
+        self._reads = info.graphs, len(info.procedures)
+
+    def conclude(self, clauses: list[bound_tree.Clause]) -> None:
+        """Set ``later_slots`` if the later ones of ``clauses`` only transform rows."""
+        if self._reads != (self._info.graphs, len(self._info.procedures)):
+            return
+        uses, is_aggregated = Counter(self._info.uses[self._first_use :]), False
+        for clause in clauses[self._first :]:
+            if isinstance(clause, bound_tree.Unwind):
+                continue
+            if not isinstance(clause, bound_tree.Projection):
+                return
+            is_aggregated |= bool(clause.aggregates)
+            if clause.limit is not None and not is_aggregated:
+                return
+            for _, call in clause.aggregates:
+                if call.name == "count" and not call.distinct:  # it only tests for null
+                    uses.subtract(it.index for it in call.arguments if isinstance(it, Slot))
+        self._batching.later_slots = sorted(+uses)
 
 
 def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:

@@ -26,18 +26,17 @@ from cluster_core.cypher.parser.expressions import (
     Subscript,
     Variable,
 )
-from cluster_core.cypher.parser.hint_parser import hints_of
-from cluster_core.cypher.parser.lexer import END, TOKENS_MAX
-from cluster_core.cypher.parser.listing_parser import shown_deployment, shown_routines
-from cluster_core.cypher.parser.load_csv import load_csv
+from cluster_core.cypher.parser.lexer import END, PARAMETER, STRING, TOKENS_MAX
 from cluster_core.cypher.parser.preamble import preamble, use_clause
 from cluster_core.cypher.parser.schema_parser import schema_command, shown, shown_schema
-from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
+from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING, TokenStream
 
 __all__ = ["ROWS_PER_TRANSACTION", "parse"]
 
 ROWS_PER_TRANSACTION: Final = 1000
 """The default batch size of ``IN TRANSACTIONS``."""
+
+_ORIGINS: Final = {("ALL",): None, ("BUILT", "IN"): True, ("USER", "DEFINED"): False}
 
 
 def parse(text: str, tokens_max: int = TOKENS_MAX) -> Statement:
@@ -91,7 +90,7 @@ class _Parser(ExpressionParser):
 
     def _match(self) -> tree.Match:
         self.take()
-        patterns, hints = self.separated(self.path), hints_of(self)
+        patterns, hints = self.separated(self.path), _hints(self)
         return tree.Match(patterns, self.where(), hints=hints)
 
     def _unwind(self) -> Clause:
@@ -257,7 +256,7 @@ class _Parser(ExpressionParser):
 
     def _show(self) -> Clause:
         self.take()
-        if listing := shown_schema(self) or shown_routines(self) or shown_deployment(self):
+        if listing := shown_schema(self) or _shown_routines(self) or _shown_deployment(self):
             return self._command(*listing)
         subject = shown(self)
         has_ids = subject in ("transactions", "settings") and self.key not in (
@@ -324,11 +323,102 @@ def _assignment(target: Expression, value: Expression) -> Change:
     raise syntax_error("UnexpectedSyntax", message, target.start)
 
 
+def _hints(stream: TokenStream) -> tuple[tree.Hint, ...]:
+    hints = []
+    while stream.key == "USING":
+        start = stream.take().start
+        hints.append(stream.placed(_hint(stream), start))
+    return tuple(hints)
+
+
+def _hint(stream: TokenStream) -> tree.Hint:
+    if stream.accept("JOIN"):
+        stream.expect("ON")
+        return tree.Hint("join", stream.separated(stream.variable))
+    is_scan = stream.accept("SCAN")
+    if not is_scan:
+        if stream.key in ("RANGE", "TEXT", "POINT"):
+            stream.take()
+        if not stream.accept("INDEX"):
+            raise stream.unexpected("`INDEX`, `SCAN` or `JOIN`")
+        if not stream.sees("SEEK", ":"):  # which would be a variable
+            stream.accept("SEEK")
+    variable = stream.variable()
+    stream.expect(":")
+    label = stream.name("a label or a type")
+    if is_scan:
+        return tree.Hint("scan", [variable], label)
+    stream.expect("(")
+    properties = stream.separated(lambda: stream.name("the name of a property"))
+    stream.expect(")")
+    return tree.Hint("index", [variable], label, tuple(properties))
+
+
+def _load_csv(parser: ExpressionParser) -> tree.LoadCsv:
+    parser.expect("LOAD", "CSV")
+    if has_headers := parser.accept("WITH"):
+        parser.expect("HEADERS")
+    parser.expect("FROM")
+    url = parser.expression()
+    parser.expect("AS")
+    variable = parser.variable()
+    delimiter = _delimiter(parser) if parser.accept("FIELDTERMINATOR") else ","
+    return tree.LoadCsv(url, variable, has_headers, delimiter)
+
+
+def _delimiter(parser: ExpressionParser) -> str:
+    if parser.key != STRING:
+        raise parser.unexpected("a string, such as ';'")
+    if len(text := parser.token.text) != 1 or text in '"\r\n':
+        raise parser.refusal("FIELDTERMINATOR must be one character, and no quote or line break")
+    return parser.take().text
+
+
+def _shown_routines(parser: TokenStream) -> tuple[str, list[Expression]] | None:
+    """Return the subject and the arguments of its procedure, or None without consuming a token."""
+    start = parser.position
+    is_built_in = next((it for words, it in _ORIGINS.items() if parser.accept(*words)), None)
+    if parser.accept("FUNCTION") or parser.accept("FUNCTIONS"):
+        _executable_by(parser)  # every key may call every function
+        return "functions", [Constant(is_built_in)]
+    if is_built_in is not None:
+        raise parser.unexpected("`FUNCTIONS`")
+    if parser.accept("PROCEDURE") or parser.accept("PROCEDURES"):
+        return "procedures", _executable_by(parser)
+    parser.position = start
+    return None
+
+
+def _shown_deployment(parser: ExpressionParser) -> tuple[str, list[Expression]] | None:
+    """As :func:`_shown_routines`, for ``CURRENT USER`` and ``[DEFAULT | HOME] DATABASE[S]``."""
+    if parser.accept("CURRENT", "USER"):
+        return "user", []
+    if parser.accept("DEFAULT", "DATABASE") or parser.accept("HOME", "DATABASE"):
+        return "default database", []
+    if not (parser.accept("DATABASE") or parser.accept("DATABASES")):
+        return None
+    if parser.key in (END, ";", "YIELD", "WHERE"):
+        return "databases", []
+    if parser.key == PARAMETER:
+        return "databases", [parser.expression()]
+    parts = parser.separated(lambda: parser.name("the name of a database"), ".")
+    return "databases", [Constant(".".join(parts))]
+
+
+def _executable_by(parser: TokenStream) -> list[Expression]:
+    """Return no argument without this filter, and null for the current user."""
+    if not parser.accept("EXECUTABLE"):
+        return []
+    if parser.accept("BY", "CURRENT", "USER") or not parser.accept("BY"):
+        return [Constant(None)]
+    return [Constant(parser.name("the name of an API key"))]
+
+
 _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
     "MATCH": _Parser._match,
     "OPTIONAL": _Parser._optional,
     "UNWIND": _Parser._unwind,
-    "LOAD": load_csv,
+    "LOAD": _load_csv,
     "WITH": _Parser._projection_clause,
     "RETURN": _Parser._projection_clause,
     **dict.fromkeys(("ORDER", "SKIP", "OFFSET", "LIMIT"), _Parser._ordering_clause),
