@@ -13,9 +13,9 @@ from cluster_core.catalog.api_keys import ApiKey
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker
-from cluster_core.common.hlc import HybridClock, format_timestamp
+from cluster_core.common.hlc import HybridClock, format_timestamp, rfc3339, wall_of
 from cluster_core.common.ports import Engine
-from cluster_core.common.status import BackupJobStatus
+from cluster_core.common.status import BackupJobStatus, BackupStatus
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import (
@@ -28,9 +28,8 @@ from cluster_core.graph.model.events import EventType
 from cluster_core.graph.model.values import invalid
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.targets import Targets
-from cluster_core.jobs.backup.job_status import job_status, news_of
 from cluster_core.jobs.backup.job_table import JobTable
-from cluster_core.jobs.backup.jobs import BackupJob, BackupRequest
+from cluster_core.jobs.backup.jobs import Backup, BackupJob, BackupRequest
 from cluster_core.jobs.backup.pins import Pins
 from cluster_core.jobs.backup.runner import BackupRunner, RunnerContext
 from cluster_core.jobs.backup.segment_reader import (
@@ -135,7 +134,7 @@ class Backups:
         return list(map(self._status, self._table.known()))
 
     def _status(self, job: BackupJob) -> BackupJobStatus:
-        return job_status(job, self._count, self._context.clock.latest)
+        return _job_status(job, self._count, self._context.clock.latest)
 
     async def page(
         self,
@@ -226,6 +225,55 @@ class Backups:
             report_failure(log, "the job %s failed", job_id)
 
     def _tell_news(self) -> None:
-        for ended, type_, node, detail in news_of(self._table.known(), self._told):
+        for ended, type_, node, detail in _news_of(self._table.known(), self._told):
             self._told = ended
             self._publish(type_, node, detail)
+
+
+def _job_status(job: BackupJob, partition_count: int, now: Timestamp) -> BackupJobStatus:
+    saved = job.saved
+    return BackupJobStatus(
+        id=job.id,
+        target=job.target,
+        every_s=job.every_s,
+        full_every_s=job.full_every_s,
+        share=job.share,
+        next_at=None if job.due is None else rfc3339(job.due),
+        upto=None if saved is None else format_timestamp(saved),
+        age_s=None if saved is None else max(0, wall_of(now) - wall_of(saved)) // 1000,
+        doubt=job.doubt,
+        backups=[_backup_status(one, partition_count) for one in reversed(job.backups)],
+    )
+
+
+def _backup_status(backup: Backup, partition_count: int) -> BackupStatus:
+    span = backup.span
+    return BackupStatus(
+        number=backup.number,
+        state=backup.state,
+        kind=None if span is None else span.kind,
+        after=None if span is None or span.after is None else format_timestamp(span.after),
+        upto=None if span is None else format_timestamp(span.upto),
+        asked_at=rfc3339(backup.asked),
+        ended_at=None if backup.ended is None else rfc3339(backup.ended),
+        partitions_done=backup.partitions_done,
+        partition_count=partition_count,
+        rows=backup.rows,
+        bytes=backup.size,
+        detail=backup.detail,
+    )
+
+
+def _news_of(
+    jobs: list[BackupJob], told: Timestamp
+) -> list[tuple[Timestamp, EventType, NodeId, str]]:
+    """List backups that ended after ``told``, in order. Any reader sees these, so omit targets."""
+    return sorted(
+        (one.ended, _TYPES[one.state], one.ended_by, f"backup {one.number} of the job {job.id}")
+        for job in jobs
+        for one in job.backups
+        if one.ended is not None and one.ended > told
+    )
+
+
+_TYPES = {"done": EventType.BACKUP_FINISHED, "failed": EventType.BACKUP_FAILED}

@@ -1,4 +1,4 @@
-"""Diagnostic rules for hosts: security settings, certificates and program versions."""
+"""Diagnostic rules for hosts: security settings, certificates, program versions and tasks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster_core.common.types import NodeName, name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import duration, listed
 
-__all__ = ["certificates", "insecure", "keys_bypassed", "versions_differ"]
+__all__ = ["certificates", "insecure", "keys_bypassed", "task_failed", "versions_differ"]
 
 EXPIRES_SOON_S: Final = 14 * 24 * 3600
 """Warn this long before a certificate expires, enough to outlast an operator's holiday."""
@@ -91,3 +91,17 @@ def versions_differ(facts: Facts) -> Iterator[Issue]:
             command="kotoba-cluster --version",
             nodes=sorted(name for at in by_version.values() for name in at),
         )
+
+
+def task_failed(facts: Facts) -> Iterator[Issue]:
+    for node, report in sorted(facts.reports.items()):
+        for task in report.failing_tasks:
+            first = "Restart the server" if task.is_fatal else "Restart the server if this persists"
+            yield Issue(
+                code="task_failed",
+                severity="critical" if task.is_fatal else "warning",
+                summary=task.describe(name_of(node)),
+                action=f"{first}, and report the bug with the traceback from its log",
+                command="kotoba issues --watch",
+                nodes=[name_of(node)],
+            )

@@ -15,14 +15,13 @@ from cluster_core.server.diagnostics import (
     members,
     replicas,
     standby,
-    tasks,
 )
 from cluster_core.server.diagnostics.facts import Facts, Issue, Severity
 
 __all__ = ["issues_in"]
 
 _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
-    tasks.task_failed,
+    host.task_failed,
     damage.store_damaged,
     members.no_cluster_leader,
     members.partition_without_leader,

@@ -15,7 +15,7 @@ from cluster_core.catalog.index_progress import IndexProgress
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution import (
-    batch_commit,
+    batches,
     retry,
     statements,
     transactions,
@@ -230,7 +230,7 @@ def repeats_a_batch_in_doubt(patch: pytest.MonkeyPatch) -> None:
     async def assume_failure(*_: object) -> None:
         raise Outdated("assumed")
 
-    patch.setattr(batch_commit, "_resolve", assume_failure)
+    patch.setattr(batches, "_resolve", assume_failure)
 
 
 def _seen_by(

@@ -5,19 +5,19 @@ Each level is visited in the order of the node ids, so a ``limit`` always keeps 
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Collection, Mapping
 from contextlib import aclosing
 from functools import partial
-from typing import Final
+from typing import Final, Literal
 
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, Adjacent, adjacent
-from cluster_core.cypher.procedures.apoc.filters import LabelFilter, Verdict, relationship_filter
 from cluster_core.cypher.procedures.arguments import elements_of, option
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.sizes import ITEM_BYTES, require_room
 from cluster_core.cypher.values import Datum, Kind, Node
+from cluster_core.scan.plan import Direction
 
 __all__ = ["TABLE"]
 
@@ -29,6 +29,58 @@ _NODE_OPTIONS: Final = {
     "terminators": ("terminatorNodes",),
 }
 
+_Verdict = Literal["include", "pass", "last", "reject"]
+"""A node is returned and expanded, only expanded, only returned, or neither."""
+
+_FILTER_CHARACTERS_MAX: Final = 10_000
+
+
+def _terms(text: str) -> list[str]:
+    if len(text) > _FILTER_CHARACTERS_MAX:
+        raise argument_error(f"a filter may have at most {_FILTER_CHARACTERS_MAX:,} characters")
+    if "," in text:
+        raise argument_error("sequences of filters are not supported: use a quantified pattern")
+    return [term for part in text.split("|") if (term := part.strip())]
+
+
+def _relationship_filter(text: str) -> dict[Direction, tuple[str, ...] | None]:
+    """Return the types to follow in each direction, for ``KNOWS>|<OWNS``. None stands for all."""
+    names: dict[Direction, set[str]] = {"out": set(), "in": set()}
+    for term in _terms(text) or [""]:
+        name = term.strip("<>:` ")
+        if "<" not in term or ">" in term:
+            names["out"].add(name)
+        if ">" not in term or "<" in term:
+            names["in"].add(name)
+    return {side: None if "" in it else tuple(sorted(it)) for side, it in names.items() if it}
+
+
+class _LabelFilter:
+    """``-A`` rejects, ``/A`` ends a path, ``>A`` is returned, and ``+A`` or ``A`` is allowed."""
+
+    def __init__(self, text: str) -> None:
+        self._terms: dict[str, list[frozenset[str]]] = {sign: [] for sign in "-/>+"}
+        for term in _terms(text):
+            sign, name = (term[0], term[1:]) if term[0] in self._terms else ("+", term)
+            labels = frozenset(it.strip("` ") for it in name.split(":")) - {"", "*"}
+            self._terms[sign].append(labels)
+        self.size = sum(map(len, self._terms.values()))
+        self.has_ends = bool(self._terms["/"] or self._terms[">"])
+
+    def verdict(self, labels: Collection[str]) -> _Verdict:
+        def has(sign: str) -> bool:
+            return any(wanted.issubset(labels) for wanted in self._terms[sign])
+
+        if has("-"):
+            return "reject"
+        if has("/"):
+            return "last"
+        if has(">"):
+            return "include"
+        if self._terms["+"] and not has("+"):
+            return "reject"
+        return "pass" if self.has_ends else "include"
+
 
 class _Search:
     def __init__(self, call: Invocation, config: Mapping[str, Datum]) -> None:
@@ -36,8 +88,8 @@ class _Search:
         self._config = config
         if config.get("sequence") is not None:
             raise argument_error("`sequence` is not supported: use a quantified pattern")
-        self._sides = relationship_filter(option(config, "relationshipFilter", Kind.STRING, ""))
-        self._labels = LabelFilter(option(config, "labelFilter", Kind.STRING, ""))
+        self._sides = _relationship_filter(option(config, "relationshipFilter", Kind.STRING, ""))
+        self._labels = _LabelFilter(option(config, "labelFilter", Kind.STRING, ""))
         self._filters_start = option(config, "filterStartNode", Kind.BOOLEAN, False)
         self._first, self._last, self._left = (
             option(config, name, Kind.INTEGER, -1) for name in ("minLevel", "maxLevel", "limit")
@@ -76,7 +128,7 @@ class _Search:
             await self._call.spend(3 + self._labels.size // 4)
         return found
 
-    def _verdict(self, node: Node, *, is_filtered: bool) -> Verdict:
+    def _verdict(self, node: Node, *, is_filtered: bool) -> _Verdict:
         allowed, denied, ends, terminators = self._listed.values()
         if not is_filtered:
             return "pass" if ends or terminators or self._labels.has_ends else "include"
