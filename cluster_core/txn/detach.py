@@ -25,6 +25,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -41,12 +42,13 @@ from cluster_core.common.types import (
     NodeId,
     Timestamp,
     group_of,
+    id_of,
     partition_of,
 )
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.graph.evaluation.decompose import too_many_edges
-from cluster_core.graph.evaluation.evaluate_detach import EdgeHalf, evaluate_halves
-from cluster_core.graph.evaluation.parts import DropEdge, DropEdgeIn, encode_change
+from cluster_core.graph.evaluation.evaluate_write_set import Writes, delete_edge_record
+from cluster_core.graph.evaluation.parts import Change, DropEdge, DropEdgeIn, encode_change
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
@@ -56,6 +58,8 @@ from cluster_core.storage import keys, mvcc
 __all__ = ["EdgeDeletion"]
 
 log = logging.getLogger("kotoba.detach")
+
+EdgeHalf = DropEdge | DropEdgeIn
 
 PAGE_CHUNKS: Final = 4
 """Edges per page, as a multiple of the keys per chunk. By default, each of 64 partitions gets about
@@ -71,6 +75,9 @@ LOOK_ENTRIES: Final = 1_000
 """Adjacency entries read between yields, in 1 to 2 ms. Tombstones count too: a vertex may have a
 million, which remain as long as history is retained.
 """
+
+LOOKUP_HALVES: Final = 64
+"""Halves that are looked up together. A caller that stops early wastes at most so many lookups."""
 
 DETACH_WAIT_MS: Final = 20_000
 """Wait for another server to delete a vertex's edges. It continues, and the sweep asks again."""
@@ -328,7 +335,7 @@ class EdgeDeletion:
         """Add the first chunk of ``halves`` to ``draft``, and return how many it covers."""
         writes: list[tuple[bytes, bytes]] = []
         covered = changes = 0
-        for tombstones, change in evaluate_halves(halves, evaluation):
+        for tombstones, change in _evaluate_halves(halves, evaluation):
             covered += 1
             writes += tombstones
             if change is not None:
@@ -342,3 +349,35 @@ class EdgeDeletion:
 
     def _deadline(self) -> float:
         return in_ms(self._limits.timeout_ms)
+
+
+def _evaluate_halves(
+    halves: Sequence[EdgeHalf], view: Evaluation
+) -> Iterator[tuple[Writes, Change | None]]:
+    """Yield the tombstones and the change of each of the distinct ``halves``, in order.
+
+    The vertex is locked in every partition, so its edges can only disappear. A half whose adjacency
+    entry is gone was deleted by an earlier delivery of the same chunk, and is skipped.
+    """
+    group = view.group
+    entities = keys.table_prefix(group, keys.ENTITY)
+    for at in range(0, len(halves), LOOKUP_HALVES):
+        batch = halves[at : at + LOOKUP_HALVES]
+        entries = [_entry_of(group, half) for half in batch]
+        records = [entities + id_of(half.digest) for half in batch if type(half) is DropEdge]
+        found = view.newest_each(entries) | view.newest_each(records)
+        live = {key: value for key, (_, value) in found.items() if value}
+        for half, entry in zip(batch, entries, strict=True):
+            if entry not in live:
+                yield [], None
+            elif type(half) is DropEdge and (key := entities + id_of(half.digest)) in live:
+                writes, change = delete_edge_record(key, live[key], view)
+                yield [*writes, (entry, b"")], change
+            else:
+                yield [(entry, b"")], None
+
+
+def _entry_of(group: GroupId, half: EdgeHalf) -> bytes:
+    if type(half) is DropEdge:
+        return keys.out_edge(group, half.source, half.label, half.target, half.digest)
+    return keys.in_edge(group, half.target, half.label, half.source, half.digest)
