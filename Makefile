@@ -64,7 +64,7 @@ help:
 	@echo "make screenshots      retake the screenshots in README.md and docs/ (5 minutes)"
 	@echo "make clean            remove .venv and caches"
 
-$(READY): pyproject.toml constraints.txt
+$(READY): pyproject.toml constraints.txt cluster_core/common/release.py
 	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' || \
 	  { echo "Python 3.11 to 3.14 is needed; run make PYTHON=/path/to/python3.11" >&2; exit 2; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)

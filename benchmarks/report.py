@@ -6,7 +6,6 @@ import os
 import platform
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from importlib.metadata import version
 from statistics import median
 from typing import Any, Final
 
@@ -17,6 +16,7 @@ from rich.text import Text
 from benchmarks.failover import Failover
 from benchmarks.load import BATCH, generator_name
 from benchmarks.run import Plan, Sample, Series
+from cluster_core.common.release import VERSION
 
 __all__ = ["as_json", "print_report"]
 
@@ -164,7 +164,7 @@ def as_json(results: dict[str, Series], plan: Plan, etcd: str | None) -> dict[st
             "python": platform.python_version(),
             "load": generator_name(),
         },
-        "versions": {"kotoba": version("kotoba-db-cluster"), "etcd": etcd},
+        "versions": {"kotoba": VERSION, "etcd": etcd},
         "results": {
             name: {
                 "loads": [

@@ -6,7 +6,6 @@ import inspect
 import subprocess
 import sys
 import textwrap
-from importlib.metadata import version
 from operator import attrgetter
 
 import httpx
@@ -16,6 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cluster_core import KotobaCluster, MembershipConfig, RaftConfig
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.release import VERSION
 from cluster_core.compat import aliases
 from cluster_core.compat.importer import AliasFinder
 from cluster_core.errors import InvalidRequest, TooLarge
@@ -132,9 +132,7 @@ def test_a_search_of_given_folders_for_app_is_left_to_other_finders(tmp_path):
 @pytest.mark.slow
 def test_the_old_package_name_works_where_nothing_else_has_it(tmp_path):
     run_python("-c", "from app import HttpTransport, create_app", cwd=tmp_path)
-    assert run_python("-m", "app", "--version", cwd=tmp_path).strip() == version(
-        "kotoba-db-cluster"
-    )
+    assert run_python("-m", "app", "--version", cwd=tmp_path).strip() == VERSION
 
 
 def test_old_configuration_fields_set_their_successors():

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import platform
 from dataclasses import asdict
-from importlib.metadata import version
 from typing import Any
 
 from rich.console import Console
@@ -13,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from benchmarks.graph.run import Loading, Pass, Plan, Results
+from cluster_core.common.release import VERSION
 
 __all__ = ["as_json", "print_report"]
 
@@ -86,6 +86,6 @@ def as_json(results: Results, plan: Plan) -> dict[str, Any]:
             "platform": platform.platform(),
             "python": platform.python_version(),
         },
-        "version": version("kotoba-db-cluster"),
+        "version": VERSION,
         "results": asdict(results),
     }

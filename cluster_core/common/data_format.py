@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.status import VERSION
+from cluster_core.common.release import VERSION
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import StorageDamaged, StorageFailed, StorageFull
 

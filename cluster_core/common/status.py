@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from importlib.metadata import PackageNotFoundError, version
 from typing import Final, Literal
 
 import msgspec
@@ -13,7 +12,6 @@ from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp
 
 __all__ = [
     "STANDBY_PIN_PREFIX",
-    "VERSION",
     "BackupJobStatus",
     "BackupStatus",
     "ClusterStatus",
@@ -42,11 +40,6 @@ __all__ = [
     "TaskStatus",
     "UpgradeStatus",
 ]
-
-try:
-    VERSION = version("kotoba-db-cluster")
-except PackageNotFoundError:  # imported from a source tree that was never installed
-    VERSION = "0"
 
 
 class MemberStatus(msgspec.Struct, kw_only=True):

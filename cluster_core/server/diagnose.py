@@ -14,7 +14,8 @@ import msgspec
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Clock
-from cluster_core.common.status import VERSION, DamageStatus, IndexStatus
+from cluster_core.common.release import VERSION
+from cluster_core.common.status import DamageStatus, IndexStatus
 from cluster_core.common.types import META_GROUP, NodeId, group_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError

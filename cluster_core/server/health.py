@@ -10,8 +10,8 @@ from typing import NamedTuple
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import wall_of
 from cluster_core.common.ports import Engine, StorageState
+from cluster_core.common.release import VERSION
 from cluster_core.common.status import (
-    VERSION,
     ClusterStatus,
     DamageStatus,
     HealthStatus,

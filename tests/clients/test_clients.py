@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import sys
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -71,15 +69,6 @@ def test_generated_code_is_up_to_date(tmp_path: Path) -> None:
     ours, fresh = generated_below(CLIENTS), generated_below(tmp_path)
     stale = [path for path in ours.keys() | fresh.keys() if ours.get(path) != fresh.get(path)]
     assert not stale, "run: make clients"
-
-
-def test_client_versions_match_the_database_version() -> None:
-    package = json.loads((TYPESCRIPT / "package.json").read_text())
-    versions = [
-        tomllib.loads((folder / "pyproject.toml").read_text())["project"]["version"]
-        for folder in (ROOT, CLIENTS / "python")
-    ]
-    assert {package["version"], *versions} == {package["version"]}
 
 
 def run(command: str, *arguments: str | Path, folder: Path | None = None) -> str:

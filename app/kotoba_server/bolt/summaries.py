@@ -9,12 +9,12 @@ import msgspec
 
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
+from cluster_core.common.release import VERSION
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest
 from kotoba_server.bolt.failures import BadBookmark
 from kotoba_server.bolt.framing import Version
 from kotoba_server.bolt.notifications import notification_metadata
-from kotoba_server.version import package_version
 
 if TYPE_CHECKING:
     from cluster_core.cypher.notifications import Notification
@@ -49,7 +49,7 @@ def greeting(connection_id: str) -> dict[str, Any]:
     Some drivers reject a server agent that does not start with ``Neo4j/``. ``ssr.enabled`` says
     that any server accepts any request, which saves a routing table per session.
     """
-    agent = f"Neo4j/5.26.0 compatible (Kotoba {package_version()})"
+    agent = f"Neo4j/5.26.0 compatible (Kotoba {VERSION})"
     hints = {"ssr.enabled": True, "connection.recv_timeout_seconds": RECEIVE_TIMEOUT_S}
     return {"server": agent, "connection_id": connection_id, "hints": hints}
 

@@ -15,9 +15,9 @@ YES: Final = "Do not ask for confirmation."
 
 def _show_version(wanted: bool) -> None:
     if wanted:
-        from kotoba_server.version import package_version
+        from cluster_core.common.release import VERSION
 
-        print(package_version())
+        print(VERSION)
         raise typer.Exit
 
 

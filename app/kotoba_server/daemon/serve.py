@@ -12,12 +12,12 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
-from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster_core.common.data_format import check_folder
 from cluster_core.common.descriptors import raise_limit
+from cluster_core.common.release import VERSION
 from cluster_core.common.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen, KotobaError, StorageDamaged, StorageFailed
 from cluster_core.server.migration import migrate, needs_migration
@@ -339,7 +339,7 @@ async def _announce(cluster: KotobaCluster, settings: NodeSettings) -> None:
 
 
 def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:
-    _say(f"kotoba-db-cluster {version('kotoba-db-cluster')}: {settings.node_id}")
+    _say(f"kotoba-db-cluster {VERSION}: {settings.node_id}")
     _say(f"  listening on  {settings.url.partition(':')[0]}://{settings.address}")
     if settings.advertised != settings.address:
         _say(f"  reachable at  {settings.url}")

@@ -23,6 +23,7 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Match, Mount
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from cluster_core.common.release import VERSION
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.tracing import is_traced
 from cluster_core.errors import KotobaError, NotFound
@@ -76,7 +77,6 @@ from kotoba_server.gateway.schemas.keys import document_access
 from kotoba_server.gateway.schemas.status import Root
 from kotoba_server.gateway.schemas.values import add_number_formats
 from kotoba_server.request_ids import with_id
-from kotoba_server.version import package_version
 
 __all__ = ["Gateway", "create_api", "create_app"]
 
@@ -163,7 +163,7 @@ def create_api() -> FastAPI:
     """Create the FastAPI application without a database, which is enough to generate OpenAPI."""
     api = _Api(
         title=TITLE,
-        version=package_version(),
+        version=VERSION,
         description=DESCRIPTION,
         license_info={"name": "MIT", "identifier": "MIT"},
         openapi_url=None,
@@ -232,7 +232,7 @@ async def _root(request: Request) -> Response:
     }
     document = {
         "name": TITLE,
-        "version": package_version(),
+        "version": VERSION,
         "node_id": request.app.state.database.node_id,
         "links": {name: public_prefix(request.scope) + path for name, path in links.items()},
     }

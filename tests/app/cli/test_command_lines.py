@@ -13,6 +13,7 @@ import pytest
 import typer
 
 from cluster_core.common.config import Subject
+from cluster_core.common.release import VERSION
 from kotoba_client import AsyncClient
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -22,7 +23,6 @@ from kotoba_server.cli.server import server_app
 from kotoba_server.client_settings import ClientSettings
 from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.settings import NodeSettings, option_of
-from kotoba_server.version import package_version
 
 
 def server(*arguments: str) -> int:
@@ -196,7 +196,7 @@ def test_an_unreachable_url_is_one_line_and_exit_code_1(
 
 def test_both_commands_print_their_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert client("--version") == server("--version") == 0
-    assert capsys.readouterr().out == f"{package_version()}\n" * 2
+    assert capsys.readouterr().out == f"{VERSION}\n" * 2
 
 
 def test_client_options_are_accepted_anywhere_before_a_double_dash() -> None:

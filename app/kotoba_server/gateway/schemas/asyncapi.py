@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Any, Final
 
-from cluster_core.common.status import VERSION
+from cluster_core.common.release import VERSION
 from cluster_core.graph.model.events import EventType
 from kotoba_server.gateway.schemas.events import PARAMETERS, event_schemas
 

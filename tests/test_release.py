@@ -1,0 +1,51 @@
+"""Tests that every file which states the release number has that of ``common/release.py``."""
+
+import json
+import re
+import tomllib
+
+import pytest
+
+from cluster_core.common.release import VERSION
+from tests.documents import ROOT
+
+
+def text_of(name):
+    return (ROOT / name).read_text()
+
+
+def test_the_package_takes_its_version_from_the_source():
+    project = tomllib.loads(text_of("pyproject.toml"))
+    assert "version" in project["project"]["dynamic"]
+    assert f'\nVERSION = "{VERSION}"\n' in text_of(project["tool"]["hatch"]["version"]["path"])
+
+
+def test_the_python_client_has_the_version():
+    project = tomllib.loads(text_of("clients/python/pyproject.toml"))["project"]
+    assert project["version"] == VERSION, "run: make clients"
+
+
+@pytest.mark.parametrize("name", ["openapi", "asyncapi"])
+def test_an_api_document_has_the_version(name):
+    info = json.loads(text_of(f"openapi/{name}.json"))["info"]
+    assert info["version"] == VERSION, "run: make clients"
+
+
+@pytest.mark.parametrize("name", ["typescript", "dashboard"])
+def test_an_npm_package_has_the_version(name):
+    package = json.loads(text_of(f"clients/{name}/package.json"))
+    lock = json.loads(text_of(f"clients/{name}/package-lock.json"))
+    versions = {package["version"], lock["version"], lock["packages"][""]["version"]}
+    assert versions == {VERSION}, "run: make clients"
+
+
+@pytest.mark.parametrize(
+    ("name", "pattern"),
+    [
+        ("clients/typescript/README.md", r"kotoba-client-(.+)\.tgz"),
+        ("docs/reference/http-api.md", r'"version":"(\d+\.\d+\.\d+)"'),
+        ("docs/start/quickstart.md", r"seen by node\d (.+)"),
+    ],
+)
+def test_examples_show_the_version(name, pattern):
+    assert set(re.findall(pattern, text_of(name))) == {VERSION}
