@@ -11,6 +11,7 @@ file; ``server/migration.py`` recognizes and converts it.
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import re
@@ -71,6 +72,10 @@ class _Format(msgspec.Struct):
 _FIRST: Final = _Format(1)
 """Assumed for a folder without the file."""
 
+_UNNUMBERED: Final = "0.1.0"
+"""What every release before 0.4.0 calls itself. It is replaced in ``FORMAT``, or a release that
+refuses the folder would advise starting its own version."""
+
 
 def check_folder(folder: str | os.PathLike[str]) -> None:
     """Raise StorageFailed if ``folder`` has an unsupported format or only part of a store.
@@ -113,8 +118,11 @@ def begin_folder(folder: str | os.PathLike[str]) -> None:
     """Check an existing ``folder`` and mark it with the format that this program writes."""
     check_folder(folder)
     path = Path(folder)
-    if not has_data(path) or _read(path / _FILE).format < FORMAT_AT_START:
+    if not has_data(path) or (found := _read(path / _FILE)).format < FORMAT_AT_START:
         _write(path, FORMAT_AT_START)
+    elif found.program == _UNNUMBERED:
+        with contextlib.suppress(StorageFull):  # only a message depends on it
+            _write(path, found.format)
 
 
 def format_of(cluster_version: int) -> int:

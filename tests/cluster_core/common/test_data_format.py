@@ -23,6 +23,7 @@ from cluster_core.common.data_format import (
     check_folder,
 )
 from cluster_core.common.ports import DATA, Protocols
+from cluster_core.common.release import VERSION
 from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.storage import RocksEngine
 from cluster_core.topology.membership.handshake import SPOKEN
@@ -102,6 +103,15 @@ def test_a_server_reports_an_unsupported_format_in_one_line(tmp_path: Path) -> N
     assert "start 9.1.0 or a later version on it" in ended.stderr
     assert ended.stderr.count("\n") == 1
     assert contents(folder) == before
+
+
+@pytest.mark.parametrize("number", [FORMAT_AT_START, FORMAT_VERSION])
+def test_a_refused_rollback_names_a_numbered_release(tmp_path, monkeypatch, number):
+    folder = folder_of(tmp_path, b'{"format":%d,"program":"0.1.0"}' % number)
+    begin_folder(folder)
+    monkeypatch.setattr(data_format, "FORMAT_VERSION", number - 1)
+    with pytest.raises(StorageFailed, match=f"has format {number}, .* start {VERSION} or a later"):
+        check_folder(folder)
 
 
 def test_a_full_disk_is_reported_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
