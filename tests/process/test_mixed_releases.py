@@ -11,7 +11,9 @@ import time
 
 import httpx
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
+from cluster_core.common.release import VERSION
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT
 from tests.prerequisites import missing
@@ -19,7 +21,9 @@ from tests.process.recorded import Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PREVIOUS = "bd8746e"
+PREVIOUS = "b302fe0"
+PREVIOUS_REPORTS = "0.1.0"
+"""The version that the previous release, 0.3.0, reports."""
 PATIENCE_S = 120.0
 OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
 """Replicas compare their checksums every second, also across releases."""
@@ -37,6 +41,10 @@ def previous_release(tmp_path):
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         files.extractall(folder)
+    # It reads its version from the package metadata, and must not find that of this release.
+    metadata = folder / f"kotoba_db_cluster-{PREVIOUS_REPORTS}.dist-info" / "METADATA"
+    metadata.parent.mkdir()
+    metadata.write_text(f"Name: kotoba-db-cluster\nVersion: {PREVIOUS_REPORTS}\n")
     return folder
 
 
@@ -87,18 +95,33 @@ async def local_contents(http, url):
     return entities
 
 
+async def scraped_versions(http, urls):
+    """Return the versions that the alert ``KotobaVersionsDiffer`` counts."""
+    pages = [(await http.get(f"{url}/metrics")).raise_for_status().text for url in urls]
+    return {
+        sample.labels["version"]
+        for page in pages
+        for family in text_string_to_metric_families(page)
+        for sample in family.samples
+        if sample.name == "kotoba_node_info"
+    }
+
+
+async def version_issues(http, url):
+    issues = (await http.get(f"{url}/v1/issues")).raise_for_status().json()["issues"]
+    return [issue["summary"] for issue in issues if issue["code"] == "versions_differ"]
+
+
 @pytest.mark.timeout(900)
 async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release, tmp_path):
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
-    path = f"PYTHONPATH={previous_release}:{previous_release}/clients/python"
+    path = f"PYTHONPATH={previous_release}:{previous_release}/app:{previous_release}/clients/python"
     current = {name: node.command for name, node in cluster.nodes.items()}
-    previous = {
-        name: ["env", path, *("app" if word == "kotoba_server" else word for word in command)]
-        for name, command in current.items()
-    }
+    previous = {name: ["env", path, *command] for name, command in current.items()}
     for name, node in cluster.nodes.items():
         node.command = previous[name]
-    probe = ["env", path, sys.executable, "-P", "-c", "import app; print(app.__file__)"]
+    locate = "import kotoba_server; print(kotoba_server.__file__)"
+    probe = ["env", path, sys.executable, "-P", "-c", locate]
     assert str(previous_release) in await asyncio.to_thread(subprocess.getoutput, shlex.join(probe))
     recorder = Recorder(cluster.urls, random.randrange(1 << 30))
     http = httpx.AsyncClient(timeout=60, trust_env=False)
@@ -119,6 +142,11 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
         await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
         await serve_some_load()
 
+    async def both_releases_report_the_mix():
+        expected = f"{VERSION} at node1; {PREVIOUS_REPORTS} at node2 and node3"
+        reports = [await version_issues(http, url) for url in cluster.urls]
+        return all(expected in "".join(summaries) for summaries in reports)
+
     async def replicas_agree():
         first, *others = [await local_contents(http, url) for url in cluster.urls]
         return edges.acknowledged <= first.keys() and all(other == first for other in others)
@@ -131,12 +159,16 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
                 load.create_task(edges.run(recorder))
                 await serve_some_load()
                 await switch("node1", current, cluster.stop)
+                assert await scraped_versions(http, cluster.urls) == {PREVIOUS_REPORTS, VERSION}
+                await until(both_releases_report_the_mix, "the issue versions_differ")
                 await switch("node2", current, cluster.kill)
                 await switch("node1", previous, cluster.kill)
                 await switch("node3", current, cluster.stop)
                 await switch("node1", current, cluster.stop)
                 recorder.stopping = True
+            assert await scraped_versions(http, cluster.urls) == {VERSION}
             for url in cluster.urls:
+                assert await version_issues(http, url) == []
                 await recorder.read_all(url)
             await until(replicas_agree, "equal replicas with every acknowledged edge")
     recorder.verdict()
