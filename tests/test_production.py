@@ -16,6 +16,7 @@ from typing import Final
 import pytest
 
 from cluster_core.common.data_format import FORMAT_VERSION, OLDEST_READ
+from cluster_core.common.release import VERSION
 from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.settings import NodeSettings, child_environment
@@ -34,7 +35,7 @@ SETTINGS: Final = dict(
 def test_the_document_has_the_format_and_the_protocol_of_this_version() -> None:
     text = (ROOT / "docs/operate/upgrades.md").read_text()
     versions = f"{SPOKEN.oldest} to {SPOKEN.newest}"
-    assert f"| this one | {versions} | {FORMAT_VERSION}; reads {OLDEST_READ} and later" in text
+    assert f"| {VERSION} | {versions} | {FORMAT_VERSION}; reads {OLDEST_READ} and later" in text
 
 
 def test_the_systemd_unit_uses_only_valid_settings() -> None:

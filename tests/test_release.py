@@ -20,6 +20,10 @@ def test_the_package_takes_its_version_from_the_source():
     assert f'\nVERSION = "{VERSION}"\n' in text_of(project["tool"]["hatch"]["version"]["path"])
 
 
+def test_the_changelog_begins_with_the_version():
+    assert re.search(r"(?m)^## (.+)", text_of("CHANGELOG.md"))[1] == VERSION
+
+
 def test_the_python_client_has_the_version():
     project = tomllib.loads(text_of("clients/python/pyproject.toml"))["project"]
     assert project["version"] == VERSION, "run: make clients"

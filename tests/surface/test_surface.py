@@ -23,7 +23,7 @@ DELIBERATE = {
         "python > cluster_core.cluster > KotobaCluster > on_",
     ),
 }
-"""Accepted differences, by the start of their descriptions. See docs/operate/upgrades.md."""
+"""Accepted differences, by the start of their descriptions. See CHANGELOG.md."""
 
 
 def current_name(key):
