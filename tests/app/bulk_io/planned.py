@@ -6,6 +6,7 @@ from contextlib import chdir, closing
 from pathlib import Path
 
 from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.reading import Reading
 
 
 def planned(folder: Path, files, nodes=(), edges=(), **options):
@@ -15,7 +16,7 @@ def planned(folder: Path, files, nodes=(), edges=(), **options):
     found = []
     with chdir(folder):
         for source in sources_of(InputOptions(nodes=nodes, edges=edges, **options)):
-            with closing(source.rows()) as reading:
+            with closing(Reading(source)) as reading:
                 found.append((source, list(reading)))
     return found
 

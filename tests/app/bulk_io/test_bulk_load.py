@@ -16,6 +16,7 @@ from kotoba_server.cli.bulk_io import sources
 from kotoba_server.cli.bulk_io.bulk_load import BulkLoad
 from kotoba_server.cli.bulk_io.formats import text_files
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger
+from kotoba_server.cli.bulk_io.reading import Reading
 from kotoba_server.cli.bulk_io.rows import Names
 from kotoba_server.cli.bulk_io.sources import Source
 
@@ -72,7 +73,7 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
             kind: Any = "edges" if "edges" in name else "nodes"
             format_: Any = path.suffix[1:]
             file = ledger.open_file(name.encode(), name, chunk_rows).file
-            with closing(Source(path=path, kind=kind, format=format_).rows()) as reading:
+            with closing(Reading(Source(path=path, kind=kind, format=format_))) as reading:
                 for number, chunk in enumerate(reading.chunks(chunk_rows, 1 << 20)):
                     pages, arrived = first._segments_of(file, name, chunk)
                     ledger.finish_chunk(file, number, Counts(), arrived.nodes, [])

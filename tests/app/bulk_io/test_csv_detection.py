@@ -8,9 +8,9 @@ from hashlib import sha256
 
 import pytest
 
-from kotoba_server.cli.bulk_io.read_options import ReadOptions
+from kotoba_server.cli.bulk_io.reading import Reading
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import ReadOptions, Source
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io.planned import planned, rows_of
 
@@ -170,7 +170,7 @@ async def test_identity_and_chunks_are_those_of_earlier_releases(tmp_path):
     source = Source(path=path, kind="nodes", format="csv", detects_delimiter=True)
     options = b'["nodes","csv",[],null,[],",",";"]'
     assert await source.identity(lambda _: None) == sha256(options + content).digest()
-    with closing(source.rows()) as reading:
+    with closing(Reading(source)) as reading:
         lines = [[row.line for rows in one for row in rows] for one in reading.chunks(2, 99)]
     assert lines == [[2], [5, 6]]
 

@@ -13,9 +13,9 @@ import pytest
 
 from cluster_core.csv_input.lines import ROW_BYTES_MAX
 from kotoba_server.cli.bulk_io.formats import delimited, guess_format, text_files
-from kotoba_server.cli.bulk_io.read_options import ReadOptions
+from kotoba_server.cli.bulk_io.reading import Reading
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.sources import BadSource, ReadOptions, Source
 
 
 def rows(tmp_path: Path, content: str | bytes, name: str = "a.csv", **options: Any) -> list[Row]:
@@ -29,7 +29,7 @@ def rows(tmp_path: Path, content: str | bytes, name: str = "a.csv", **options: A
         "delimiter": "\t" if ".tsv" in name else ",",
     }
     source = Source(path=path, **(given | options))
-    reading = source.rows()
+    reading = Reading(source)
     try:
         return list(reading)
     finally:
@@ -100,7 +100,7 @@ def test_rows_built_in_bulk_are_chunked_like_single_rows(
         if len(expected[-1]) == rows_max or end - began >= bytes_max:
             expected.append([])
             began = end
-    with closing(Source(path=path, kind="nodes", format="csv").rows()) as reading:
+    with closing(Reading(Source(path=path, kind="nodes", format="csv"))) as reading:
         found = [[row.line for row in chain(*rows)] for rows in reading.chunks(rows_max, bytes_max)]
     assert found == list(filter(None, expected))
 

@@ -13,6 +13,7 @@ from hashlib import sha256
 from itertools import chain
 from typing import Final, NamedTuple
 
+from kotoba_server.cli.bulk_io.reading import Reading
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row, Rows
 from kotoba_server.cli.bulk_io.sources import Kind, Source
 
@@ -103,7 +104,7 @@ def chunks_of(
 ) -> Generator[tuple[list[Rows], int], None, None]:
     """Yield each chunk, which may be empty, and the position that reading has reached."""
     if isinstance(input, Source):
-        with closing(input.rows()) as reading:
+        with closing(Reading(input)) as reading:
             for chunk in reading.chunks(rows_max, _CHUNK_BYTES):
                 yield chunk, reading.position
         return

@@ -5,15 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from kotoba_server.cli.bulk_io.columns import BadColumn, Column, Role, name_in, parse_column
-from kotoba_server.cli.bulk_io.formats.content import BadSource, Table
+from kotoba_server.cli.bulk_io.formats.content import Table
 from kotoba_server.cli.bulk_io.notations import Notation
-from kotoba_server.cli.bulk_io.read_options import ReadOptions
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Kind, Source
+from kotoba_server.cli.bulk_io.sources import BadSource, Kind, ReadOptions, Source
 
 __all__ = ["HEADER_OF", "column_of", "columns_of", "position_key"]
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 from cluster_core.graph.model.temporal import from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from kotoba_server.cli.bulk_io.columns import Column
-from kotoba_server.cli.bulk_io.formats.content import BadSource, Table
+from kotoba_server.cli.bulk_io.formats.content import Table
 from kotoba_server.cli.bulk_io.headers import column_of
 from kotoba_server.cli.bulk_io.notations import (
     NULL_MARKERS,
@@ -23,8 +23,9 @@ from kotoba_server.cli.bulk_io.notations import (
     formatted_date,
     number_readings,
 )
+from kotoba_server.cli.bulk_io.reading import content_of
 from kotoba_server.cli.bulk_io.samples import Field, Sample, cell_batches, cells_of
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
 __all__ = ["with_shared_types", "with_types"]
 
@@ -252,7 +253,7 @@ def _needs_all_rows(survey: _Survey) -> bool:
 
 def _survey_all_rows(source: Source, sample: Sample, surveys: Sequence[_Survey]) -> None:
     places = {one.key: place for place, one in enumerate(sample.fields)}
-    with source.content() as table:
+    with content_of(source) as table:
         assert isinstance(table, Table)
         for batch in cell_batches(table):
             if batch.lines[-1] > sample.lines[-1]:

@@ -17,9 +17,9 @@ from kotoba_server.cli.bulk_io.formats.content import Cells, Table
 from kotoba_server.cli.bulk_io.inference import with_shared_types
 from kotoba_server.cli.bulk_io.mappings import split_mapping, with_mappings
 from kotoba_server.cli.bulk_io.plain_headers import with_roles
-from kotoba_server.cli.bulk_io.read_options import ReadOptions
+from kotoba_server.cli.bulk_io.reading import content_of, holds_both
 from kotoba_server.cli.bulk_io.samples import sample_of
-from kotoba_server.cli.bulk_io.sources import BadSource, Kind, Source
+from kotoba_server.cli.bulk_io.sources import BadSource, Kind, ReadOptions, Source
 from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["InputOptions", "sources_of"]
@@ -81,7 +81,7 @@ def _other_kinds(sources: Sequence[Source]) -> list[Source]:
         replace(source, kind="edges" if source.kind == "nodes" else "nodes", labels=())
         for source in sources
     )
-    return [one for one in others if (one.path, one.kind) not in named and one.holds_both()]
+    return [one for one in others if (one.path, one.kind) not in named and holds_both(one)]
 
 
 def _group(kind: Kind, text: str, options: InputOptions) -> list[Source]:
@@ -110,7 +110,7 @@ def _with_shared_header(group: Sequence[Source]) -> Sequence[Source]:
     first, *others = group
     if not others or first.format != "csv" or first.header is not None:
         return group
-    with first.content() as table:
+    with content_of(first) as table:
         assert isinstance(table, Table)
         header = io.StringIO()
         csv.writer(header, lineterminator="").writerow(table.header)

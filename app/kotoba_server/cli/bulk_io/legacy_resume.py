@@ -12,11 +12,12 @@ from typing import Any, Final
 
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
 from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
-from kotoba_server.cli.bulk_io.formats.content import BadSource, Cells, Documents, Table
+from kotoba_server.cli.bulk_io.formats.content import Cells, Documents, Table
 from kotoba_server.cli.bulk_io.headers import column_of, columns_of
+from kotoba_server.cli.bulk_io.reading import content_of
 from kotoba_server.cli.bulk_io.row_builders import flat_fields
 from kotoba_server.cli.bulk_io.rows import BadRow
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import BadSource, Source
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["require_same_rows"]
@@ -32,7 +33,7 @@ _ALWAYS_FAILED: Final = re.compile(r"has \d+ fields, the header has \d+")
 def require_same_rows(source: Source) -> None:
     """Raise CommandFailed if the earlier release may have read other rows from the file."""
     changes = (note for note in source.notes if "(--" in note and not note.startswith("kept "))
-    with source.content() as content:
+    with content_of(source) as content:
         lines: Iterator[str] = iter(())
         if isinstance(content, Table):
             lines = _changes_in_table(source, content)

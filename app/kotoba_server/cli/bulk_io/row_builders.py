@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from kotoba_server.cli.bulk_io.columns import BadValue, Column, Role, value_of, values_of
-from kotoba_server.cli.bulk_io.formats.content import BadSource, Cells
+from kotoba_server.cli.bulk_io.formats.content import Cells
 from kotoba_server.cli.bulk_io.headers import HEADER_OF, column_of
 from kotoba_server.cli.bulk_io.rows import (
     BadRow,
@@ -19,9 +19,7 @@ from kotoba_server.cli.bulk_io.rows import (
     Row,
     Rows,
 )
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
 __all__ = ["DocumentRows", "TableRows", "flat_fields"]
 

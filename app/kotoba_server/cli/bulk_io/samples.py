@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from kotoba_server.cli.bulk_io.formats.content import Cells, Documents, Graph, Table
 from kotoba_server.cli.bulk_io.headers import position_key
+from kotoba_server.cli.bulk_io.reading import Reading, content_of
 from kotoba_server.cli.bulk_io.row_builders import flat_fields
 from kotoba_server.cli.bulk_io.rows import BadRow
 from kotoba_server.cli.bulk_io.sources import Source
@@ -43,7 +44,7 @@ class Sample:
 
 def sample_of(source: Source) -> Sample:
     """Raises BadSource."""
-    with source.content() as content:
+    with content_of(source) as content:
         if isinstance(content, Table):
             return _table_sample(content)
         if isinstance(content, Documents):
@@ -53,7 +54,7 @@ def sample_of(source: Source) -> Sample:
 
 def field_names(source: Source) -> Iterator[str]:
     """Yield the header's fields and their positions, or the keys of all objects or entities."""
-    with source.content() as content:
+    with content_of(source) as content:
         if isinstance(content, Table):
             yield from content.header
             yield from map(position_key, range(len(content.header)))
@@ -63,14 +64,14 @@ def field_names(source: Source) -> Iterator[str]:
     if isinstance(content, Graph):
         yield "id"
         unmapped = replace(source, columns={}, labels=("_",))  # a label lets untyped edges be read
-        with closing(unmapped.rows()) as reading:
+        with closing(Reading(unmapped)) as reading:
             for row in reading:
                 yield from () if isinstance(row, BadRow) else row.properties
 
 
 def cells_of(source: Source, key: str) -> Iterator[Any]:
     """Yield the cells of all rows in the field with this key."""
-    with source.content() as content:
+    with content_of(source) as content:
         if isinstance(content, Table):
             place = list(map(position_key, range(len(content.header)))).index(key)
             for batch in cell_batches(content):

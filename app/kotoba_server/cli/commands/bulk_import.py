@@ -35,6 +35,7 @@ from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges
 from kotoba_server.cli.bulk_io.missing_nodes import missing_nodes, require_ends
 from kotoba_server.cli.bulk_io.preview import dry_run, print_detected, print_hints
 from kotoba_server.cli.bulk_io.progress import Meter, metered
+from kotoba_server.cli.bulk_io.reading import check_header
 from kotoba_server.cli.bulk_io.reruns import Reruns
 from kotoba_server.cli.bulk_io.sources import BadSource, Source
 from kotoba_server.cli.bulk_io.summary import (
@@ -97,7 +98,7 @@ def import_files(url: str, options: ImportOptions) -> int:
         raise CommandFailed(f"cannot use {error.filename}: {why}", exit_code=2) from None
     try:
         for source in sources:  # check all first, so that a corrected command starts clean
-            source.check_header()
+            check_header(source)
         print_detected(sources)
         ledger = Ledger(state)
         try:

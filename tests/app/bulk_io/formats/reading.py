@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.reading import Reading
 from kotoba_server.cli.bulk_io.rows import BadRow, NodeRow, Row
 from kotoba_server.cli.bulk_io.sources import BadSource
 from kotoba_server.command_errors import CommandFailed
@@ -22,7 +23,7 @@ def read(
     )
     rows: list[Row] = []
     for source in sorted(sources_of(given), key=lambda source: source.kind != "nodes"):
-        with closing(source.rows()) as reading:
+        with closing(Reading(source)) as reading:
             own = list(reading)
         lines = [row.line for row in own]
         assert lines == sorted(set(lines))

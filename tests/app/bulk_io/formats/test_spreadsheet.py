@@ -8,7 +8,7 @@ import pytest
 
 from kotoba_server.cli.bulk_io.formats import sheet_scan
 from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
-from kotoba_server.cli.bulk_io.read_options import ReadOptions
+from kotoba_server.cli.bulk_io.sources import ReadOptions
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 DATE, TIME, DURATION = 1, 2, 3

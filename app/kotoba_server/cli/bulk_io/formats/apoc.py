@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cluster_core.csv_input.unpacking import Stream, unpacked
 from cluster_core.graph.model.spatial import Point
@@ -15,9 +15,7 @@ from kotoba_server.cli.bulk_io.formats.graph_rows import GraphRows
 from kotoba_server.cli.bulk_io.formats.json_stream import JsonStream
 from kotoba_server.cli.bulk_io.formats.signatures import head_of, is_json_lines, text_of
 from kotoba_server.cli.bulk_io.rows import BadRow, Row
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["holds_both", "read"]
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import pyarrow as pa
 
@@ -17,9 +17,7 @@ from kotoba_server.cli.bulk_io.formats.arrow_values import Converter, converter,
 from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
 from kotoba_server.cli.bulk_io.headers import column_of, position_key
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["BATCH_ROWS", "require_plausible", "table_of", "translated_errors"]
 

@@ -12,11 +12,7 @@ from typing import Any, NamedTuple
 
 from kotoba_server.cli.bulk_io.rows import BadRow, Rows
 
-__all__ = ["BadSource", "Batch", "Cells", "Content", "Document", "Documents", "Graph", "Table"]
-
-
-class BadSource(Exception):
-    """A file is unreadable as a whole, or its header is invalid."""
+__all__ = ["Batch", "Cells", "Content", "Document", "Documents", "Graph", "Table"]
 
 
 class Batch(NamedTuple):

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
 from kotoba_server.cli.bulk_io.formats.csv_headings import (
@@ -29,9 +29,7 @@ from kotoba_server.cli.bulk_io.formats.csv_records import (
     rejoined,
 )
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["Layout", "layout_of"]
 

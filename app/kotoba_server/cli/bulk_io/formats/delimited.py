@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import groupby
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream
@@ -20,9 +20,7 @@ from kotoba_server.cli.bulk_io.formats.csv_layout import Layout, layout_of
 from kotoba_server.cli.bulk_io.formats.csv_records import Record, RecordReader, rejoined
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded, text_file
 from kotoba_server.cli.bulk_io.rows import BadRow
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["holds_both", "read"]
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cluster_core.csv_input.errors import Unreadable
 from kotoba_server.cli.bulk_io.columns import BadValue, Role, value_of
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column
 from kotoba_server.cli.bulk_io.headers import column_of
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["GraphRows"]
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream, unpacked
@@ -20,10 +20,8 @@ from kotoba_server.cli.bulk_io.formats.graphml_parser import KINDS, Element, Par
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column
 from kotoba_server.cli.bulk_io.formats.xml_stream import local_name, new_parser, parsed_pieces
 from kotoba_server.cli.bulk_io.rows import BadRow, Row
+from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.json_input import BadJson, read_json
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["holds_both", "read"]
 

@@ -9,16 +9,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream, unpacked
 from kotoba_server.cli.bulk_io.formats.content import Document, Documents, Graph
 from kotoba_server.cli.bulk_io.formats.json_stream import JsonStream
 from kotoba_server.cli.bulk_io.formats.node_link import node_link_batches
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["check_syntax", "holds_both", "read"]
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import orjson
 
 from kotoba_server.cli.bulk_io.formats.content import Batch, Document
 from kotoba_server.cli.bulk_io.formats.graph_rows import GraphRows
 from kotoba_server.cli.bulk_io.rows import BadRow, Row
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["node_link_batches"]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import pyarrow.parquet as pq
 
@@ -17,9 +17,7 @@ from kotoba_server.cli.bulk_io.formats.arrow_tables import (
 from kotoba_server.cli.bulk_io.formats.arrow_values import expanded_bytes
 from kotoba_server.cli.bulk_io.formats.content import Table
 from kotoba_server.cli.bulk_io.formats.typed_cells import require_no_gzip
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["read"]
 

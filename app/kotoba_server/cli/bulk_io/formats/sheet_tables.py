@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, time, timedelta
 from itertools import accumulate, islice, takewhile
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.graph.model.temporal import Duration, from_text
@@ -24,9 +24,7 @@ from kotoba_server.cli.bulk_io.formats.sheet_scan import column_letters
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
 from kotoba_server.cli.bulk_io.headers import column_of, position_key
 from kotoba_server.cli.bulk_io.notations import NULL_MARKERS
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["SheetRow", "table_of"]
 

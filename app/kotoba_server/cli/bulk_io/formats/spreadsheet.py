@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from python_calamine import (
     CalamineError,
@@ -23,9 +23,7 @@ from kotoba_server.cli.bulk_io.formats.content import Table
 from kotoba_server.cli.bulk_io.formats.sheet_scan import Scan, scan
 from kotoba_server.cli.bulk_io.formats.sheet_tables import SheetRow, table_of
 from kotoba_server.cli.bulk_io.formats.typed_cells import require_no_gzip
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["read"]
 

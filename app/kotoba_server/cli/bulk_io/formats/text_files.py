@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import accumulate
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.lines import ROW_BYTES_MAX
@@ -25,9 +25,7 @@ from kotoba_server.cli.bulk_io.formats.encodings import (
     legacy_encoding,
     unicode_encoding,
 )
-
-if TYPE_CHECKING:
-    from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["TextFile", "TextLines", "is_decoded", "text_file"]
 
