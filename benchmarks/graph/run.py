@@ -136,7 +136,7 @@ def run(plan: Plan, folder: Path, say: Callable[[str], None]) -> Results:
     with closing(LocalCluster(3, folder=folder)) as cluster:
         loading = None if (folder / _LOADED).exists() else _loading(cluster, graph, plan, say)
         with closing(Ledger(folder / _STATE)) as ledger:
-            cids = {int(key[1]): cid_text(digest) for key, digest in ledger.keyed_nodes()}
+            cids = {int(key[1]): cid_text(digest) for key, digest in ledger.names.written()}
         assert len(cids) == plan.vertices, "every vertex was loaded"
         questions = Questions(graph, cids, plan.asked_max)
         kinds = [*questions.of_the_graph(), questions.finds("find, by a scan")]

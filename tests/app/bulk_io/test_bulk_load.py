@@ -72,13 +72,13 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
             (path := folder / name).write_text(text)
             kind: Any = "edges" if "edges" in name else "nodes"
             format_: Any = path.suffix[1:]
-            file = ledger.open_file(name.encode(), name, chunk_rows).file
+            file = ledger.files.open(name.encode(), name, chunk_rows).file
             with closing(Reading(Source(path=path, kind=kind, format=format_))) as reading:
                 for number, chunk in enumerate(reading.chunks(chunk_rows, 1 << 20)):
                     pages, arrived = first._segments_of(file, name, chunk)
-                    ledger.finish_chunk(file, number, Counts(), arrived.nodes, [])
+                    ledger.chunks.finish(file, number, Counts(), arrived.nodes, [])
                     made += (pages, arrived.errors, arrived.total)
-        return [*made, sorted(ledger.keyed_nodes())]
+        return [*made, sorted(ledger.names.written())]
 
 
 @pytest.mark.slow
@@ -106,8 +106,8 @@ def test_columnar_and_row_by_row_loading_give_the_same_result(
 
 def test_import_ids_are_recorded_atomically(tmp_path: Path) -> None:
     with closing(Ledger(tmp_path / "state")) as ledger:
-        assert ledger.enter_all(Names("p", ["a", "b"]), 1, [2, 3], [b"A", b"B"])
+        assert ledger.names.enter_all(Names("p", ["a", "b"]), 1, [2, 3], [b"A", b"B"])
         for names in (["c", "b"], ["c", "c"]):
-            assert not ledger.enter_all(Names("p", names), 1, [4, 5], [b"C", b"D"])
-        assert ledger.digests(Names("p", ["b", "c", "a"])) == [b"B", None, b"A"]
-        assert ledger.digests(Names("q", ["a"])) == [None]
+            assert not ledger.names.enter_all(Names("p", names), 1, [4, 5], [b"C", b"D"])
+        assert ledger.names.digests(Names("p", ["b", "c", "a"])) == [b"B", None, b"A"]
+        assert ledger.names.digests(Names("q", ["a"])) == [None]

@@ -236,7 +236,7 @@ async def test_failed_rows_are_reported_with_line_numbers(
     node.failing = lambda one: "invalid_request" if one["properties"].get("age") == 99 else None
     reports = await load(node, ledger, nodes, edges)
     assert [(report.written, report.failed) for report in reports] == [(1, 3), (2, 2)]
-    assert [(Path(name).name, e.line, e.code) for name, e in ledger.errors()] == [
+    assert [(Path(name).name, e.line, e.code) for name, e in ledger.chunks.errors()] == [
         ("a.csv", 3, "unreadable"),
         ("a.csv", 4, "repeated_key"),
         ("a.csv", 5, "invalid_request"),
@@ -255,7 +255,7 @@ async def test_an_edge_of_a_failed_row_is_not_attached_to_the_exported_node(
     edges = source(tmp_path, "b.csv", f":START_ID,:END_ID\n{ends}", "edges")
     node.failing = lambda one: "invalid_request" if one["properties"].get("age") == 99 else None
     await load(node, ledger, nodes, edges)
-    assert [(error.line, error.code) for _, error in ledger.errors()] == [
+    assert [(error.line, error.code) for _, error in ledger.chunks.errors()] == [
         (3, "invalid_request"),
         (4, "unreadable"),
         (2, "unknown_key"),
@@ -274,7 +274,9 @@ async def test_a_corrected_row_takes_the_import_id_of_the_failed_row(
     edges = source(tmp_path, "c.csv", ":START_ID,:END_ID\np1,p2\n", "edges")
     reports = await load(node, ledger, corrected, edges)
     assert [(report.written, report.failed) for report in reports] == [(2, 2), (1, 0)]
-    assert [(Path(name).name, error.line, error.code) for name, error in ledger.errors()][2:] == [
+    assert [(Path(name).name, error.line, error.code) for name, error in ledger.chunks.errors()][
+        2:
+    ] == [
         ("b.csv", 4, "repeated_key"),
         ("b.csv", 5, "repeated_key"),
     ]
@@ -293,7 +295,7 @@ async def test_failed_edges_are_retried_once_their_nodes_exist(
     node.failing = lambda one: None
     _, report = await load(node, ledger, source(tmp_path, "c.csv", ":ID\np1\n"), edges)
     assert (report.written, report.failed) == (2, 0)
-    assert ledger.error_count() == 0
+    assert ledger.chunks.error_count() == 0
     assert len(set(node.keys)) == len(node.keys), "other operations need a key of their own"
     (report,) = await load(node, ledger, edges)
     assert report.again
@@ -352,7 +354,7 @@ async def test_the_same_command_resumes_after_too_many_bad_rows(
     nodes = source(tmp_path, "a.csv", "name,a:int\n" + "bad,x\n" * 6 + "good,1\n" * 6)
     with pytest.raises(CommandFailed, match="run the same command to resume"):
         await load(node, ledger, nodes, errors_max=5)
-    assert ledger.error_count() == 6, "two chunks"
+    assert ledger.chunks.error_count() == 6, "two chunks"
     (report,) = await load(node, ledger, nodes, errors_max=5)
     assert (report.written, report.failed) == (6, 6)
 
@@ -369,7 +371,7 @@ async def test_a_full_disk_is_waited_for_and_fails_no_row(
     node.failing = failing
     with pytest.raises(GaveUp, match="storage_full: it is storage_full"):
         await load(node, ledger, people, patience_s=10)
-    assert ledger.error_count() == 0
+    assert ledger.chunks.error_count() == 0
     full.clear()
     (report,) = await load(node, ledger, people)
     assert (report.written, report.failed) == (10, 0)
@@ -436,7 +438,7 @@ async def test_a_row_that_no_batch_can_hold_fails_alone(
     nodes = source(tmp_path, "a.csv", f"name\nshort\n{'x' * 3000}\nlast\n")
     (report,) = await load(node, ledger, nodes)
     assert (report.written, report.failed) == (2, 1)
-    assert [(error.line, error.code) for _, error in ledger.errors()] == [(3, "too_large")]
+    assert [(error.line, error.code) for _, error in ledger.chunks.errors()] == [(3, "too_large")]
 
 
 async def test_json_that_is_too_deep_fails_alone(
@@ -446,7 +448,7 @@ async def test_json_that_is_too_deep_fails_alone(
     path.write_text('{"a": ' + "[" * 300 + "]" * 300 + '}\n{"a": 1}\n')
     (report,) = await load(node, ledger, Source(path=path, kind="nodes", format="ndjson"))
     assert (report.written, report.failed) == (1, 1)
-    assert [(error.line, error.code) for _, error in ledger.errors()] == [(1, "unreadable")]
+    assert [(error.line, error.code) for _, error in ledger.chunks.errors()] == [(1, "unreadable")]
 
 
 @pytest.mark.usefixtures("request_clock")

@@ -23,7 +23,7 @@ ANN = {"email": "ann@example.org", "name": "Ann"}
 def ledger(tmp_path: Path) -> Iterator[Ledger]:
     one = Ledger(tmp_path / "state")
     for name in ("a.csv", "b.csv"):
-        one.open_file(name.encode(), name, 1_000)
+        one.files.open(name.encode(), name, 1_000)
     yield one
     one.close()
 
@@ -140,7 +140,7 @@ def test_edge_endpoints_are_referenced_by_import_id(merges: Merges, ledger: Ledg
     names = [cid_of("ann"), cid_of("bob")]
     for line, cid in enumerate(names):
         merges.operation(1, node(line, {"email": str(line)}, name=f"p{line}"))
-        ledger.finish_chunk(1, line, Counts(1, 1), [(("", f"p{line}"), parse_cid(cid))], [])
+        ledger.chunks.finish(1, line, Counts(1, 1), [(("", f"p{line}"), parse_cid(cid))], [])
     made = merges.operation(2, edge(2, space="", ends=("p0", "p1")))
     assert isinstance(made, dict)
     assert [made["source_cid"], made["target_cid"]] == names

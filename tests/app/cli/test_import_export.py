@@ -11,6 +11,7 @@ import pytest
 
 from kotoba_server.cli import run
 from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.bulk_io.ledger.chunks import Chunks
 from kotoba_server.cli.client import client_app
 from tests.app.bulk_io.fake_node import FakeNode
 
@@ -195,7 +196,7 @@ def test_a_full_state_disk_is_a_one_line_error_and_the_import_resumes(
 
     people.write_text(":ID\np1\np2\np3\n")
     with monkeypatch.context() as broken:
-        broken.setattr(Ledger, "finish_chunk", full)
+        broken.setattr(Chunks, "finish", full)
         assert kotoba(node, "import", f"--nodes={people}") == 1
     assert "disk is full; run the same command to resume" in capsys.readouterr().err
     assert kotoba(node, "import", f"--nodes={people}") == 0

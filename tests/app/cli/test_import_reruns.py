@@ -10,7 +10,7 @@ import pytest
 from kotoba_client import Client
 from kotoba_server.cli import run
 from kotoba_server.cli.bulk_io.graph_checks import GraphChecks
-from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.bulk_io.ledger.chunks import Chunks
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
@@ -78,7 +78,7 @@ def write(**files):
 
 def interrupted(s, options, monkeypatch, after):
     """Run until the cluster has acknowledged a chunk that the state file does not record."""
-    finish, left = Ledger.finish_chunk, iter(range(after))
+    finish, left = Chunks.finish, iter(range(after))
 
     def failing(*arguments):
         if next(left, None) is None:
@@ -86,7 +86,7 @@ def interrupted(s, options, monkeypatch, after):
         finish(*arguments)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Ledger, "finish_chunk", failing)
+        patch.setattr(Chunks, "finish", failing)
         return s.load(options)
 
 
@@ -220,7 +220,7 @@ def test_an_edited_file_is_imported_after_its_nodes_were_deleted(s):
 
 @pytest.mark.parametrize("witnesses", [1, 1_000])
 def test_a_partial_deletion_stops_the_import(s, monkeypatch, witnesses):
-    monkeypatch.setattr("kotoba_server.cli.bulk_io.ledger._WITNESSES_MAX", witnesses)
+    monkeypatch.setattr("kotoba_server.cli.bulk_io.ledger.chunks._WITNESSES_MAX", witnesses)
     assert s.load(FILES) == 0
     s.db.cypher("MATCH ()-[e {since: '2021'}]->() DELETE e")
     assert (s.load(FILES), s.counts()) == (2, (3, 1))

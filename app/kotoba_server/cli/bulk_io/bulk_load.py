@@ -159,7 +159,7 @@ class BulkLoad:
         return reports
 
     async def _finish(self) -> None:
-        total = archived.added(*self._ledger.sums())
+        total = archived.added(*self._ledger.chunks.sums())
         body = {"sum": f"{total:064x}"}
         answer = await self._api.request("POST", f"{self._path}/finish", body=body)
         status = await watch(self._api, self._meter, answer.json())
@@ -198,7 +198,7 @@ class BulkLoad:
         batch = rows if isinstance(rows, ColumnBatch) else ColumnBatch.of(rows)
         if batch is None or (self._unique and not batch.has_edges) or not self._fits(batch):
             return None
-        ends = list(map(self._ledger.digests, batch.named)) if batch.has_edges else []
+        ends = list(map(self._ledger.names.digests, batch.named)) if batch.has_edges else []
         columns = {name: _values_in(column) for name, column in batch.properties.items()}
         if not all(map(all, ends)) or not all(columns.values()):
             return None
@@ -211,7 +211,7 @@ class BulkLoad:
         made = _Encoded(blocks, [sha256(block).digest() for block in blocks], [], [])
         if batch.has_edges or not batch.named:
             return made
-        are_new = self._ledger.enter_all(batch.named[0], file, batch.lines, made.digests)
+        are_new = self._ledger.names.enter_all(batch.named[0], file, batch.lines, made.digests)
         return made if are_new else None
 
     def _fits(self, batch: ColumnBatch) -> bool:
@@ -250,7 +250,7 @@ class BulkLoad:
                 names[space].append(name)
         ends: _Ends = {}
         for named in starmap(Names, names.items()):
-            ends.update(zip(named.keys, self._ledger.digests(named), strict=True))
+            ends.update(zip(named.keys, self._ledger.names.digests(named), strict=True))
         return ends
 
     def _encode_row(self, file: int, row: Row, ends: _Ends, nonce: bytes) -> bytes | RowError:
@@ -279,7 +279,7 @@ class BulkLoad:
         check_size(block, _LIMITS)
         if self._unique:
             keys = sorted(unique_keys(self._unique, row.labels, properties))
-            first = self._ledger.take_all(keys, file, row.line)
+            first = self._ledger.merges.take_all(keys, file, row.line)
             if first is not None:
                 return _duplicate_key_error(file, row.line, first)
         return block
@@ -288,7 +288,9 @@ class BulkLoad:
         self, row: EdgeRow, source: bytes | None, target: bytes | None, nonce: bytes
     ) -> bytes | RowError:
         if source is None or target is None:
-            return unknown(self._ledger, row.line, row.source if source is None else row.target)
+            return unknown(
+                self._ledger.names, row.line, row.source if source is None else row.target
+            )
         label, properties = row.label, row.properties
         if type(label) is not str:
             return RowError(row.line, "invalid_request", "label: must be a string")

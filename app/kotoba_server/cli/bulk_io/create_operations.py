@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster_core.errors import InvalidRequest
-from cluster_core.graph.model.cid import cid_text, parse_cid
+from cluster_core.graph.model.cid import cid_text
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
+from kotoba_server.cli.bulk_io.ledger.names import NodeNames
 from kotoba_server.cli.bulk_io.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row
 
-__all__ = ["Creations", "cid_of_end", "is_cid", "repeated", "same_id", "unknown"]
+__all__ = ["Creations", "repeated", "same_id", "unknown"]
 
 
 class Creations:
@@ -19,7 +19,7 @@ class Creations:
     """
 
     def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+        self._names = ledger.names
         self.known_before = 0
         """Number of rows whose node an earlier import created."""
 
@@ -34,7 +34,7 @@ class Creations:
 
     def edges(self, rows: ColumnBatch) -> list[dict[str, Any]] | None:
         """Batched :meth:`operation`, or None unless all ends are nodes of the ledger."""
-        sources, targets = (list(filter(None, self._ledger.digests(end))) for end in rows.named)
+        sources, targets = (list(filter(None, self._names.digests(end))) for end in rows.named)
         if len(sources) < len(rows) or len(targets) < len(rows):
             return None
         ends = map(cid_text, sources), map(cid_text, targets)
@@ -42,7 +42,7 @@ class Creations:
 
     def claim(self, file: int, row: NodeRow | BadRow) -> RowError | None:
         """Claim the row's name; return an error if the row cannot become a node."""
-        is_first = row.key is None or self._ledger.claim(row.key, file, row.line)
+        is_first = row.key is None or self._names.claim(row.key, file, row.line)
         if isinstance(row, BadRow):
             return RowError(row.line, "unreadable", row.why)
         if row.key is not None and not is_first:
@@ -50,13 +50,13 @@ class Creations:
         return None
 
     def _edge(self, row: EdgeRow) -> dict[str, Any] | RowError:
-        source, target = cid_of_end(self._ledger, row.source), cid_of_end(self._ledger, row.target)
+        source, target = self._names.cid_of(row.source), self._names.cid_of(row.target)
         if source is None or target is None:
-            return unknown(self._ledger, row.line, row.source if source is None else row.target)
+            return unknown(self._names, row.line, row.source if source is None else row.target)
         return _create_edge(row.label, source, target, row.properties)
 
     def _repeated(self, file: int, line: int, key: Key) -> RowError:
-        first = self._ledger.holder(key)
+        first = self._names.holder(key)
         if first.file == file:
             return same_id(file, line, first, key)
         self.known_before += 1
@@ -76,28 +76,6 @@ def _create_edge(
     }
 
 
-def cid_of_end(ledger: Ledger, key: Key) -> str | None:
-    """Return the CID of the node named ``key``. An unclaimed name may itself be a CID.
-
-    The name of a failed row resolves to nothing: when an export is imported into its own cluster,
-    that name is the CID of the node that the row should have copied.
-    """
-    digest = ledger.digest(key)
-    if digest is not None:
-        return cid_text(digest)
-    return key[1] if is_cid(key[1]) and not ledger.is_claimed(key) else None
-
-
-def is_cid(text: str) -> bool:
-    if not text.startswith("baf"):
-        return False
-    try:
-        parse_cid(text)
-    except InvalidRequest:
-        return False
-    return True
-
-
 def repeated(file: int, line: int, first: Place, why: str) -> RowError:
     """Return the error for a row that duplicates the row at ``first``."""
     return RowError(line, "repeated_key", f"{first.seen_from(file)} {why}")
@@ -107,9 +85,9 @@ def same_id(file: int, line: int, first: Place, key: Key) -> RowError:
     return repeated(file, line, first, f"already has {_id_text(key)}")
 
 
-def unknown(ledger: Ledger, line: int, key: Key) -> RowError:
+def unknown(names: NodeNames, line: int, key: Key) -> RowError:
     """Return the error for an edge whose end ``key`` is not a node."""
-    if ledger.is_claimed(key):
+    if names.is_claimed(key):
         return RowError(line, "unknown_key", f"the row of the node with {_id_text(key)} failed")
     return RowError(line, "unknown_key", f"no node has {_id_text(key)}")
 

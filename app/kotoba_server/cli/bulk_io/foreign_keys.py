@@ -57,7 +57,9 @@ class ForeignKey(Derived):
         nodes = list(rows)
         failed: set[int] = set()
         if numbers is not None and nodes:
-            failed = self._ledger.failed_lines(numbers(self.origin), nodes[0].line, nodes[-1].line)
+            failed = self._ledger.chunks.failed_lines(
+                numbers(self.origin), nodes[0].line, nodes[-1].line
+            )
         edges = (self._edge(node, has_failed=node.line in failed) for node in nodes)
         return [edge for edge in edges if edge is not None]
 
@@ -86,7 +88,7 @@ class ForeignKey(Derived):
             return None
         text = str(value)
         is_null, whole = text.strip().lower() in _NULLS, WHOLE_FLOAT.fullmatch(text)
-        if not (is_null or whole) or self._ledger.is_claimed((self._space, text)):
+        if not (is_null or whole) or self._ledger.names.is_claimed((self._space, text)):
             return text
         return whole[1] if whole else None
 

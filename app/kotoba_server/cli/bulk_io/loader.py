@@ -220,11 +220,11 @@ class Loader:
         identities = [one.identity for one in inputs]
         if self._update is None:
             self._ledger.bind(self._api.cluster_id)
-            self._ledger.check_order(identities)
+            self._ledger.files.check_order(identities)
         else:
             facts = [self._api.cluster_id, self._update.told, *(one.hex() for one in identities)]
             self._began = self._ledger.begin_update(" ".join(facts), self._update.now)
-        known = {record.identity for record in self._ledger.files()}
+        known = {record.identity for record in self._ledger.files.records()}
         # A new file of edges may hold corrected rows, which a retry would write a second time.
         retries = all(one.identity in known for one in inputs if one.input.kind == "edges")
         return [await self._load_file(one, retries=retries) for one in inputs]
@@ -233,21 +233,21 @@ class Loader:
         source = one.input
         _require_unchanged(one)
         chunk_rows = self._chunk_rows or self._default_chunk_rows(source)
-        if self._update is None and self._ledger.is_unfinished_legacy(one.identity):
+        if self._update is None and self._ledger.files.is_unfinished_legacy(one.identity):
             require_same_rows(file_of(source))
         name = str(file_of(source).path)
-        progress = self._ledger.open_file(one.identity, name, chunk_rows, retries=retries)
+        progress = self._ledger.files.open(one.identity, name, chunk_rows, retries=retries)
         self._numbers[id(source)] = progress.file
         self._watcher.began(source, one.size)
         if progress.done:
-            counts = self._ledger.counts(progress.file)
+            counts = self._ledger.chunks.counts(progress.file)
             self._watcher.advanced(source, position=one.size, rows=counts.rows, skipped=True)
             return FileReport(source, counts, again=True)
         last_line = await self._load_chunks(source, one.identity, progress)
         _require_unchanged(one)
-        counts = self._ledger.counts(progress.file)
+        counts = self._ledger.chunks.counts(progress.file)
         wrote_nodes = source.kind == "nodes" and counts.written > progress.earlier
-        self._ledger.finish_file(progress.file, one.size, last_line, wrote_nodes=wrote_nodes)
+        self._ledger.files.finish(progress.file, one.size, last_line, wrote_nodes=wrote_nodes)
         return FileReport(source, counts, again=False, earlier=progress.earlier)
 
     def _default_chunk_rows(self, source: Input) -> int:
@@ -265,7 +265,7 @@ class Loader:
     async def _load_chunks(self, source: Input, identity: bytes, progress: FileProgress) -> int:
         """Send the unfinished chunks, and return the line of the last row."""
         file, last_line = progress.file, 0
-        finished = self._ledger.finished_chunks(file)
+        finished = self._ledger.chunks.finished(file)
         free = asyncio.Semaphore(self._connections)
         key = None
         if self._update is None:
@@ -295,7 +295,7 @@ class Loader:
         selected: list[Rows] = []
         for rows in chunk:
             first, last = _line_at(rows, 0), _line_at(rows, -1)
-            retries = self._ledger.retries(progress.file, first, last)
+            retries = self._ledger.chunks.retries(progress.file, first, last)
             if first > progress.after_line:
                 selected.append(rows)
             elif retries or last > progress.after_line:
@@ -319,8 +319,8 @@ class Loader:
                 file, key, chunk.rows
             )
             counts = Counts(chunk.count, chunk.count - len(errors), created, changed)
-            self._ledger.add_witnesses(file, chunk.number, entities)
-            self._ledger.finish_chunk(file, chunk.number, counts, nodes, errors, total)
+            self._ledger.chunks.add_witnesses(file, chunk.number, entities)
+            self._ledger.chunks.finish(file, chunk.number, counts, nodes, errors, total)
             self._count_errors(errors)
             self._report(source, chunk, skipped=False)
         finally:

@@ -17,7 +17,7 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.graph.indexes.unique import unique_key
 from cluster_core.graph.model.values import value_from_json
 from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
-from kotoba_server.cli.bulk_io.create_operations import cid_of_end, repeated, same_id, unknown
+from kotoba_server.cli.bulk_io.create_operations import repeated, same_id, unknown
 from kotoba_server.cli.bulk_io.ledger import Ledger, RowError
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row
 
@@ -41,11 +41,11 @@ class Merges:
         match row:
             case BadRow(line, why, name):
                 if name is not None:
-                    self._ledger.claim(name, file, line)
+                    self._ledger.names.claim(name, file, line)
                 return RowError(line, "unreadable", why)
             case NodeRow():
-                if row.key is not None and not self._ledger.claim(row.key, file, row.line):
-                    return same_id(file, row.line, self._ledger.holder(row.key), row.key)
+                if row.key is not None and not self._ledger.names.claim(row.key, file, row.line):
+                    return same_id(file, row.line, self._ledger.names.holder(row.key), row.key)
                 return self._node(file, row)
             case EdgeRow():
                 return self._edge(file, row)
@@ -64,7 +64,7 @@ class Merges:
         hashed = unique_key(0, values)
         if hashed is None:
             return _missing(row.line, key)
-        first = self._ledger.first_of(_identity([label, *key], hashed), file, row.line)
+        first = self._ledger.merges.first_of(_identity([label, *key], hashed), file, row.line)
         if first is not None:
             return repeated(file, row.line, first, f"has the same {_key_text(key)}")
         return {
@@ -83,7 +83,7 @@ class Merges:
             except BadValue as error:
                 return RowError(row.line, "unreadable", str(error))
             if end is None:
-                return unknown(self._ledger, row.line, name)
+                return unknown(self._ledger.names, row.line, name)
             ends.append(end)
         key = _values(self._edge_keys.get(row.label, ()), row.properties)
         if None in key.values():
@@ -99,7 +99,7 @@ class Merges:
             identity = _identity([row.label, *ends, key])
         except orjson.JSONEncodeError as error:
             return RowError(row.line, "unreadable", f"the row cannot be encoded as JSON: {error}")
-        first = self._ledger.first_of(identity, file, row.line)
+        first = self._ledger.merges.first_of(identity, file, row.line)
         if first is not None:
             same = f" and {_key_text(key)}" if key else "; --edge-key distinguishes parallel edges"
             why = f"has a {row.label} edge with the same ends{same}"
@@ -112,8 +112,8 @@ class Merges:
         """
         space, text = name
         columns = self._node_keys.get(space, ())
-        if len(columns) != 1 or self._ledger.is_claimed(name):
-            return cid_of_end(self._ledger, name)
+        if len(columns) != 1 or self._ledger.names.is_claimed(name):
+            return self._ledger.names.cid_of(name)
         (column,) = columns
         return {"label": space, "key": {column.name: value_of(column, text, "")}}
 

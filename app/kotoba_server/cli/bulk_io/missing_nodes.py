@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from kotoba_server.cli.bulk_io.create_operations import is_cid
 from kotoba_server.cli.bulk_io.derived import (
     Derived,
     FileNumbers,
@@ -17,6 +16,7 @@ from kotoba_server.cli.bulk_io.derived import (
     title_of,
 )
 from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.bulk_io.ledger.names import is_cid
 from kotoba_server.cli.bulk_io.notations import WHOLE_FLOAT
 from kotoba_server.cli.bulk_io.rows import ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
 from kotoba_server.cli.bulk_io.sources import BadSource
@@ -47,7 +47,7 @@ class MissingNodes(Derived):
         for key, line in self._ends(rows):
             firsts.setdefault(key, line)
         if numbers is not None:
-            held = self._ledger.claim_new(firsts, numbers(self))
+            held = self._ledger.names.claim_new(firsts, numbers(self))
             firsts = {key: line for key, line in firsts.items() if key in held}
         return [self._node(key, line) for key, line in firsts.items()]
 

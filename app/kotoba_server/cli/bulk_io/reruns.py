@@ -25,7 +25,6 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kotoba_server.cli.bulk_io.create_operations import cid_of_end
 from kotoba_server.cli.bulk_io.derived import (
     Identified,
     chunks_of,
@@ -89,22 +88,22 @@ class Reruns:
             self._forget_emptied()
         ledger.bind(self._cluster_id)
         records = [await self._record_of(one) for one in self._inputs]
-        if not is_empty and not ledger.has_unfinished_file():
+        if not is_empty and not ledger.files.has_unfinished():
             records = await self._without_deleted(records)
-        ledger.check_order(self._identities)
+        ledger.files.check_order(self._identities)
         if not (is_empty or again or allow_duplicates):
             for one, record in zip(self._inputs, records, strict=True):
                 await self._check_overlap(one, record)
         for one, record in zip(self._inputs, records, strict=True):
             if record is not None and record.identity != one.identity:
-                ledger.mark_appended(record.file, one.identity)
-        ledger.admit(self._identities)
+                ledger.files.mark_appended(record.file, one.identity)
+        ledger.files.admit(self._identities)
 
     async def before_update(self) -> None:
         """Restart an interrupted update if some of what it wrote was deleted."""
         ledger = self._ledger
-        for record in ledger.files() if ledger.is_update else ():
-            witnesses = ledger.witnesses(record.file)
+        for record in ledger.files.records() if ledger.is_update else ():
+            witnesses = ledger.chunks.witnesses(record.file)
             if await self._graph.count_existing(witnesses) < len(witnesses):
                 ledger.forget()
                 return
@@ -112,7 +111,7 @@ class Reruns:
     async def before_bulk_load(self) -> bool:
         """Return True if the load must start over. Raises CommandFailed if it cannot go on."""
         ledger = self._ledger
-        records = ledger.files()
+        records = ledger.files.records()
         if records and ledger.cluster_id not in (None, self._cluster_id):
             self._keep_copy()
             return True
@@ -145,10 +144,10 @@ class Reruns:
     def _forget_emptied(self) -> None:
         """Start over in an empty graph, unless the first chunks may still be on their way."""
         ledger = self._ledger
-        records = ledger.files()
+        records = ledger.files.records()
         if ledger.cluster_id not in (None, self._cluster_id):
             self._keep_copy()
-        elif any(ledger.counts(record.file).written for record in records):
+        elif any(ledger.chunks.counts(record.file).written for record in records):
             self._note("the graph was emptied since the last import; importing from the start")
         elif all(record.done or record.identity in self._identities for record in records):
             return
@@ -160,7 +159,7 @@ class Reruns:
 
     async def _record_of(self, one: Identified) -> FileRecord | None:
         """Return the record of this input, or of the input as it was before rows were appended."""
-        records = self._ledger.files()
+        records = self._ledger.files.records()
         if same := next((record for record in records if record.identity == one.identity), None):
             return same
         file = file_of(one.input)
@@ -179,7 +178,7 @@ class Reruns:
         """Return whether a file of this name was imported, and is not among the inputs."""
         return any(
             _name_in(record) == file_of(one.input).path.name
-            for record in self._ledger.files()
+            for record in self._ledger.files.records()
             if record.identity not in self._identities
         )
 
@@ -198,17 +197,17 @@ class Reruns:
             raise _refused(f"{deleted}. {_UPDATE}, or {_AGAIN}")
         for file, title in gone.items():
             self._note(f"the rows of {title} were deleted from the graph; importing them again")
-            self._ledger.forget_file(file)
-        for file in self._ledger.files_with_ids() - {record.file for _, record in kept}:
-            witnesses = self._ledger.witnesses(file)
+            self._ledger.files.forget(file)
+        for file in self._ledger.names.files_with_ids() - {record.file for _, record in kept}:
+            witnesses = self._ledger.chunks.witnesses(file)
             if witnesses and not await self._graph.count_existing(witnesses):
-                self._ledger.forget_file(file)
+                self._ledger.files.forget(file)
         return [None if record is None or record.file in gone else record for record in records]
 
     async def _is_gone(self, one: Identified, record: FileRecord) -> bool:
         """Return True only if it is certain that none of the file's rows is left."""
-        written = self._ledger.counts(record.file).written
-        witnesses = self._ledger.witnesses(record.file)
+        written = self._ledger.chunks.counts(record.file).written
+        witnesses = self._ledger.chunks.witnesses(record.file)
         if not written or await self._graph.count_existing(witnesses[:1]):
             return False
         if await self._graph.count_existing(witnesses):
@@ -219,7 +218,7 @@ class Reruns:
         return not await self._has_any(one, labels)
 
     async def _deleted_since(self) -> str | None:
-        records = {record.identity: record for record in self._ledger.files()}
+        records = {record.identity: record for record in self._ledger.files.records()}
         known = [(one, records[one.identity]) for one in self._inputs if one.identity in records]
         return await self._deleted_among(known)
 
@@ -227,14 +226,14 @@ class Reruns:
         """Describe a deletion of rows that these files wrote, if there was one."""
         sampled: set[Kind] = set()
         for one, record in known:
-            witnesses = self._ledger.witnesses(record.file)
+            witnesses = self._ledger.chunks.witnesses(record.file)
             if await self._graph.count_existing(witnesses) < len(witnesses):
                 return f"{one.input.kind} imported from {title_of(one.input)} have been deleted"
-            if self._ledger.counts(record.file).written > len(witnesses):
+            if self._ledger.chunks.counts(record.file).written > len(witnesses):
                 sampled.add(one.input.kind)
         for kind in sorted(sampled):
             files = {record.file for one, record in known if one.input.kind == kind}
-            total = sum(self._ledger.counts(file).written for file in files)
+            total = sum(self._ledger.chunks.counts(file).written for file in files)
             left = await self._graph.count(kind)
             if left is not None and left < total:
                 return f"{total:,} {kind} were imported, and only {left:,} are in the graph"
@@ -245,10 +244,10 @@ class Reruns:
     async def _check_overlap(self, one: Identified, record: FileRecord | None) -> None:
         """Raise CommandFailed if the graph has rows that this run would write."""
         ledger = self._ledger
-        is_new = not ledger.is_admitted(one.identity)
-        if record is not None and record.done and not ledger.counts(record.file).written:
-            is_new, record = not ledger.has_unfinished_file(), None  # It starts again.
-        if record is not None and ledger.may_retry(record.file):
+        is_new = not ledger.files.is_admitted(one.identity)
+        if record is not None and record.done and not ledger.chunks.counts(record.file).written:
+            is_new, record = not ledger.files.has_unfinished(), None  # It starts again.
+        if record is not None and ledger.chunks.may_retry(record.file):
             await self._drop_settled_retries(one, record.file)
         if not is_new:
             return
@@ -262,9 +261,11 @@ class Reruns:
     async def _drop_settled_retries(self, one: Identified, file: int) -> None:
         """Keep a failed edge from being retried if it was added in another way."""
         for rows in self._checked_chunks(one, 0):
-            failed = self._ledger.failed_lines(file, rows[0].line, rows[-1].line)
+            failed = self._ledger.chunks.failed_lines(file, rows[0].line, rows[-1].line)
             matches = await self._matching_edges(one, (r for r in rows if r.line in failed))
-            self._ledger.cancel_retries(file, [match.line for match in matches if match.is_equal])
+            self._ledger.chunks.cancel_retries(
+                file, [match.line for match in matches if match.is_equal]
+            )
 
     async def _require_new_edges(
         self, one: Identified, after_line: int, *, is_edited: bool
@@ -292,7 +293,7 @@ class Reruns:
         edges = [row for row in rows if isinstance(row, EdgeRow)]
         if not await self._has_any(one, set(map(_label_of, edges))):
             return []
-        ends = [(cid_of_end(ledger, e.source), cid_of_end(ledger, e.target)) for e in edges]
+        ends = [(ledger.names.cid_of(e.source), ledger.names.cid_of(e.target)) for e in edges]
         known = [(edge, a, b) for edge, (a, b) in zip(edges, ends, strict=True) if a and b]
         if (matches := await self._graph.matching_edges(known)) is None:
             raise _refused(
@@ -326,7 +327,7 @@ class Reruns:
 
     async def _warn_if_relabelled(self, one: Identified, first: Sequence[NodeRow]) -> None:
         """Nodes with other labels may be a deliberate copy, so this does not stop the import."""
-        new = [row for row in first if not (row.key and self._ledger.is_claimed(row.key))]
+        new = [row for row in first if not (row.key and self._ledger.names.is_claimed(row.key))]
         has_edges = any(other.input.kind == "edges" for other in self._inputs)
         if has_edges and await self._graph.has_under_other_labels(new):
             self._note(
@@ -338,7 +339,7 @@ class Reruns:
         self, one: Identified, lines: Sequence[int], checked: int, *, is_edited: bool
     ) -> CommandFailed:
         cause = "; the file or its options changed since its import" if is_edited else ""
-        if not self._ledger.files():
+        if not self._ledger.files.records():
             cause = f"; {self._ledger.path} has no record of an earlier import"
         return _refused(
             f"{title_of(one.input)}: the graph already has {one.input.kind} of this file "
@@ -352,7 +353,7 @@ class Reruns:
     ) -> list[Match] | None:
         ledger = self._ledger
         nodes = [row for row in sample if isinstance(row, NodeRow)]
-        taken = {row.line for row in nodes if row.key and ledger.digest(row.key)}
+        taken = {row.line for row in nodes if row.key and ledger.names.digest(row.key)}
         if taken and is_edited and one.input is file_of(one.input):
             return [Match(line, is_equal=True) for line in taken]
         # A row with a known ID never becomes a second node.

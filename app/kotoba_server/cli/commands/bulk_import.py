@@ -141,10 +141,10 @@ async def _load(
             try:
                 reports, known_before = await run.load(keys)
             except TooManyFailures:
-                for line in failure_lines(causes_of(ledger.errors(identities))):
+                for line in failure_lines(causes_of(ledger.chunks.errors(identities))):
                     meter.note(line)
                 raise
-            causes = causes_of(ledger.errors(identities))
+            causes = causes_of(ledger.chunks.errors(identities))
             return Outcome(reports, causes, time.monotonic() - began, api.retried, known_before)
 
 
@@ -191,8 +191,8 @@ class _Run:
         await self._reruns.before_import(
             again=options.again, allow_duplicates=options.allow_duplicates
         )
-        require_ends(self._inputs, ledger.has_space)
-        is_resuming = ledger.has_unfinished_file()
+        require_ends(self._inputs, ledger.names.has_space)
+        is_resuming = ledger.files.has_unfinished()
         loader = self._loader()
         reports = await loader.load(self._identified)
         ledger.finish_again()
@@ -202,7 +202,7 @@ class _Run:
 
     async def _bulk_load(self) -> list[FileReport]:
         again = self._options.again or await self._reruns.before_bulk_load()
-        require_ends(self._inputs, lambda space: not again and self._ledger.has_space(space))
+        require_ends(self._inputs, lambda space: not again and self._ledger.names.has_space(space))
         load = BulkLoad(self._api, self._ledger, self._meter)
         await load.begin(again=again)
         return await load.load(self._loader(carry=load.carry), self._identified)
@@ -234,12 +234,12 @@ def _write_errors(ledger: Ledger, path: Path) -> None:
     remove the file.
     """
     try:
-        if not ledger.error_count():
+        if not ledger.chunks.error_count():
             if path.is_file():  # not /dev/null
                 path.unlink()
             return
         with path.open("wb") as stream:
-            for name, error in ledger.errors():
+            for name, error in ledger.chunks.errors():
                 row = {"file": name, "line": error.line, "code": error.code, "detail": error.detail}
                 stream.write(orjson.dumps(row, option=orjson.OPT_APPEND_NEWLINE))
     except OSError as failed:

@@ -1,0 +1,122 @@
+"""The SQLite file of the ledger: its schema, its transaction, and a table of named facts.
+
+Tables are only ever added, so older state files open as they are.
+"""
+
+from __future__ import annotations
+
+import secrets
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+__all__ = ["FILE_TABLES", "LedgerFailed", "StateFile"]
+
+_SCHEMA: Final = """
+CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS files (
+    file INTEGER PRIMARY KEY AUTOINCREMENT, identity BLOB UNIQUE NOT NULL, name TEXT NOT NULL,
+    chunk_rows INTEGER NOT NULL, done INTEGER NOT NULL DEFAULT 0);
+CREATE TABLE IF NOT EXISTS chunks (
+    file INTEGER, chunk INTEGER, rows INTEGER NOT NULL, written INTEGER NOT NULL,
+    PRIMARY KEY (file, chunk)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS errors (
+    file INTEGER, line INTEGER, code TEXT NOT NULL, detail TEXT NOT NULL,
+    PRIMARY KEY (file, line)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS nodes (
+    key TEXT PRIMARY KEY, file INTEGER NOT NULL, line INTEGER NOT NULL, digest BLOB) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS merges (
+    file INTEGER, chunk INTEGER, created INTEGER NOT NULL, changed INTEGER NOT NULL,
+    PRIMARY KEY (file, chunk)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS merged_rows (
+    identity BLOB PRIMARY KEY, file INTEGER NOT NULL, line INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS sums (
+    file INTEGER, chunk INTEGER, total TEXT NOT NULL, PRIMARY KEY (file, chunk)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS witnesses (
+    file INTEGER, digest BLOB, PRIMARY KEY (file, digest)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS passes (
+    file INTEGER PRIMARY KEY, pass INTEGER NOT NULL DEFAULT 0, size INTEGER, last_line INTEGER,
+    node_passes INTEGER NOT NULL DEFAULT 0, appended INTEGER NOT NULL DEFAULT 0);
+CREATE TABLE IF NOT EXISTS retries (
+    file INTEGER, line INTEGER, PRIMARY KEY (file, line)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS admitted (identity BLOB PRIMARY KEY) WITHOUT ROWID;
+"""
+FILE_TABLES: Final = (
+    *("files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums"),
+    *("witnesses", "passes", "retries"),
+)
+_TABLES: Final = ("facts", "admitted", *FILE_TABLES)
+_FORMAT: Final = "2"
+"""Must also increase if a chunk that is sent again would get different CIDs than before."""
+_CACHE_KIB: Final = 65_536
+"""Size of SQLite's page cache."""
+
+
+class LedgerFailed(Exception):
+    """The state file cannot be used."""
+
+
+class StateFile:
+    """The exclusive connection. A transaction is always open; :meth:`commit` begins the next."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        try:
+            self._db = sqlite3.connect(path, timeout=0.5, isolation_level=None)
+            self._db.execute("PRAGMA locking_mode = EXCLUSIVE")
+            self._db.execute("PRAGMA journal_mode = WAL")
+            # A power failure (but not a process crash) may lose a commit. Its chunk is then sent
+            # again, which creates no duplicates.
+            self._db.execute("PRAGMA synchronous = NORMAL")
+            self._db.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
+            self._db.executescript(_SCHEMA)
+            self._db.execute("BEGIN IMMEDIATE")
+        except sqlite3.DatabaseError as error:
+            busy = "locked" in str(error)
+            why = "another import uses it" if busy else f"this is not a state file ({error})"
+            raise LedgerFailed(f"{path}: {why}") from None
+        self.execute, self.executemany = self._db.execute, self._db.executemany
+        if self.fact("format") is None:
+            self._begin()
+        if self.fact("format") != _FORMAT:
+            raise LedgerFailed(f"{path}: written by another version of kotoba")
+        self.commit()
+
+    def _begin(self) -> None:
+        self.set_fact("format", _FORMAT)
+        self.set_fact("import", secrets.token_hex(16))
+
+    def empty(self) -> None:
+        for table in _TABLES:
+            self._db.execute(f"DELETE FROM {table}")
+        self._begin()
+
+    def close(self) -> None:
+        """Close the file, discarding whatever was not committed."""
+        self._db.rollback()
+        self._db.close()
+
+    def commit(self) -> None:
+        self._db.execute("COMMIT")
+        self._db.execute("BEGIN IMMEDIATE")
+
+    def copy_to(self, path: Path) -> None:
+        self._db.execute("COMMIT")
+        try:
+            with closing(sqlite3.connect(path)) as copy:
+                self._db.backup(copy)
+        finally:
+            self._db.execute("BEGIN IMMEDIATE")
+
+    def fact(self, name: str) -> str | None:
+        found = self._db.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
+        return None if found is None else found[0]
+
+    def set_fact(self, name: str, value: str) -> None:
+        self._db.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
+
+    @property
+    def is_bulk_load(self) -> bool:
+        """True while a bulk load is unfinished."""
+        return self.fact("initial") == "begun"
