@@ -237,7 +237,7 @@ def import_(
     Exit code 3: done, but some rows failed; they are listed in the errors file.
     See docs/use/import-export.md.
     """
-    from kotoba_server.cli.bulk_io.sources import ReadOptions
+    from kotoba_server.cli.bulk_io.model.sources import ReadOptions
     from kotoba_server.cli.commands.bulk_import import ImportOptions, import_files
 
     options = ImportOptions(

@@ -24,5 +24,5 @@ def request_clock(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
         return float(node.requests)
 
     monkeypatch.setattr("kotoba_client._async.connection.monotonic", now)
-    for module in ("connection.api", "bulk_io.unique_keys"):
+    for module in ("connection.api", "bulk_io.loading.unique_keys"):
         monkeypatch.setattr(f"kotoba_server.cli.{module}.time", SimpleNamespace(monotonic=now))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import chdir, closing
 from pathlib import Path
 
-from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
 from kotoba_server.cli.bulk_io.reading import Reading
 
 

@@ -12,13 +12,13 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from kotoba_server.cli.bulk_io import sources
-from kotoba_server.cli.bulk_io.bulk_load import BulkLoad
 from kotoba_server.cli.bulk_io.formats import text_files
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger
+from kotoba_server.cli.bulk_io.loading.bulk_load import BulkLoad
+from kotoba_server.cli.bulk_io.model import sources
+from kotoba_server.cli.bulk_io.model.rows import Names
+from kotoba_server.cli.bulk_io.model.sources import Source
 from kotoba_server.cli.bulk_io.reading import Reading
-from kotoba_server.cli.bulk_io.rows import Names
-from kotoba_server.cli.bulk_io.sources import Source
 
 VALUES = [
     *(1, -0.0, 2.5, True, "", "é", None, 1 << 63, [1, -0.0], [[1]], [None], [1] * 10_001, {"a": 1}),

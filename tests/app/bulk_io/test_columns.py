@@ -6,7 +6,13 @@ from typing import Any
 
 import pytest
 
-from kotoba_server.cli.bulk_io.columns import BadColumn, BadValue, Column, parse_column, value_of
+from kotoba_server.cli.bulk_io.model.columns import (
+    BadColumn,
+    BadValue,
+    Column,
+    parse_column,
+    value_of,
+)
 
 CID = "bafyreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy"
 

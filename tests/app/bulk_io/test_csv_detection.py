@@ -8,9 +8,9 @@ from hashlib import sha256
 
 import pytest
 
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow
+from kotoba_server.cli.bulk_io.model.sources import ReadOptions, Source
 from kotoba_server.cli.bulk_io.reading import Reading
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow
-from kotoba_server.cli.bulk_io.sources import ReadOptions, Source
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io.planned import planned, rows_of
 

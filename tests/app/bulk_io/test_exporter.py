@@ -21,12 +21,12 @@ from cluster_core.graph.model.car import BadBlock, CarWriter
 from cluster_core.graph.model.cid import cid_bytes, cid_text
 from cluster_core.graph.model.values import Link
 from kotoba_server.cli import run
-from kotoba_server.cli.bulk_io import exporter
-from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.exports import exporter
 from kotoba_server.cli.exports.atomic_files import replacing
+from kotoba_server.cli.exports.exporter import Exported, Exporter
 from tests.app.bulk_io.fake_node import FakeNode
 
 ALICE = first_node_block(["Person"], {"name": "Alice"}, b"a" * 16)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kotoba_server.cli.bulk_io.sources import ReadOptions
+from kotoba_server.cli.bulk_io.model.sources import ReadOptions
 from tests.app.bulk_io.planned import planned, rows_of
 
 

@@ -14,12 +14,12 @@ from typing import Any
 import httpx
 import pytest
 
-from kotoba_server.cli.bulk_io import loader as loader_module
-from kotoba_server.cli.bulk_io.derived import identify
 from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
-from kotoba_server.cli.bulk_io.loader import FileReport, Loader
+from kotoba_server.cli.bulk_io.loading import loader as loader_module
+from kotoba_server.cli.bulk_io.loading.loader import FileReport, Loader
+from kotoba_server.cli.bulk_io.model.sources import Source
+from kotoba_server.cli.bulk_io.planning.derived import identify
 from kotoba_server.cli.bulk_io.progress import Meter
-from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io import fake_node

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from cluster_core.graph.model.cid import parse_cid
-from kotoba_server.cli.bulk_io.columns import parse_column
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger, RowError
-from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
+from kotoba_server.cli.bulk_io.loading.merge_operations import Keys, Merges
+from kotoba_server.cli.bulk_io.model.columns import parse_column
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow, Row
 from tests.app.bulk_io.fake_node import cid_of
 
 ANN = {"email": "ann@example.org", "name": "Ann"}

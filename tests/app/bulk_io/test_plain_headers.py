@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow
-from kotoba_server.cli.bulk_io.sources import ReadOptions
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow
+from kotoba_server.cli.bulk_io.model.sources import ReadOptions
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io.planned import rows_of
 

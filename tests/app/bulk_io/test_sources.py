@@ -13,9 +13,9 @@ import pytest
 
 from cluster_core.csv_input.lines import ROW_BYTES_MAX
 from kotoba_server.cli.bulk_io.formats import delimited, guess_format, text_files
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow, Row
+from kotoba_server.cli.bulk_io.model.sources import BadSource, ReadOptions, Source
 from kotoba_server.cli.bulk_io.reading import Reading
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
-from kotoba_server.cli.bulk_io.sources import BadSource, ReadOptions, Source
 
 
 def rows(tmp_path: Path, content: str | bytes, name: str = "a.csv", **options: Any) -> list[Row]:

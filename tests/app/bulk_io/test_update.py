@@ -156,7 +156,7 @@ def test_an_update_waits_for_an_index_build(
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("kotoba_server.cli.bulk_io.unique_keys._TOLD_AFTER_S", 0.0)
+    monkeypatch.setattr("kotoba_server.cli.bulk_io.loading.unique_keys._TOLD_AFTER_S", 0.0)
     node.indexes = [{**unique("Person", "id", state="building"), "partitions_done": 1}]
     with pytest.raises(CommandFailed, match=r"Person.id is building, 1 of 4 partitions"):
         update(node, folder, patience_s=3)

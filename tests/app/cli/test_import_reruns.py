@@ -9,8 +9,8 @@ import pytest
 
 from kotoba_client import Client
 from kotoba_server.cli import run
-from kotoba_server.cli.bulk_io.graph_checks import GraphChecks
 from kotoba_server.cli.bulk_io.ledger.chunks import Chunks
+from kotoba_server.cli.bulk_io.resume.graph_checks import GraphChecks
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
 

@@ -1,8 +1,6 @@
-"""Bulk import and export, as clients of the public API.
+"""Bulk import, as a client of the public API.
 
-``inputs`` turns options into ``sources``. A module of ``formats`` reads each file, ``headers`` and
-``columns`` interpret its header, and ``row_builders`` produce ``rows``. ``loader`` sends
-them as operations or, through ``bulk_load``, as segments. ``ledger`` records the progress on disk.
-``foreign_keys`` and ``missing_nodes`` add ``derived`` inputs, and ``reruns`` checks the graph.
-``exporter`` writes NDJSON and CAR files.
+``planning`` turns options into sources. ``reading`` reads each through one of the ``formats``,
+into the rows of ``model``. ``resume`` compares them with the graph, ``loading`` sends them, and the
+``ledger`` records the progress on disk.
 """

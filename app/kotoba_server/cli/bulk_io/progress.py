@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn
 from rich.text import Text
 
-from kotoba_server.cli.bulk_io.derived import Input, title_of
+from kotoba_server.cli.bulk_io.planning.derived import Input, title_of
 
 __all__ = ["Meter", "duration_text", "metered"]
 

@@ -14,17 +14,17 @@ from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
 from kotoba_server.cli.bulk_io.formats import module_of
-from kotoba_server.cli.bulk_io.formats.content import (
+from kotoba_server.cli.bulk_io.model.content import (
     Batch,
     Cells,
     Content,
     Documents,
     Table,
 )
-from kotoba_server.cli.bulk_io.headers import columns_of
-from kotoba_server.cli.bulk_io.row_builders import DocumentRows, TableRows
-from kotoba_server.cli.bulk_io.rows import Row, Rows
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.model.headers import columns_of
+from kotoba_server.cli.bulk_io.model.row_builders import DocumentRows, TableRows
+from kotoba_server.cli.bulk_io.model.rows import Row, Rows
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
 
 __all__ = ["Reading", "check_header", "content_of", "holds_both"]
 

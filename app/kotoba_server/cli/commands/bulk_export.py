@@ -12,10 +12,10 @@ from typing import BinaryIO
 import orjson
 
 from cluster_core.graph.model.car import BadBlock
-from kotoba_server.cli.bulk_io.exporter import Exported, Exporter
 from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.connection.api import Api
 from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing
+from kotoba_server.cli.exports.exporter import Exported, Exporter
 from kotoba_server.cli.exports.graph_files import GraphFile
 from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused

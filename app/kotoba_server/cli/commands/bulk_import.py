@@ -17,35 +17,35 @@ from typing import Final, NamedTuple
 
 import orjson
 
-from kotoba_server.cli.bulk_io.bulk_load import CHUNK_ROWS as PAGE_ROWS
-from kotoba_server.cli.bulk_io.bulk_load import PAGES_AT_ONCE, BulkLoad
-from kotoba_server.cli.bulk_io.columns import BadColumn, Column, parse_column
-from kotoba_server.cli.bulk_io.derived import Identified, Input, identify
-from kotoba_server.cli.bulk_io.foreign_keys import foreign_keys
-from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
 from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
-from kotoba_server.cli.bulk_io.loader import (
+from kotoba_server.cli.bulk_io.loading.bulk_load import CHUNK_ROWS as PAGE_ROWS
+from kotoba_server.cli.bulk_io.loading.bulk_load import PAGES_AT_ONCE, BulkLoad
+from kotoba_server.cli.bulk_io.loading.loader import (
     CONNECTIONS,
     FileReport,
     Loader,
     TooManyFailures,
     Update,
 )
-from kotoba_server.cli.bulk_io.merge_operations import Keys, Merges
-from kotoba_server.cli.bulk_io.missing_nodes import missing_nodes, require_ends
-from kotoba_server.cli.bulk_io.preview import dry_run, print_detected, print_hints
-from kotoba_server.cli.bulk_io.progress import Meter, metered
-from kotoba_server.cli.bulk_io.reading import check_header
-from kotoba_server.cli.bulk_io.reruns import Reruns
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
-from kotoba_server.cli.bulk_io.summary import (
+from kotoba_server.cli.bulk_io.loading.merge_operations import Keys, Merges
+from kotoba_server.cli.bulk_io.loading.summary import (
     Outcome,
     causes_of,
     failure_lines,
     print_json,
     print_table,
 )
-from kotoba_server.cli.bulk_io.unique_keys import find_keys
+from kotoba_server.cli.bulk_io.loading.unique_keys import find_keys
+from kotoba_server.cli.bulk_io.model.columns import BadColumn, Column, parse_column
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.planning.derived import Identified, Input, identify
+from kotoba_server.cli.bulk_io.planning.foreign_keys import foreign_keys
+from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.planning.missing_nodes import missing_nodes, require_ends
+from kotoba_server.cli.bulk_io.planning.preview import dry_run, print_detected, print_hints
+from kotoba_server.cli.bulk_io.progress import Meter, metered
+from kotoba_server.cli.bulk_io.reading import check_header
+from kotoba_server.cli.bulk_io.resume.reruns import Reruns
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import close_to_others, write_privately

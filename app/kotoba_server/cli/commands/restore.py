@@ -12,8 +12,14 @@ from typing import Any, Final, Literal, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
 from cluster_core.common.status import Obstacle
+from kotoba_server.cli.bulk_io.loading.restore_progress import (
+    PATH,
+    Status,
+    counts_of,
+    require_done,
+    watch,
+)
 from kotoba_server.cli.bulk_io.progress import metered
-from kotoba_server.cli.bulk_io.restore_progress import PATH, Status, counts_of, require_done, watch
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.api import Api
 from kotoba_server.cli.connection.api_key import api_key

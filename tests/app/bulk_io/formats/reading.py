@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.model.rows import BadRow, NodeRow, Row
+from kotoba_server.cli.bulk_io.model.sources import BadSource
+from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
 from kotoba_server.cli.bulk_io.reading import Reading
-from kotoba_server.cli.bulk_io.rows import BadRow, NodeRow, Row
-from kotoba_server.cli.bulk_io.sources import BadSource
 from kotoba_server.command_errors import CommandFailed
 
 

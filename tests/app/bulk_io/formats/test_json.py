@@ -10,7 +10,7 @@ import networkx as nx
 import pytest
 
 from kotoba_server.cli.bulk_io.formats import json_stream
-from kotoba_server.cli.bulk_io.sources import ReadOptions
+from kotoba_server.cli.bulk_io.model.sources import ReadOptions
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 PEOPLE = [{"name": 'Zoë "NaN" ]}', "score": 1.5e300}, {"name": "Ben", "tags": ["a"], "ok": True}]

@@ -7,8 +7,8 @@ import zipfile
 import pytest
 
 from kotoba_server.cli.bulk_io.formats import sheet_scan
-from kotoba_server.cli.bulk_io.inputs import InputOptions, sources_of
-from kotoba_server.cli.bulk_io.sources import ReadOptions
+from kotoba_server.cli.bulk_io.model.sources import ReadOptions
+from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 DATE, TIME, DURATION = 1, 2, 3

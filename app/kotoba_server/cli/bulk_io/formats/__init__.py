@@ -18,7 +18,7 @@ from types import ModuleType
 from typing import Final, NamedTuple
 
 from kotoba_server.cli.bulk_io.formats import signatures
-from kotoba_server.cli.bulk_io.sources import BadSource
+from kotoba_server.cli.bulk_io.model.sources import BadSource
 
 __all__ = ["FORMATS", "Format", "guess_format", "module_of"]
 

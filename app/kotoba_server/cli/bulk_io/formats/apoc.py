@@ -10,12 +10,12 @@ from cluster_core.csv_input.unpacking import Stream, unpacked
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.values import value_to_json
 from kotoba_server.cli.bulk_io.formats import json_arrays, ndjson
-from kotoba_server.cli.bulk_io.formats.content import Batch, Document, Graph
 from kotoba_server.cli.bulk_io.formats.graph_rows import GraphRows
 from kotoba_server.cli.bulk_io.formats.json_stream import JsonStream
 from kotoba_server.cli.bulk_io.formats.signatures import head_of, is_json_lines, text_of
-from kotoba_server.cli.bulk_io.rows import BadRow, Row
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.content import Batch, Document, Graph
+from kotoba_server.cli.bulk_io.model.rows import BadRow, Row
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["holds_both", "read"]
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from itertools import compress
 from typing import Final
 
-from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.content import Batch, Cells, Table
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["is_export", "part_of"]
 

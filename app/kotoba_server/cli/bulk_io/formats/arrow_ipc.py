@@ -16,9 +16,9 @@ from kotoba_server.cli.bulk_io.formats.arrow_tables import (
     translated_errors,
 )
 from kotoba_server.cli.bulk_io.formats.arrow_values import expanded_bytes
-from kotoba_server.cli.bulk_io.formats.content import Table
 from kotoba_server.cli.bulk_io.formats.typed_cells import require_no_gzip
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.content import Table
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["read"]
 

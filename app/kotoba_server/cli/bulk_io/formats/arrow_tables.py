@@ -12,12 +12,12 @@ from typing import Any, Final, NamedTuple
 import pyarrow as pa
 
 from cluster_core.csv_input.errors import Unreadable
-from kotoba_server.cli.bulk_io.columns import PANDAS_INDEX, BadValue, Column
 from kotoba_server.cli.bulk_io.formats.arrow_values import Converter, converter, expanded_bytes
-from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
-from kotoba_server.cli.bulk_io.headers import column_of, position_key
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.columns import PANDAS_INDEX, BadValue, Column
+from kotoba_server.cli.bulk_io.model.content import Batch, Cells, Table
+from kotoba_server.cli.bulk_io.model.headers import column_of, position_key
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["BATCH_ROWS", "require_plausible", "table_of", "translated_errors"]
 

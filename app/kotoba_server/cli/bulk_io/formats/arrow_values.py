@@ -18,8 +18,8 @@ from cluster_core.graph.model.temporal import Date, Duration, LocalDateTime, Loc
 from cluster_core.graph.model.temporal.types import DAY_NS
 from cluster_core.graph.model.temporal.zones import zone_from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
-from kotoba_server.cli.bulk_io.columns import BadValue
 from kotoba_server.cli.bulk_io.formats.typed_cells import finite
+from kotoba_server.cli.bulk_io.model.columns import BadValue
 
 __all__ = ["Converter", "converter", "expanded_bytes"]
 

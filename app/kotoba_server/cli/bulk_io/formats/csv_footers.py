@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
-from kotoba_server.cli.bulk_io.formats.content import Cells
 from kotoba_server.cli.bulk_io.formats.csv_headings import filled
 from kotoba_server.cli.bulk_io.formats.csv_layout import Layout
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile
-from kotoba_server.cli.bulk_io.notations import number_readings
+from kotoba_server.cli.bulk_io.model.content import Cells
+from kotoba_server.cli.bulk_io.model.notations import number_readings
 
 __all__ = ["TOTAL_LABELS", "is_subtotal", "last_row_line"]
 

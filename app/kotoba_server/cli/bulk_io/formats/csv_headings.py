@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from kotoba_server.cli.bulk_io.formats.csv_records import Record
-from kotoba_server.cli.bulk_io.notations import NULL_MARKERS
+from kotoba_server.cli.bulk_io.model.notations import NULL_MARKERS
 
 __all__ = [
     "NO_UNIT",

@@ -29,7 +29,7 @@ from kotoba_server.cli.bulk_io.formats.csv_records import (
     rejoined,
 )
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["Layout", "layout_of"]
 

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from cluster_core.csv_input.lines import ROW_BYTES_MAX
 from cluster_core.csv_input.records import cause_of
-from kotoba_server.cli.bulk_io.columns import EMPTY_STRING
 from kotoba_server.cli.bulk_io.formats.text_files import TextLines
+from kotoba_server.cli.bulk_io.model.columns import EMPTY_STRING
 
 __all__ = ["JOINS_ROWS", "Dialect", "Record", "RecordReader", "rejoined"]
 

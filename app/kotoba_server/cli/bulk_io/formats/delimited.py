@@ -13,14 +13,14 @@ from typing import Final, NamedTuple
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream
 from kotoba_server.cli.bulk_io.formats import apoc_csv
-from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.csv_footers import TOTAL_LABELS, is_subtotal, last_row_line
 from kotoba_server.cli.bulk_io.formats.csv_headings import filled
 from kotoba_server.cli.bulk_io.formats.csv_layout import Layout, layout_of
 from kotoba_server.cli.bulk_io.formats.csv_records import Record, RecordReader, rejoined
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded, text_file
-from kotoba_server.cli.bulk_io.rows import BadRow
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.content import Batch, Cells, Table
+from kotoba_server.cli.bulk_io.model.rows import BadRow
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["holds_both", "read"]
 

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from cluster_core.csv_input.errors import Unreadable
-from kotoba_server.cli.bulk_io.columns import BadValue, Role, value_of
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column
-from kotoba_server.cli.bulk_io.headers import column_of
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.columns import BadValue, Role, value_of
+from kotoba_server.cli.bulk_io.model.headers import column_of
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow, Row
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["GraphRows"]
 

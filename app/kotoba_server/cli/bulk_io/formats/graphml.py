@@ -13,14 +13,20 @@ from typing import Any, Final, NamedTuple
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream, unpacked
-from kotoba_server.cli.bulk_io.columns import BadColumn, BadValue, Column, parse_column, value_of
-from kotoba_server.cli.bulk_io.formats.content import Batch, Graph
 from kotoba_server.cli.bulk_io.formats.graph_rows import GraphRows
 from kotoba_server.cli.bulk_io.formats.graphml_parser import KINDS, Element, Parser
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column
 from kotoba_server.cli.bulk_io.formats.xml_stream import local_name, new_parser, parsed_pieces
-from kotoba_server.cli.bulk_io.rows import BadRow, Row
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.columns import (
+    BadColumn,
+    BadValue,
+    Column,
+    parse_column,
+    value_of,
+)
+from kotoba_server.cli.bulk_io.model.content import Batch, Graph
+from kotoba_server.cli.bulk_io.model.rows import BadRow, Row
+from kotoba_server.cli.bulk_io.model.sources import Source
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 
 __all__ = ["holds_both", "read"]

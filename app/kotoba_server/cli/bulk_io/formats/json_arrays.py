@@ -13,10 +13,10 @@ from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream, unpacked
-from kotoba_server.cli.bulk_io.formats.content import Document, Documents, Graph
 from kotoba_server.cli.bulk_io.formats.json_stream import JsonStream
 from kotoba_server.cli.bulk_io.formats.node_link import node_link_batches
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.content import Document, Documents, Graph
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["check_syntax", "holds_both", "read"]
 

@@ -14,8 +14,8 @@ from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.lines import NO_UTF8, ROW_BYTES_MAX
 from cluster_core.csv_input.unpacking import READ_ERRORS, Stream
 from cluster_core.graph.model.values import problem_of_text
-from kotoba_server.cli.bulk_io.formats.content import Document
-from kotoba_server.cli.bulk_io.rows import BadRow
+from kotoba_server.cli.bulk_io.model.content import Document
+from kotoba_server.cli.bulk_io.model.rows import BadRow
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 
 __all__ = ["JsonStream"]

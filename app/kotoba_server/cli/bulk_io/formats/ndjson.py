@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cluster_core.csv_input.unpacking import Stream
-from kotoba_server.cli.bulk_io.formats.content import Document, Documents
 from kotoba_server.cli.bulk_io.formats.text_files import TextFile, TextLines, is_decoded, text_file
-from kotoba_server.cli.bulk_io.rows import BadRow
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.content import Document, Documents
+from kotoba_server.cli.bulk_io.model.rows import BadRow
+from kotoba_server.cli.bulk_io.model.sources import Source
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 
 __all__ = ["read"]

@@ -7,10 +7,10 @@ from typing import Any
 
 import orjson
 
-from kotoba_server.cli.bulk_io.formats.content import Batch, Document
 from kotoba_server.cli.bulk_io.formats.graph_rows import GraphRows
-from kotoba_server.cli.bulk_io.rows import BadRow, Row
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.content import Batch, Document
+from kotoba_server.cli.bulk_io.model.rows import BadRow, Row
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["node_link_batches"]
 

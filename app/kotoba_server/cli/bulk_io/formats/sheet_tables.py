@@ -16,15 +16,15 @@ from typing import Any, Final, NamedTuple
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.graph.model.temporal import Duration, from_text
 from cluster_core.graph.model.values import value_to_json
-from kotoba_server.cli.bulk_io.columns import BadValue, Column
-from kotoba_server.cli.bulk_io.formats.content import Batch, Cells, Table
 from kotoba_server.cli.bulk_io.formats.csv_footers import TOTAL_LABELS
 from kotoba_server.cli.bulk_io.formats.csv_headings import NO_UNIT
 from kotoba_server.cli.bulk_io.formats.sheet_scan import column_letters
 from kotoba_server.cli.bulk_io.formats.typed_cells import for_column, with_failures
-from kotoba_server.cli.bulk_io.headers import column_of, position_key
-from kotoba_server.cli.bulk_io.notations import NULL_MARKERS
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.columns import BadValue, Column
+from kotoba_server.cli.bulk_io.model.content import Batch, Cells, Table
+from kotoba_server.cli.bulk_io.model.headers import column_of, position_key
+from kotoba_server.cli.bulk_io.model.notations import NULL_MARKERS
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["SheetRow", "table_of"]
 

@@ -18,12 +18,12 @@ from python_calamine import (
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream
-from kotoba_server.cli.bulk_io.columns import BadValue
-from kotoba_server.cli.bulk_io.formats.content import Table
 from kotoba_server.cli.bulk_io.formats.sheet_scan import Scan, scan
 from kotoba_server.cli.bulk_io.formats.sheet_tables import SheetRow, table_of
 from kotoba_server.cli.bulk_io.formats.typed_cells import require_no_gzip
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.columns import BadValue
+from kotoba_server.cli.bulk_io.model.content import Table
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["read"]
 

@@ -25,7 +25,7 @@ from kotoba_server.cli.bulk_io.formats.encodings import (
     legacy_encoding,
     unicode_encoding,
 )
-from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.bulk_io.model.sources import Source
 
 __all__ = ["TextFile", "TextLines", "is_decoded", "text_file"]
 

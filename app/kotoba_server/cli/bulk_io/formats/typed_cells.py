@@ -8,9 +8,9 @@ from typing import Any
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream
-from kotoba_server.cli.bulk_io.columns import BadValue, Column
-from kotoba_server.cli.bulk_io.formats.content import Batch, Cells
-from kotoba_server.cli.bulk_io.rows import BadRow
+from kotoba_server.cli.bulk_io.model.columns import BadValue, Column
+from kotoba_server.cli.bulk_io.model.content import Batch, Cells
+from kotoba_server.cli.bulk_io.model.rows import BadRow
 
 __all__ = ["finite", "for_column", "require_no_gzip", "with_failures"]
 

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.cli.bulk_io.ledger.names import NodeNames
 from kotoba_server.cli.bulk_io.ledger.state_file import StateFile
-from kotoba_server.cli.bulk_io.rows import Key
+from kotoba_server.cli.bulk_io.model.rows import Key
 
 __all__ = ["Chunks", "Counts", "RowError"]
 

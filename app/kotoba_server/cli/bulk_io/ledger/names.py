@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import cid_text, parse_cid
 from kotoba_server.cli.bulk_io.ledger.state_file import StateFile
-from kotoba_server.cli.bulk_io.rows import Key, Names
+from kotoba_server.cli.bulk_io.model.rows import Key, Names
 
 __all__ = ["MergeIdentities", "NodeNames", "Place", "is_cid"]
 

@@ -12,11 +12,11 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
-from kotoba_server.cli.bulk_io.derived import Derived, FileNumbers, first_rows
 from kotoba_server.cli.bulk_io.ledger import Ledger
-from kotoba_server.cli.bulk_io.notations import WHOLE_FLOAT
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row, Rows
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.model.notations import WHOLE_FLOAT
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.planning.derived import Derived, FileNumbers, first_rows
 
 __all__ = ["ForeignKey", "foreign_keys"]
 

@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
-from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
-from kotoba_server.cli.bulk_io.formats.content import Cells, Documents, Table
-from kotoba_server.cli.bulk_io.headers import column_of, columns_of
+from kotoba_server.cli.bulk_io.model.columns import BadValue, Column, value_of
+from kotoba_server.cli.bulk_io.model.content import Cells, Documents, Table
+from kotoba_server.cli.bulk_io.model.headers import column_of, columns_of
+from kotoba_server.cli.bulk_io.model.row_builders import flat_fields
+from kotoba_server.cli.bulk_io.model.rows import BadRow
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
 from kotoba_server.cli.bulk_io.reading import content_of
-from kotoba_server.cli.bulk_io.row_builders import flat_fields
-from kotoba_server.cli.bulk_io.rows import BadRow
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["require_same_rows"]

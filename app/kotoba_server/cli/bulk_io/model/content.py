@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from kotoba_server.cli.bulk_io.rows import BadRow, Rows
+from kotoba_server.cli.bulk_io.model.rows import BadRow, Rows
 
 __all__ = ["Batch", "Cells", "Content", "Document", "Documents", "Graph", "Table"]
 

@@ -13,9 +13,9 @@ from hashlib import sha256
 from itertools import chain
 from typing import Final, NamedTuple
 
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.model.sources import Kind, Source
 from kotoba_server.cli.bulk_io.reading import Reading
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow, Row, Rows
-from kotoba_server.cli.bulk_io.sources import Kind, Source
 
 __all__ = [
     "Derived",

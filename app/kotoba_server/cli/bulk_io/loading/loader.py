@@ -25,11 +25,11 @@ import msgspec
 import orjson
 
 from cluster_core.graph.model.cid import parse_cid
-from kotoba_server.cli.bulk_io.create_operations import Creations
-from kotoba_server.cli.bulk_io.derived import Identified, Input, chunks_of, file_of
 from kotoba_server.cli.bulk_io.ledger import Counts, FileProgress, Ledger, RowError
-from kotoba_server.cli.bulk_io.legacy_resume import require_same_rows
-from kotoba_server.cli.bulk_io.rows import ColumnBatch, Key, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.loading.create_operations import Creations
+from kotoba_server.cli.bulk_io.model.rows import ColumnBatch, Key, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.planning.derived import Identified, Input, chunks_of, file_of
+from kotoba_server.cli.bulk_io.resume.legacy_resume import require_same_rows
 from kotoba_server.cli.connection.api import TRANSIENT, Api, ApiResponse
 from kotoba_server.command_errors import CommandFailed
 

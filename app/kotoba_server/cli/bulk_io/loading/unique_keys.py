@@ -7,12 +7,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from kotoba_server.cli.bulk_io.columns import Column
-from kotoba_server.cli.bulk_io.derived import Input, file_of, first_rows
-from kotoba_server.cli.bulk_io.graph_checks import other_types
-from kotoba_server.cli.bulk_io.merge_operations import Keys
-from kotoba_server.cli.bulk_io.missing_nodes import MissingNodes
-from kotoba_server.cli.bulk_io.rows import NodeRow
+from kotoba_server.cli.bulk_io.loading.merge_operations import Keys
+from kotoba_server.cli.bulk_io.model.columns import Column
+from kotoba_server.cli.bulk_io.model.rows import NodeRow
+from kotoba_server.cli.bulk_io.planning.derived import Input, file_of, first_rows
+from kotoba_server.cli.bulk_io.planning.missing_nodes import MissingNodes
+from kotoba_server.cli.bulk_io.resume.graph_checks import other_types
 from kotoba_server.cli.connection.api import Api
 from kotoba_server.command_errors import CommandFailed
 

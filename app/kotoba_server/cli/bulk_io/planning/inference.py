@@ -14,18 +14,18 @@ from typing import Any, Final
 
 from cluster_core.graph.model.temporal import from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
-from kotoba_server.cli.bulk_io.columns import Column
-from kotoba_server.cli.bulk_io.formats.content import Table
-from kotoba_server.cli.bulk_io.headers import column_of
-from kotoba_server.cli.bulk_io.notations import (
+from kotoba_server.cli.bulk_io.model.columns import Column
+from kotoba_server.cli.bulk_io.model.content import Table
+from kotoba_server.cli.bulk_io.model.headers import column_of
+from kotoba_server.cli.bulk_io.model.notations import (
     NULL_MARKERS,
     date_readings,
     formatted_date,
     number_readings,
 )
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.planning.samples import Field, Sample, cell_batches, cells_of
 from kotoba_server.cli.bulk_io.reading import content_of
-from kotoba_server.cli.bulk_io.samples import Field, Sample, cell_batches, cells_of
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
 
 __all__ = ["with_shared_types", "with_types"]
 

@@ -27,7 +27,7 @@ from cluster_core.graph.model.cid import parse_any_cid
 from cluster_core.graph.model.spatial import Point, system_named
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
-from kotoba_server.cli.bulk_io.notations import (
+from kotoba_server.cli.bulk_io.model.notations import (
     BOOLEANS,
     NULL_MARKERS,
     Notation,

@@ -15,14 +15,14 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from kotoba_server.cli.bulk_io.columns import Column
-from kotoba_server.cli.bulk_io.derived import Derived, Input, chunks_of, file_of, title_of
-from kotoba_server.cli.bulk_io.foreign_keys import foreign_keys
-from kotoba_server.cli.bulk_io.headers import HEADER_OF, column_of
 from kotoba_server.cli.bulk_io.ledger import Ledger
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, NodeRow
-from kotoba_server.cli.bulk_io.samples import sample_of
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.model.columns import Column
+from kotoba_server.cli.bulk_io.model.headers import HEADER_OF, column_of
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.planning.derived import Derived, Input, chunks_of, file_of, title_of
+from kotoba_server.cli.bulk_io.planning.foreign_keys import foreign_keys
+from kotoba_server.cli.bulk_io.planning.samples import sample_of
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["dry_run", "print_detected", "print_hints"]

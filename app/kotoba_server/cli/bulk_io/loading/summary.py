@@ -13,9 +13,9 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from kotoba_server.cli.bulk_io.derived import file_of, title_of
 from kotoba_server.cli.bulk_io.ledger import RowError
-from kotoba_server.cli.bulk_io.loader import FileReport
+from kotoba_server.cli.bulk_io.loading.loader import FileReport
+from kotoba_server.cli.bulk_io.planning.derived import file_of, title_of
 from kotoba_server.cli.bulk_io.progress import duration_text
 
 __all__ = ["Cause", "Outcome", "causes_of", "failure_lines", "print_json", "print_table"]

@@ -16,10 +16,10 @@ import orjson
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.indexes.unique import unique_key
 from cluster_core.graph.model.values import value_from_json
-from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
-from kotoba_server.cli.bulk_io.create_operations import repeated, same_id, unknown
 from kotoba_server.cli.bulk_io.ledger import Ledger, RowError
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row
+from kotoba_server.cli.bulk_io.loading.create_operations import repeated, same_id, unknown
+from kotoba_server.cli.bulk_io.model.columns import BadValue, Column, value_of
+from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, Key, NodeRow, Row
 
 __all__ = ["Keys", "Merges"]
 

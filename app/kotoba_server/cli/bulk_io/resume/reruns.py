@@ -25,7 +25,10 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kotoba_server.cli.bulk_io.derived import (
+from kotoba_server.cli.bulk_io.ledger import FileRecord, Ledger
+from kotoba_server.cli.bulk_io.model.rows import ColumnBatch, EdgeRow, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.model.sources import Kind
+from kotoba_server.cli.bulk_io.planning.derived import (
     Identified,
     chunks_of,
     file_of,
@@ -33,11 +36,8 @@ from kotoba_server.cli.bulk_io.derived import (
     identity_of,
     title_of,
 )
-from kotoba_server.cli.bulk_io.graph_checks import GraphChecks, Match
-from kotoba_server.cli.bulk_io.ledger import FileRecord, Ledger
 from kotoba_server.cli.bulk_io.progress import Meter
-from kotoba_server.cli.bulk_io.rows import ColumnBatch, EdgeRow, NodeRow, Row, Rows
-from kotoba_server.cli.bulk_io.sources import Kind
+from kotoba_server.cli.bulk_io.resume.graph_checks import GraphChecks, Match
 from kotoba_server.cli.connection.api import Api
 from kotoba_server.command_errors import CommandFailed
 

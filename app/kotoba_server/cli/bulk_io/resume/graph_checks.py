@@ -16,8 +16,8 @@ import orjson
 
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import INT_MAX
-from kotoba_server.cli.bulk_io.rows import EdgeRow, NodeRow
-from kotoba_server.cli.bulk_io.sources import Kind
+from kotoba_server.cli.bulk_io.model.rows import EdgeRow, NodeRow
+from kotoba_server.cli.bulk_io.model.sources import Kind
 from kotoba_server.cli.connection.api import Api
 
 __all__ = ["GraphChecks", "Match", "other_types"]

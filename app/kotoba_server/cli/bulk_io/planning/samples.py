@@ -7,12 +7,12 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from kotoba_server.cli.bulk_io.formats.content import Cells, Documents, Graph, Table
-from kotoba_server.cli.bulk_io.headers import position_key
+from kotoba_server.cli.bulk_io.model.content import Cells, Documents, Graph, Table
+from kotoba_server.cli.bulk_io.model.headers import position_key
+from kotoba_server.cli.bulk_io.model.row_builders import flat_fields
+from kotoba_server.cli.bulk_io.model.rows import BadRow
+from kotoba_server.cli.bulk_io.model.sources import Source
 from kotoba_server.cli.bulk_io.reading import Reading, content_of
-from kotoba_server.cli.bulk_io.row_builders import flat_fields
-from kotoba_server.cli.bulk_io.rows import BadRow
-from kotoba_server.cli.bulk_io.sources import Source
 
 __all__ = ["Field", "Sample", "cell_batches", "cells_of", "field_names", "sample_of"]
 

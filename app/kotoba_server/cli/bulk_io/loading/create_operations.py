@@ -7,7 +7,7 @@ from typing import Any
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
 from kotoba_server.cli.bulk_io.ledger.names import NodeNames
-from kotoba_server.cli.bulk_io.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row
+from kotoba_server.cli.bulk_io.model.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row
 
 __all__ = ["Creations", "repeated", "same_id", "unknown"]
 

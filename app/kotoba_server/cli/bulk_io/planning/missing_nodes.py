@@ -6,7 +6,12 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from kotoba_server.cli.bulk_io.derived import (
+from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.bulk_io.ledger.names import is_cid
+from kotoba_server.cli.bulk_io.model.notations import WHOLE_FLOAT
+from kotoba_server.cli.bulk_io.model.rows import ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.model.sources import BadSource
+from kotoba_server.cli.bulk_io.planning.derived import (
     Derived,
     FileNumbers,
     Input,
@@ -15,11 +20,6 @@ from kotoba_server.cli.bulk_io.derived import (
     first_rows,
     title_of,
 )
-from kotoba_server.cli.bulk_io.ledger import Ledger
-from kotoba_server.cli.bulk_io.ledger.names import is_cid
-from kotoba_server.cli.bulk_io.notations import WHOLE_FLOAT
-from kotoba_server.cli.bulk_io.rows import ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
-from kotoba_server.cli.bulk_io.sources import BadSource
 
 __all__ = ["MissingNodes", "missing_nodes", "require_ends"]
 

@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 import orjson
 
-from kotoba_server.cli.bulk_io.columns import Column
+from kotoba_server.cli.bulk_io.model.columns import Column
 
 __all__ = ["BadSource", "Kind", "ReadOptions", "Source"]
 

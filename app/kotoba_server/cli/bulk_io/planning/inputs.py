@@ -13,13 +13,13 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
-from kotoba_server.cli.bulk_io.formats.content import Cells, Table
-from kotoba_server.cli.bulk_io.inference import with_shared_types
-from kotoba_server.cli.bulk_io.mappings import split_mapping, with_mappings
-from kotoba_server.cli.bulk_io.plain_headers import with_roles
+from kotoba_server.cli.bulk_io.model.content import Cells, Table
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Kind, ReadOptions, Source
+from kotoba_server.cli.bulk_io.planning.inference import with_shared_types
+from kotoba_server.cli.bulk_io.planning.mappings import split_mapping, with_mappings
+from kotoba_server.cli.bulk_io.planning.plain_headers import with_roles
+from kotoba_server.cli.bulk_io.planning.samples import sample_of
 from kotoba_server.cli.bulk_io.reading import content_of, holds_both
-from kotoba_server.cli.bulk_io.samples import sample_of
-from kotoba_server.cli.bulk_io.sources import BadSource, Kind, ReadOptions, Source
 from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["InputOptions", "sources_of"]

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from kotoba_server.cli.bulk_io.columns import BadValue, Column, Role, value_of, values_of
-from kotoba_server.cli.bulk_io.formats.content import Cells
-from kotoba_server.cli.bulk_io.headers import HEADER_OF, column_of
-from kotoba_server.cli.bulk_io.rows import (
+from kotoba_server.cli.bulk_io.model.columns import BadValue, Column, Role, value_of, values_of
+from kotoba_server.cli.bulk_io.model.content import Cells
+from kotoba_server.cli.bulk_io.model.headers import HEADER_OF, column_of
+from kotoba_server.cli.bulk_io.model.rows import (
     BadRow,
     ColumnBatch,
     EdgeRow,
@@ -19,7 +19,7 @@ from kotoba_server.cli.bulk_io.rows import (
     Row,
     Rows,
 )
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
 
 __all__ = ["DocumentRows", "TableRows", "flat_fields"]
 

@@ -40,13 +40,16 @@ from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from cluster_core.graph.requests.validation import check_operation, check_size
 from cluster_core.jobs.archive import rows as archived
 from cluster_core.jobs.archive.segments import PAGE_ROWS_MAX, pages_of_firsts
-from kotoba_server.cli.bulk_io.create_operations import Creations, unknown
-from kotoba_server.cli.bulk_io.derived import Identified
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
-from kotoba_server.cli.bulk_io.loader import Arrived, FileReport, Loader
-from kotoba_server.cli.bulk_io.progress import Meter
-from kotoba_server.cli.bulk_io.restore_progress import PATH, last_restore, require_done, watch
-from kotoba_server.cli.bulk_io.rows import (
+from kotoba_server.cli.bulk_io.loading.create_operations import Creations, unknown
+from kotoba_server.cli.bulk_io.loading.loader import Arrived, FileReport, Loader
+from kotoba_server.cli.bulk_io.loading.restore_progress import (
+    PATH,
+    last_restore,
+    require_done,
+    watch,
+)
+from kotoba_server.cli.bulk_io.model.rows import (
     BadRow,
     ColumnBatch,
     EdgeRow,
@@ -56,6 +59,8 @@ from kotoba_server.cli.bulk_io.rows import (
     Row,
     Rows,
 )
+from kotoba_server.cli.bulk_io.planning.derived import Identified
+from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed
 

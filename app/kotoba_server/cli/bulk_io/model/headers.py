@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from kotoba_server.cli.bulk_io.columns import BadColumn, Column, Role, name_in, parse_column
-from kotoba_server.cli.bulk_io.formats.content import Table
-from kotoba_server.cli.bulk_io.notations import Notation
-from kotoba_server.cli.bulk_io.sources import BadSource, Kind, ReadOptions, Source
+from kotoba_server.cli.bulk_io.model.columns import BadColumn, Column, Role, name_in, parse_column
+from kotoba_server.cli.bulk_io.model.content import Table
+from kotoba_server.cli.bulk_io.model.notations import Notation
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Kind, ReadOptions, Source
 
 __all__ = ["HEADER_OF", "column_of", "columns_of", "position_key"]
 

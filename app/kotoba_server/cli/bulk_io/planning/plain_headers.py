@@ -14,10 +14,10 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from kotoba_server.cli.bulk_io.columns import Column, Role
-from kotoba_server.cli.bulk_io.headers import column_of
-from kotoba_server.cli.bulk_io.samples import Field, Sample, cells_of
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.model.columns import Column, Role
+from kotoba_server.cli.bulk_io.model.headers import column_of
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.planning.samples import Field, Sample, cells_of
 
 __all__ = ["with_roles"]
 

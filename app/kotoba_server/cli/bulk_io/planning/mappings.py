@@ -13,9 +13,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kotoba_server.cli.bulk_io.columns import BadColumn, name_in, parse_column
-from kotoba_server.cli.bulk_io.samples import field_names
-from kotoba_server.cli.bulk_io.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.model.columns import BadColumn, name_in, parse_column
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.planning.samples import field_names
 
 __all__ = ["split_mapping", "with_mappings"]
 
