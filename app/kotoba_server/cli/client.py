@@ -8,13 +8,12 @@ from typing import Annotated, Final
 import typer
 
 from kotoba_server.cli.backups import backup, backups, verify
-from kotoba_server.cli.bulk import import_
+from kotoba_server.cli.bulk import export, import_
 from kotoba_server.cli.command_groups import GroupedCommands
 from kotoba_server.cli.completion import completion
 from kotoba_server.cli.connection.connect import connect
 from kotoba_server.cli.cypher import cypher
 from kotoba_server.cli.delete import delete
-from kotoba_server.cli.export import export
 from kotoba_server.cli.indexes import indexes_app
 from kotoba_server.cli.keys import keys_app
 from kotoba_server.cli.members import members_app, partitions_app

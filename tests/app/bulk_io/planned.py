@@ -5,7 +5,8 @@ from __future__ import annotations
 from contextlib import chdir, closing
 from pathlib import Path
 
-from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.options import ImportOptions
+from kotoba_server.cli.bulk_io.planning.inputs import sources_of
 from kotoba_server.cli.bulk_io.reading import Reading
 
 
@@ -15,7 +16,7 @@ def planned(folder: Path, files, nodes=(), edges=(), **options):
         (folder / name).write_bytes(content if isinstance(content, bytes) else content.encode())
     found = []
     with chdir(folder):
-        for source in sources_of(InputOptions(nodes=nodes, edges=edges, **options)):
+        for source in sources_of(ImportOptions(nodes=nodes, edges=edges, **options)):
             with closing(Reading(source)) as reading:
                 found.append((source, list(reading)))
     return found

@@ -9,7 +9,7 @@ from hashlib import sha256
 import pytest
 
 from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow
-from kotoba_server.cli.bulk_io.model.sources import ReadOptions, Source
+from kotoba_server.cli.bulk_io.model.sources import Source
 from kotoba_server.cli.bulk_io.reading import Reading
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io.planned import planned, rows_of
@@ -20,7 +20,7 @@ PEOPLE = [{"id": "p1", "name": "Zoë", "n": 1}, {"id": "p2", "name": "Ben", "n":
 
 def read(folder, content, name="a.csv", **reading):
     """Return the properties of each row, or the line of a row that fails."""
-    rows = rows_of(folder, {name: content}, [name], reading=ReadOptions(**reading))
+    rows = rows_of(folder, {name: content}, [name], **reading)
     return [row.line if isinstance(row, BadRow) else row.properties for row in rows]
 
 

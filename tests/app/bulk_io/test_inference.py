@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kotoba_server.cli.bulk_io.model.sources import ReadOptions
 from tests.app.bulk_io.planned import planned, rows_of
 
 
 def values(folder, cells, header="v", **reading):
     content = f"id;{header}\n" + "".join(f"p{n};{cell}\n" for n, cell in enumerate(cells))
-    rows = rows_of(folder, {"a.csv": content}, ["a.csv"], reading=ReadOptions(**reading))
+    rows = rows_of(folder, {"a.csv": content}, ["a.csv"], **reading)
     return [row.properties.get("v") for row in rows]
 
 
@@ -70,9 +69,7 @@ def test_options_give_null_markers_and_date_formats(tmp_path):
 
 def test_inferred_ids_still_match_edge_ends(tmp_path):
     files = {"n.csv": "id\n1\n", "e.csv": "from,to\n1,1\n"}
-    node, edge = rows_of(
-        tmp_path, files, ["n.csv"], ["R=e.csv"], reading=ReadOptions(infer_types=True)
-    )
+    node, edge = rows_of(tmp_path, files, ["n.csv"], ["R=e.csv"], infer_types=True)
     assert (node.properties, node.key) == ({"id": 1}, edge.source)
 
 
@@ -83,6 +80,6 @@ def test_inference_is_suggested_where_it_helps(tmp_path):
 
 
 def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
-    files, reading = {"a.csv": "n\n1\nabout 2\n3\n"}, ReadOptions(infer_types=True)
-    ((source, _),) = planned(tmp_path, files, ["a.csv"], reading=reading)
+    files = {"a.csv": "n\n1\nabout 2\n3\n"}
+    ((source, _),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
     assert source.hints == ("n stayed text because of 'about 2' in line 3",)

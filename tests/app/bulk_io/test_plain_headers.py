@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from kotoba_server.cli.bulk_io.model.rows import BadRow, EdgeRow, NodeRow
-from kotoba_server.cli.bulk_io.model.sources import ReadOptions
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io.planned import rows_of
 
@@ -125,7 +124,6 @@ def test_the_parts_of_a_table_get_the_same_inferred_types(tmp_path):
         "a.csv": "zip,x,n,at\n20095,1,7,2024-01-02\n",
         "b.csv": "zip,x,n,at\n01234,1.5,,2024-01-02 03:04\n",
     }
-    reading = ReadOptions(infer_types=True)
-    first, _ = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"], reading=reading)
+    first, _ = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"], infer_types=True)
     at = {"/": {"localdatetime": "2024-01-02T00:00"}}
     assert repr(first.properties) == repr({"zip": "20095", "x": 1.0, "n": 7, "at": at})

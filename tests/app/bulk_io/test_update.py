@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from kotoba_server.cli.commands.bulk_import import ImportOptions, import_files
+from kotoba_server.cli.bulk_io.options import ImportOptions
+from kotoba_server.cli.commands.bulk_import import import_files
 from kotoba_server.command_errors import CommandFailed
 from tests.app.bulk_io.fake_node import FakeNode
 

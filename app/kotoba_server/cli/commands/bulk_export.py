@@ -17,6 +17,7 @@ from kotoba_server.cli.connection.api import Api
 from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing
 from kotoba_server.cli.exports.exporter import Exported, Exporter
 from kotoba_server.cli.exports.graph_files import GraphFile
+from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import write_privately
@@ -24,21 +25,9 @@ from kotoba_server.private_files import write_privately
 __all__ = ["export_files"]
 
 
-def export_files(
-    url: str,
-    *,
-    nodes: str | None,
-    edges: str | None,
-    car: str | None,
-    as_of: str | None,
-    connections: int,
-    patience_s: float,
-    as_json: bool,
-    graph: str | None = None,
-    format: str | None = None,
-) -> None:
-    """Export to the given files; at least one is required. ``graph`` takes nodes and edges."""
-    targets = _targets(nodes, edges, graph, format)
+def export_files(url: str, options: ExportOptions) -> None:
+    """Export to the files that ``options`` name; at least one is required."""
+    targets, car, as_json = _targets(options), options.car, options.as_json
     names = [target.name for target in set(targets.values())] + [car] * (car is not None)
     if not names:
         raise Misused("nothing to export: give --nodes, --edges or --car FILE, or FILE.graphml")
@@ -57,7 +46,7 @@ def export_files(
                     opened[target] = stack.enter_context(closing(file))
             files = {what: opened[target] for what, target in targets.items()}
             archive = None if car is None else stack.enter_context(replacing(car, renames))
-            done = asyncio.run(_read(url, files, archive, as_of, connections, patience_s, as_json))
+            done = asyncio.run(_read(url, options, files, archive))
             with metered(quiet=as_json) as meter:
                 for file in opened.values():
                     file.finish(meter)
@@ -73,14 +62,15 @@ def export_files(
             print(target.note, file=sys.stderr)
 
 
-def _targets(
-    nodes: str | None, edges: str | None, graph: str | None, format: str | None
-) -> dict[str, Target]:
+def _targets(options: ExportOptions) -> dict[str, Target]:
     """Return the targets of nodes and of edges. Only GraphML has both in one."""
+    nodes, edges, graph = options.nodes, options.edges, options.graph
     if graph is not None and (nodes is not None or edges is not None):
         raise Misused("give one FILE for the whole graph, or --nodes and --edges")
     named = {"nodes": nodes or graph, "edges": edges or graph}
-    targets = {what: target_of(name, format, GRAPH_FORMATS) for what, name in named.items() if name}
+    targets = {
+        what: target_of(name, options.format, GRAPH_FORMATS) for what, name in named.items() if name
+    }
     if (last := targets.get("edges")) is not None:
         is_shared = last == targets.get("nodes")
         if is_shared and last.format != "graphml":
@@ -93,18 +83,12 @@ def _targets(
 
 
 async def _read(
-    url: str,
-    files: dict[str, GraphFile],
-    car: BinaryIO | None,
-    as_of: str | None,
-    connections: int,
-    patience_s: float,
-    quiet: bool,
+    url: str, options: ExportOptions, files: dict[str, GraphFile], car: BinaryIO | None
 ) -> Exported:
     nodes, edges = (files[what].add if what in files else None for what in ("nodes", "edges"))
-    with metered(quiet=quiet) as meter:
-        async with Api(url, patience_s=patience_s, waiting=meter.waiting) as api:
-            exporter = Exporter(api, meter, connections=connections, as_of=as_of)
+    with metered(quiet=options.as_json) as meter:
+        async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
+            exporter = Exporter(api, meter, connections=options.connections, as_of=options.as_of)
             return await exporter.export(nodes=nodes, edges=edges, car=car)
 
 

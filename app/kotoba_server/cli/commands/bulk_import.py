@@ -10,7 +10,6 @@ import asyncio
 import sqlite3
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -38,9 +37,10 @@ from kotoba_server.cli.bulk_io.loading.summary import (
 from kotoba_server.cli.bulk_io.loading.unique_keys import find_keys
 from kotoba_server.cli.bulk_io.model.columns import BadColumn, Column, parse_column
 from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
+from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.bulk_io.planning.derived import Identified, Input, identify
 from kotoba_server.cli.bulk_io.planning.foreign_keys import foreign_keys
-from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.planning.inputs import sources_of
 from kotoba_server.cli.bulk_io.planning.missing_nodes import missing_nodes, require_ends
 from kotoba_server.cli.bulk_io.planning.preview import dry_run, print_detected, print_hints
 from kotoba_server.cli.bulk_io.progress import Meter, metered
@@ -50,34 +50,11 @@ from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import close_to_others, write_privately
 
-__all__ = ["ImportOptions", "import_files"]
+__all__ = ["import_files"]
 
 _ROWS_FAILED: Final = 3
 _INTERRUPTED: Final = 130
 _RESUME: Final = "run the same command to resume"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ImportOptions(InputOptions):
-    """The command's options."""
-
-    dry_run: bool = False
-    state: Path | None = None
-    again: bool = False
-    allow_duplicates: bool = False
-    create_missing_nodes: bool = False
-    missing_labels: Sequence[str] = ()
-    foreign_keys: Sequence[str] = ()
-    initial: bool = False
-    node_keys: Sequence[str] = ()
-    """Like ``edge_keys``, only with ``update``: ``LABEL=PROPERTY[,PROPERTY]``."""
-    edge_keys: Sequence[str] = ()
-    chunk_rows: int | None = None
-    connections: int | None = None
-    errors_max: int | None = None
-    errors_file: Path | None = None
-    patience_s: float = 300.0
-    as_json: bool = False
 
 
 def import_files(url: str, options: ImportOptions) -> int:

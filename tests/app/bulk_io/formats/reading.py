@@ -10,7 +10,8 @@ import pytest
 
 from kotoba_server.cli.bulk_io.model.rows import BadRow, NodeRow, Row
 from kotoba_server.cli.bulk_io.model.sources import BadSource
-from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.options import ImportOptions
+from kotoba_server.cli.bulk_io.planning.inputs import sources_of
 from kotoba_server.cli.bulk_io.reading import Reading
 from kotoba_server.command_errors import CommandFailed
 
@@ -18,7 +19,7 @@ from kotoba_server.command_errors import CommandFailed
 def read(
     nodes: Path | str | None = None, edges: Path | str | None = None, **options: Any
 ) -> list[Row]:
-    given = InputOptions(
+    given = ImportOptions(
         nodes=[str(nodes)] if nodes else [], edges=[str(edges)] if edges else [], **options
     )
     rows: list[Row] = []

@@ -10,7 +10,6 @@ import networkx as nx
 import pytest
 
 from kotoba_server.cli.bulk_io.formats import json_stream
-from kotoba_server.cli.bulk_io.model.sources import ReadOptions
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 PEOPLE = [{"name": 'Zoë "NaN" ]}', "score": 1.5e300}, {"name": "Ben", "tags": ["a"], "ok": True}]
@@ -168,4 +167,4 @@ def test_a_csv_header_is_not_mistaken_for_another_format(saved, name):
 def test_a_given_encoding_applies_to_an_array(tmp_path):
     path = tmp_path / "a.json"
     path.write_bytes('[{"name": "Zoë"}]'.encode("cp1252"))
-    assert properties(path, reading=ReadOptions(encoding="cp1252")) == [{"name": "Zoë"}]
+    assert properties(path, encoding="cp1252") == [{"name": "Zoë"}]

@@ -7,8 +7,8 @@ import zipfile
 import pytest
 
 from kotoba_server.cli.bulk_io.formats import sheet_scan
-from kotoba_server.cli.bulk_io.model.sources import ReadOptions
-from kotoba_server.cli.bulk_io.planning.inputs import InputOptions, sources_of
+from kotoba_server.cli.bulk_io.options import ImportOptions
+from kotoba_server.cli.bulk_io.planning.inputs import sources_of
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
 DATE, TIME, DURATION = 1, 2, 3
@@ -106,26 +106,26 @@ def test_a_row_of_group_names_is_not_the_header(xlsx):
 
 def test_rows_of_units_and_totals_are_skipped(xlsx):
     path = xlsx(A=[["item", "mass"], [None, "kg"], ["salt", 2], ["Total", 2]])
-    (source,) = sources_of(InputOptions(nodes=[str(path)], edges=[]))
+    (source,) = sources_of(ImportOptions(nodes=[str(path)], edges=[]))
     assert "units in row 2" in " ".join(source.notes)
     assert "totals in row 4" in " ".join(source.notes)
     assert properties(path) == [{"item": "salt", "mass": 2}]
-    kept = ReadOptions(skip_lines=0, skip_footer=0)
-    (source,) = sources_of(InputOptions(nodes=[str(path)], edges=[], reading=kept))
+    kept = {"skip_lines": 0, "skip_footer": 0}
+    (source,) = sources_of(ImportOptions(nodes=[str(path)], edges=[], **kept))
     assert "column 'mass' mixes text" in " ".join(source.notes)
-    assert len(properties(path, reading=kept)) == 3
+    assert len(properties(path, **kept)) == 3
 
 
 def test_unclear_totals_are_refused_and_subtotals_fail(xlsx):
     path = xlsx(A=[["a", "b", "n"], ["Sum", None, 0], ["x", "y", 2], ["Total", None, 9]])
     assert "--skip-footer 1" in refusal(path)
-    failed, row = properties(path, reading=ReadOptions(skip_footer=1))
+    failed, row = properties(path, skip_footer=1)
     assert ("totals" in failed, row) == (True, {"a": "x", "b": "y", "n": 2})
 
 
 def test_dates_in_text_cells_are_pointed_out(xlsx):
     path = xlsx(A=[["zip", "born"], [None, "-"], ["01234", "14.03.1985"]])
-    (source,) = sources_of(InputOptions(nodes=[str(path)], edges=[]))
+    (source,) = sources_of(ImportOptions(nodes=[str(path)], edges=[]))
     assert source.hints == ("born is stored as text; --map 'born=born:date' converts it",)
     found = properties(path, columns=["born=born:date"])
     assert found == [{"zip": "01234", "born": tagged("date", "1985-03-14")}]

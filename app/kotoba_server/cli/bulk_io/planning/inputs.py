@@ -8,13 +8,14 @@ import io
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import fields, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
 from kotoba_server.cli.bulk_io.model.content import Cells, Table
 from kotoba_server.cli.bulk_io.model.sources import BadSource, Kind, ReadOptions, Source
+from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.bulk_io.planning.inference import with_shared_types
 from kotoba_server.cli.bulk_io.planning.mappings import split_mapping, with_mappings
 from kotoba_server.cli.bulk_io.planning.plain_headers import with_roles
@@ -22,27 +23,10 @@ from kotoba_server.cli.bulk_io.planning.samples import sample_of
 from kotoba_server.cli.bulk_io.reading import content_of, holds_both
 from kotoba_server.command_errors import CommandFailed, Misused
 
-__all__ = ["InputOptions", "sources_of"]
+__all__ = ["sources_of"]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class InputOptions:
-    """The options for reading. ``nodes`` and ``edges`` have the form ``[LABEL[:LABEL]=]FILE``."""
-
-    nodes: Sequence[str]
-    edges: Sequence[str]
-    columns: Sequence[str] = ()
-    node_header: str | None = None
-    edge_header: str | None = None
-    format: str | None = None
-    sheet: str | None = None
-    delimiter: str | None = None
-    list_delimiter: str = ";"
-    update: bool = False
-    reading: ReadOptions = field(default_factory=ReadOptions)
-
-
-def sources_of(options: InputOptions) -> list[Source]:
+def sources_of(options: ImportOptions) -> list[Source]:
     _check_spelling(options)
     named: dict[Kind, Sequence[str]] = {"nodes": options.nodes, "edges": options.edges}
     groups = [_group(kind, text, options) for kind, texts in named.items() for text in texts]
@@ -61,7 +45,7 @@ def sources_of(options: InputOptions) -> list[Source]:
         raise CommandFailed(str(error), exit_code=2) from None
 
 
-def _check_spelling(options: InputOptions) -> None:
+def _check_spelling(options: ImportOptions) -> None:
     """Refuse options that are wrong whatever the files contain."""
     if options.format is not None and options.format not in FORMATS:
         raise CommandFailed(f"--format: one of {', '.join(FORMATS)}", exit_code=2)
@@ -84,7 +68,7 @@ def _other_kinds(sources: Sequence[Source]) -> list[Source]:
     return [one for one in others if (one.path, one.kind) not in named and holds_both(one)]
 
 
-def _group(kind: Kind, text: str, options: InputOptions) -> list[Source]:
+def _group(kind: Kind, text: str, options: ImportOptions) -> list[Source]:
     """Return the sources of one option: a file, or several as in ``header.csv,part.*\\.csv``."""
     labels, path = _labels_and_path(kind, text)
     is_one = _path_and_part(path)[0].exists()
@@ -120,7 +104,7 @@ def _with_shared_header(group: Sequence[Source]) -> Sequence[Source]:
 
 
 def _source(
-    kind: Kind, text: str, labels: tuple[str, ...], path: Path, options: InputOptions
+    kind: Kind, text: str, labels: tuple[str, ...], path: Path, options: ImportOptions
 ) -> Source:
     path, part = _path_and_part(path)
     if path.exists() and not path.is_file():
@@ -153,7 +137,7 @@ def _source(
         delimiter=_character("--delimiter", options.delimiter) or delimiter,
         detects_delimiter=options.delimiter is None,
         list_delimiter=_unescaped(options.list_delimiter),
-        options=_checked(options.reading),
+        options=_read_options(options),
         empty_is_null=options.update,
     )
 
@@ -178,7 +162,7 @@ def _path_and_part(path: Path) -> tuple[Path, str | None]:
     return path, None
 
 
-def _checked(options: ReadOptions) -> ReadOptions:
+def _read_options(options: ImportOptions) -> ReadOptions:
     """Validate the options as typed, and give each value its one spelling."""
     try:
         encoding = options.encoding and codecs.lookup(options.encoding).name
@@ -193,8 +177,10 @@ def _checked(options: ReadOptions) -> ReadOptions:
     id_types = {None: None, "string": "string", "integer": "int", "int": "int", "long": "int"}
     if (id_type := options.id_type and options.id_type.lower()) not in id_types:
         raise CommandFailed("--id-type: string or integer", exit_code=2)
+    typed = {field.name: getattr(options, field.name) for field in fields(ReadOptions)}
     return replace(
-        options,
+        ReadOptions(**typed),
+        nulls=tuple(options.nulls),
         encoding=encoding or None,
         quote="" if options.quote in ("", "none") else _character("--quote", options.quote),
         comment="" if options.comment == "none" else options.comment,
