@@ -12,17 +12,17 @@ import gc
 import os
 import re
 import sys
+from collections.abc import Iterable
 from importlib.util import find_spec
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 import typer
 
 from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
 from kotoba_server.cli.completion import prepare
-from kotoba_server.cli.examples import Used, used
 from kotoba_server.command_errors import CommandFailed, Misused
 
-__all__ = ["client", "run", "server"]
+__all__ = ["Used", "client", "run", "server", "used"]
 
 _FROM_WITHIN: Final = re.compile("Value error, |, unable to parse string as an? [a-z]+")
 """Fragments of underlying errors that are removed from Typer's messages."""
@@ -97,3 +97,28 @@ def _complain(name: str, message: str, exit_code: int) -> int:
     line = " ".join(message.split())  # foreign text may contain terminal escape codes
     print(f"{name}: {''.join(filter(str.isprintable, line))}", file=sys.stderr)
     return exit_code
+
+
+class Used(NamedTuple):
+    """The name of an invoked command, such as ``kotoba members set``, and an example of it."""
+
+    name: str
+    example: str
+
+
+def used(app: typer.Typer, program: str, arguments: Iterable[str]) -> Used:
+    """Return the innermost command that ``arguments`` name."""
+    command: Any = typer.main.get_command(app)
+    name = program
+    for argument in arguments:
+        inner = getattr(command, "commands", {}).get(argument)
+        if inner is not None:
+            command, name = inner, f"{name} {argument}"
+    return Used(name, _example_in(command.help or "", name))
+
+
+def _example_in(text: str, name: str) -> str:
+    """Return the first example without its comment, which follows two spaces, or else ``name``."""
+    lines = (line.strip() for line in text.splitlines())
+    found = next((line for line in lines if line.startswith(f"{name} ")), name)
+    return re.split(r" {2,}| &$", found)[0]

@@ -1,13 +1,14 @@
-"""The sections in which ``kotoba --help`` lists the commands."""
+"""The top-level command group of ``kotoba``: its global options, and its list of commands."""
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
-from kotoba_server.cli.global_options import OptionsAnywhere
+from typer.core import TyperGroup
 
-__all__ = ["GroupedCommands"]
+__all__ = ["GroupedCommands", "hoisted"]
 
 _SECTIONS: Final = {
     "Data": ("cypher", "import", "export", "delete", "indexes", "transactions"),
@@ -17,10 +18,26 @@ _SECTIONS: Final = {
 }
 
 
-class GroupedCommands(OptionsAnywhere):
-    """Lists commands by subject. A command that no section names is listed last."""
+class GroupedCommands(TyperGroup):
+    """A command group that accepts its value options at any position: ``kotoba status --url X``.
+
+    No subcommand may have an option of the same name.
+    """
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        own = {
+            name for one in self.params if not getattr(one, "is_flag", True) for name in one.opts
+        }
+        return super().parse_args(ctx, hoisted(args, own))
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
+        """Keep the name as it was typed, so that the usage line of an old name shows that name."""
+        typed = args[0]
+        name, command, rest = super().resolve_command(ctx, args)
+        return name and typed, command, rest
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
+        """List commands by subject. A command that no section names is listed last."""
         listed = {name for names in _SECTIONS.values() for name in names}
         others = [name for name in self.commands if name not in listed]
         width = max(map(len, self.commands))
@@ -32,3 +49,23 @@ class GroupedCommands(OptionsAnywhere):
             ]
             with formatter.section(f"{title} commands"):
                 formatter.write_dl(rows)
+
+
+def hoisted(arguments: Sequence[str], names: Collection[str]) -> list[str]:
+    """Move the options in ``names`` to the front, stopping at ``--``."""
+    first: list[str] = []
+    rest: list[str] = []
+    remaining = iter(arguments)
+    for argument in remaining:
+        if argument == "--":
+            return [*first, *rest, argument, *remaining]
+        name, equals, _ = argument.partition("=")
+        if name not in names:
+            rest.append(argument)
+        elif equals:
+            first.append(argument)
+        elif (value := next(remaining, None)) is not None:
+            first += [argument, value]
+        else:  # Typer reports the missing value
+            rest.append(argument)
+    return first + rest

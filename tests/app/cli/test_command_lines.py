@@ -15,10 +15,9 @@ import typer
 from cluster_core.common.config import Subject
 from cluster_core.common.release import VERSION
 from kotoba_client import AsyncClient
-from kotoba_server.cli import run
+from kotoba_server.cli import run, used
 from kotoba_server.cli.client import client_app
-from kotoba_server.cli.examples import used
-from kotoba_server.cli.global_options import hoisted
+from kotoba_server.cli.command_groups import hoisted
 from kotoba_server.cli.server import server_app
 from kotoba_server.client_settings import ClientSettings
 from kotoba_server.daemon.dev_cluster import free_ports

@@ -5,19 +5,23 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
 import orjson
 
 from cluster_core.graph.model.car import BadBlock
-from kotoba_server.cli.bulk_io.progress import duration_text, metered
+from kotoba_server.cli.bulk_io.progress import Meter, duration_text, metered
 from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing
+from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing, write_errors
+from kotoba_server.cli.exports.delimited import DELIMITERS
 from kotoba_server.cli.exports.exporter import Exported, Exporter
-from kotoba_server.cli.exports.graph_files import GraphFile
+from kotoba_server.cli.exports.graph_tables import DelimitedTable, ParquetTable
+from kotoba_server.cli.exports.graphml import GraphMl
 from kotoba_server.cli.exports.options import ExportOptions
+from kotoba_server.cli.exports.spool import Spool
 from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import write_privately
@@ -39,10 +43,10 @@ def export_files(url: str, options: ExportOptions) -> None:
     began = time.monotonic()
     try:
         with renaming() as renames, ExitStack() as stack:
-            opened: dict[Target, GraphFile] = {}
+            opened: dict[Target, _GraphFile] = {}
             for what, target in targets.items():
                 if target not in opened:
-                    file = GraphFile(target, stack.enter_context(target.open(renames)), what)
+                    file = _GraphFile(target, stack.enter_context(target.open(renames)), what)
                     opened[target] = stack.enter_context(closing(file))
             files = {what: opened[target] for what, target in targets.items()}
             archive = None if car is None else stack.enter_context(replacing(car, renames))
@@ -83,7 +87,7 @@ def _targets(options: ExportOptions) -> dict[str, Target]:
 
 
 async def _read(
-    url: str, options: ExportOptions, files: dict[str, GraphFile], car: BinaryIO | None
+    url: str, options: ExportOptions, files: dict[str, _GraphFile], car: BinaryIO | None
 ) -> Exported:
     nodes, edges = (files[what].add if what in files else None for what in ("nodes", "edges"))
     with metered(quiet=options.as_json) as meter:
@@ -111,3 +115,37 @@ def _tell(done: Exported, seconds: float, *, with_car: bool, as_json: bool) -> N
     print(line, file=sys.stderr)
     if done.collected:
         print(f"{done.collected:,} older versions are no longer kept", file=sys.stderr)
+
+
+class _GraphFile:
+    """Writes NDJSON at once. Other formats are spooled until :meth:`finish`."""
+
+    def __init__(self, target: Target, stream: BinaryIO, what: str) -> None:
+        self._name = target.name
+        self._stream = stream
+        self._writer = _writer(target.format, what)
+        self._spool = Spool(target.spool_folder)
+
+    def add(self, entities: Sequence[dict[str, Any]]) -> None:
+        with write_errors(self._name):
+            if self._writer is None:
+                self._stream.write(b"".join(orjson.dumps(one) + b"\n" for one in entities))
+            else:
+                self._writer.observe(entities)
+                self._spool.add(entities)
+
+    def finish(self, meter: Meter) -> None:
+        if self._writer is not None:
+            with write_errors(self._name):
+                self._writer.write(self._stream, self._spool.batches(meter, "writing"))
+
+    def close(self) -> None:
+        self._spool.close()
+
+
+def _writer(format: str, what: str) -> DelimitedTable | ParquetTable | GraphMl | None:
+    if format in DELIMITERS:
+        return DelimitedTable(what, DELIMITERS[format])
+    if format == "parquet":
+        return ParquetTable(what)
+    return GraphMl() if format == "graphml" else None

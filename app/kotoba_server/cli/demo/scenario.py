@@ -8,7 +8,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from types import FrameType
 from typing import Final
@@ -18,7 +18,7 @@ from rich.markup import escape
 from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
-from kotoba_client import AsyncClient, KotobaError
+from kotoba_client import AsyncClient, ClusterEvent, KotobaError
 from kotoba_server.cli.demo.code_graph import CodeGraph, read_code_graph, standard_library
 from kotoba_server.cli.demo.failover import (
     Outage,
@@ -29,7 +29,6 @@ from kotoba_server.cli.demo.failover import (
 )
 from kotoba_server.cli.demo.load import Cids, load_edges, load_vertices
 from kotoba_server.cli.demo.queries import Asked, ask_all
-from kotoba_server.cli.demo.watch import EventWatch
 from kotoba_server.daemon.dev_cluster import ClusterFailed, LocalCluster
 
 __all__ = ["demo"]
@@ -40,6 +39,53 @@ _CATCH_UP_S: Final = 30.0
 _PLAIN_WIDTH: Final = 100
 _EVENT_S: Final = 15.0
 """Timeout for an event about the killed server, which must cover the failure timeout."""
+_EVENT_TYPES: Final = (
+    *("NodeJoined", "NodeLeft", "NodeSuspected", "NodeFailed", "NodeRecovered"),
+    *("LeaderElected", "PartitionMoved"),
+)
+
+
+class _EventWatch:
+    """Records the cluster events from one server, with their arrival times."""
+
+    def __init__(self, url: str) -> None:
+        self.seen: list[tuple[float, ClusterEvent]] = []
+        self._node = AsyncClient(url)
+        self._task: asyncio.Task[None] | None = None
+        self._changed = asyncio.Event()
+
+    async def __aenter__(self) -> _EventWatch:
+        self._task = asyncio.create_task(self._listen())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        assert self._task is not None
+        self._task.cancel()
+        with suppress(asyncio.CancelledError):
+            await self._task
+        await self._node.aclose()
+
+    async def _listen(self) -> None:
+        async for event in self._node.events(*_EVENT_TYPES):
+            assert isinstance(event, ClusterEvent)
+            self.seen.append((time.monotonic(), event))
+            self._changed.set()
+
+    async def wait_for(self, type: str, node_id: str, *, after: float, timeout_s: float) -> bool:
+        """Wait for a matching event that arrived since ``after``; return False on timeout."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while not self._has(type, node_id, after):
+                    self._changed.clear()
+                    await self._changed.wait()
+                return True
+        return False
+
+    def _has(self, type: str, node_id: str, after: float) -> bool:
+        return any(
+            (event.type, event.node_id) == (type, node_id) and at >= after
+            for at, event in self.seen
+        )
 
 
 class DemoFailed(Exception):
@@ -88,7 +134,7 @@ class _Story:
             leader = await self._form(db)
             # Listen at a server that will not be killed.
             listener = next(name for name in self.cluster.nodes if name != leader)
-            async with EventWatch(self.cluster.nodes[listener].url) as watch:
+            async with _EventWatch(self.cluster.nodes[listener].url) as watch:
                 graph = await self._read()
                 cids = await self._load(db, graph)
                 await self._ask(db, cids)
@@ -149,7 +195,7 @@ class _Story:
             self._print(Text(f"({answer.seconds * 1000:,.0f} ms: {answer.how})", "dim"), 4)
 
     async def _kill(
-        self, db: AsyncClient, graph: CodeGraph, cids: Cids, listener: str, watch: EventWatch
+        self, db: AsyncClient, graph: CodeGraph, cids: Cids, listener: str, watch: _EventWatch
     ) -> None:
         self._chapter("kill -9, while 48 clients write")
         url = self.cluster.nodes[listener].url
@@ -240,7 +286,7 @@ class _Story:
             f"{len(written):,} writes"
         )
 
-    def _events(self, listener: str, watch: EventWatch) -> None:
+    def _events(self, listener: str, watch: _EventWatch) -> None:
         self._chapter(f"What {listener} said meanwhile on ws /v1/events")
         elections: Counter[str] = Counter()
         for _, event in watch.seen:

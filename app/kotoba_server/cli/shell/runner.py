@@ -1,11 +1,12 @@
-"""Statement runner of the Cypher shell: sends statements, and prints results and errors."""
+"""Statement runner of the Cypher shell: sends statements, and prints or saves the results."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Iterator, Mapping
 from contextlib import closing
-from typing import Any, Final
+from dataclasses import dataclass, field
+from typing import Any, BinaryIO, Final
 
 import httpx
 import orjson
@@ -24,9 +25,8 @@ from kotoba_client import (
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 from kotoba_server.cli.connection.single_request import failure_line
-from kotoba_server.cli.exports.targets import Target
+from kotoba_server.cli.exports.targets import STDOUT, Target
 from kotoba_server.cli.shell.formatting import pointer, print_answer
-from kotoba_server.cli.shell.saving import save_result
 from kotoba_server.cli.shell.scripts import Statement, statements_in
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import write_privately
@@ -36,6 +36,8 @@ __all__ = ["Runner"]
 _NOT_KNOWN: Final = (
     "; if the statement writes, check whether it took effect before you run it again"
 )
+_BATCH_ROWS: Final = 4_096
+_BATCH_BYTES: Final = 1 << 20
 
 
 class Runner:
@@ -83,7 +85,7 @@ class Runner:
                     _show(output, self.ask(statement.text), statement)
                 statement = last
                 with closing(self._lines(last.text)) as lines:
-                    saved = save_result(lines, target, stream)
+                    saved = _save_result(lines, target, stream)
         except KotobaError as error:
             return _report(error, statement)
         except KeyboardInterrupt:
@@ -156,3 +158,50 @@ def _located(told: str, statement: Statement, line: int, column: int) -> str:
 def _printable(text: str) -> str:
     """Drop control characters, because an error may quote untrusted graph data."""
     return "".join(filter(str.isprintable, text))
+
+
+@dataclass(slots=True)
+class _Saved:
+    answer: dict[str, Any]
+    """The response without its rows."""
+    row_count: int = 0
+    notes: list[str] = field(default_factory=list)
+
+
+def _save_result(lines: Iterator[Any], target: Target, stream: BinaryIO) -> _Saved:
+    """Write the rows of a decoded NDJSON response. Raises CommandFailed if some are missing."""
+    from kotoba_server.cli.bulk_io.progress import metered
+    from kotoba_server.cli.exports.results import write_result
+
+    saved = _Saved({**next(lines), "rows": []}, notes=[target.note] if target.note else [])
+    columns = saved.answer["columns"]
+
+    def batches() -> Iterator[list[list[Any]]]:
+        meter.begin("reading", None)
+        for rows in _row_batches(lines, saved.answer):
+            yield rows
+            saved.row_count += len(rows)
+            meter.advance(saved.row_count, len(rows))
+        if saved.answer["truncated"]:
+            why = f"the statement ran, but its result was truncated ({saved.answer['bound']})"
+            raise CommandFailed(f"{why}; read the rows with a statement that does not write")
+
+    with metered(quiet=target.name == STDOUT and stream.isatty()) as meter:
+        saved.notes += write_result(target, stream, columns, batches(), meter)
+    return saved
+
+
+def _row_batches(lines: Iterator[Any], summary: dict[str, Any]) -> Iterator[list[list[Any]]]:
+    """Group the rows, and add the last line to ``summary``."""
+    rows, size = [], 0
+    for line in lines:
+        if type(line) is dict:
+            summary.update(line)
+            continue
+        rows.append(line)
+        size += len(orjson.dumps(line))
+        if len(rows) == _BATCH_ROWS or size >= _BATCH_BYTES:
+            yield rows
+            rows, size = [], 0
+    if rows:
+        yield rows

@@ -1,4 +1,9 @@
-"""Input planning: turns the options of ``kotoba import`` into checked sources."""
+"""Input planning: turns the options of ``kotoba import`` into checked sources.
+
+``--map [FILE:]COLUMN=SPEC`` overrides a field of a header. ``FILE`` is a file's name as given, its
+base name, or a glob. ``COLUMN`` is the whole field, the name before its type, or a position such as
+``#2``.
+"""
 
 from __future__ import annotations
 
@@ -9,21 +14,26 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields, replace
+from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import Final, NamedTuple
 
 from kotoba_server.cli.bulk_io.formats import FORMATS, guess_format
+from kotoba_server.cli.bulk_io.model.columns import BadColumn, name_in, parse_column
 from kotoba_server.cli.bulk_io.model.content import Cells, Table
 from kotoba_server.cli.bulk_io.model.sources import BadSource, Kind, ReadOptions, Source
 from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.bulk_io.planning.inference import with_shared_types
-from kotoba_server.cli.bulk_io.planning.mappings import split_mapping, with_mappings
 from kotoba_server.cli.bulk_io.planning.plain_headers import with_roles
-from kotoba_server.cli.bulk_io.planning.samples import sample_of
+from kotoba_server.cli.bulk_io.planning.samples import field_names, sample_of
 from kotoba_server.cli.bulk_io.reading import content_of, holds_both
 from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["sources_of"]
+
+_NAMES_MAX: Final = 1_000
+"""Column names that are kept to suggest one."""
 
 
 def sources_of(options: ImportOptions) -> list[Source]:
@@ -34,7 +44,7 @@ def sources_of(options: ImportOptions) -> list[Source]:
         raise Misused("nothing to import: give --nodes FILE or --edges FILE")
     try:
         sources = [source for group in groups for source in _with_shared_header(group)]
-        sources = with_mappings(sources + _other_kinds(sources), options.columns)
+        sources = _with_mappings(sources + _other_kinds(sources), options.columns)
         samples = list(map(sample_of, sources))
         sources = [
             replace(source, notes=tuple(sample.notes))
@@ -53,7 +63,7 @@ def _check_spelling(options: ImportOptions) -> None:
         raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
     try:
         for text in options.columns:
-            split_mapping(text)
+            _split_mapping(text)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 
@@ -201,3 +211,72 @@ def _unescaped(text: str) -> str:
     if re.fullmatch(r"U\+[0-9A-Fa-f]{4}", text):
         return chr(int(text.removeprefix("U+"), 16))
     return "\t" if text.lower() in ("tab", "\\t") else text
+
+
+class _Mapping(NamedTuple):
+    text: str
+    file: str | None
+    column: str
+    spec: str
+
+    def applies_to(self, source: Source) -> bool:
+        return self.file is None or _is_named(source.path, self.file)
+
+
+def _with_mappings(sources: Sequence[Source], texts: Sequence[str]) -> list[Source]:
+    """Give each source its mappings. Raises BadSource for one that matches no column."""
+    mappings = [_parsed(text, sources) for text in texts]
+    mappings.sort(key=lambda mapping: mapping.file is not None)  # a file's own mapping wins
+    mapped = [
+        replace(source, columns={m.column: m.spec for m in mappings if m.applies_to(source)})
+        for source in sources
+    ]
+    for mapping in mappings:
+        _require_match(mapping, list(filter(mapping.applies_to, mapped)))
+    return mapped
+
+
+def _split_mapping(text: str) -> tuple[str, str]:
+    """Return the ``[FILE:]COLUMN`` and the ``SPEC`` of a mapping. Raises BadSource."""
+    left, equals, spec = text.rpartition("=")
+    try:
+        if not equals:
+            raise BadColumn(f"{text!r} is not like COLUMN=NAME:TYPE")
+        parse_column(spec)
+    except BadColumn as error:
+        raise BadSource(f"--map: {error}") from None
+    return left, spec
+
+
+def _parsed(text: str, sources: Sequence[Source]) -> _Mapping:
+    left, spec = _split_mapping(text)
+    for colon in (place for place, character in enumerate(left) if character == ":"):
+        if any(_is_named(source.path, left[:colon]) for source in sources):
+            return _Mapping(text, left[:colon], left[colon + 1 :], spec)
+    return _Mapping(text, None, left, spec)
+
+
+def _is_named(path: Path, pattern: str) -> bool:
+    whole = str(Path(pattern))
+    return any(name == whole or fnmatchcase(name, whole) for name in (str(path), path.name))
+
+
+def _require_match(mapping: _Mapping, sources: Sequence[Source]) -> None:
+    names: dict[str, str] = {}
+    for source in sources:
+        for text in field_names(source):
+            if mapping.column in (text.strip(), name_in(text) or None):
+                return
+            if len(names) < _NAMES_MAX and not text.startswith("#"):
+                name = name_in(text) or text.strip()
+                names[name.casefold()] = name
+    where = mapping.file or "any file"
+    why = f"--map {mapping.text}: there is no column {mapping.column!r} in {where}"
+    file, colon, _ = mapping.column.partition(":")
+    if colon and mapping.file is None and Path(file).suffix:
+        files = ", ".join(dict.fromkeys(source.path.name for source in sources))
+        raise BadSource(f"{why}, and {file} is not one of the files: {files}")
+    if close := get_close_matches(mapping.column.casefold(), names):
+        raise BadSource(f"{why}; did you mean {' or '.join(repr(names[one]) for one in close)}?")
+    listed = ", ".join(list(names.values())[:30])
+    raise BadSource(f"{why}; the columns are {listed}" if names else why)
