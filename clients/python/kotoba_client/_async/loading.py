@@ -8,27 +8,24 @@ Upserts need no key.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import AsyncIterable, Hashable, Iterator, Sequence
 from contextlib import aclosing
 from hashlib import sha256
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 from kotoba_client._async.bulk import BATCH_BYTES, Outcome, write_batch
 from kotoba_client._async.connection import AsyncConnection
 from kotoba_client._async.world import each, in_order, sleep
 from kotoba_client.array_values import Frame
-from kotoba_client.conditions import prop
+from kotoba_client.conditions import Condition, prop
 from kotoba_client.errors import IdempotencyKeyReused, KotobaError, ProblemError, RetryError
 from kotoba_client.load_results import LoadIncomplete, LoadResult, RowFailure
-from kotoba_client.models import Index
+from kotoba_client.models import Index, Node
 from kotoba_client.progress import Progress, reporting
 from kotoba_client.routing import new_key
 from kotoba_client.row_operations import EdgeRows, End, NodeKey, NodeRows, comparable
 from kotoba_client.values import to_json
-
-if TYPE_CHECKING:
-    from kotoba_client._async.client import AsyncClient
 
 __all__ = ["ensure_unique_index", "find_ends", "load"]
 
@@ -36,6 +33,15 @@ BATCH_ROWS: Final = 1_000
 BATCHES_IN_FLIGHT: Final = 4
 LOOKUP_KEYS: Final = 1_000
 POLL_S: Final = 0.1
+
+
+class _Client(Protocol):
+    """The methods of the client that prepare a load."""
+
+    async def indexes(self) -> list[Index]: ...
+    async def create_index(self, label: str, *properties: str, unique: bool) -> Index: ...
+    async def drop_index(self, label: str, *properties: str, unique: bool) -> None: ...
+    def find_nodes(self, labels: str, *, where: Condition) -> AsyncIterable[Node]: ...
 
 
 class _Batch(NamedTuple):
@@ -120,7 +126,7 @@ def _count(result: LoadResult, batch: _Batch, outcomes: Sequence[Outcome]) -> No
 
 
 async def ensure_unique_index(
-    client: AsyncClient, label: str, key: Sequence[str], timeout_s: float
+    client: _Client, label: str, key: Sequence[str], timeout_s: float
 ) -> None:
     """Create the index that upserts need, and wait as long as its build makes progress."""
     name = f"the unique index on {label}({', '.join(key)})"
@@ -144,7 +150,7 @@ async def ensure_unique_index(
         await sleep(POLL_S)
 
 
-async def _indexes(client: AsyncClient, label: str, properties: Sequence[str]) -> list[Index]:
+async def _indexes(client: _Client, label: str, properties: Sequence[str]) -> list[Index]:
     return [
         index
         for index in await client.indexes()
@@ -155,7 +161,7 @@ async def _indexes(client: AsyncClient, label: str, properties: Sequence[str]) -
 
 
 async def find_ends(
-    client: AsyncClient, frame: Frame, columns: Sequence[tuple[str, NodeKey | None]]
+    client: _Client, frame: Frame, columns: Sequence[tuple[str, NodeKey | None]]
 ) -> list[End]:
     """Find the nodes that ``columns`` name: through an index, or else in one scan per key."""
     wanted: dict[NodeKey, dict[Hashable, Any]] = defaultdict(dict)
@@ -168,7 +174,7 @@ async def find_ends(
 
 
 async def _cids(
-    client: AsyncClient, key: NodeKey, wanted: dict[Hashable, Any]
+    client: _Client, key: NodeKey, wanted: dict[Hashable, Any]
 ) -> dict[Hashable, list[str]]:
     label, name = key
     if any(index.state == "ready" for index in await _indexes(client, label, [name])):

@@ -10,27 +10,24 @@ Upserts need no key.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from contextlib import closing
 from hashlib import sha256
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 from kotoba_client._sync.bulk import BATCH_BYTES, Outcome, write_batch
 from kotoba_client._sync.connection import Connection
 from kotoba_client._sync.world import each, in_order, sleep
 from kotoba_client.array_values import Frame
-from kotoba_client.conditions import prop
+from kotoba_client.conditions import Condition, prop
 from kotoba_client.errors import IdempotencyKeyReused, KotobaError, ProblemError, RetryError
 from kotoba_client.load_results import LoadIncomplete, LoadResult, RowFailure
-from kotoba_client.models import Index
+from kotoba_client.models import Index, Node
 from kotoba_client.progress import Progress, reporting
 from kotoba_client.routing import new_key
 from kotoba_client.row_operations import EdgeRows, End, NodeKey, NodeRows, comparable
 from kotoba_client.values import to_json
-
-if TYPE_CHECKING:
-    from kotoba_client._sync.client import Client
 
 __all__ = ["ensure_unique_index", "find_ends", "load"]
 
@@ -38,6 +35,15 @@ BATCH_ROWS: Final = 1_000
 BATCHES_IN_FLIGHT: Final = 4
 LOOKUP_KEYS: Final = 1_000
 POLL_S: Final = 0.1
+
+
+class _Client(Protocol):
+    """The methods of the client that prepare a load."""
+
+    def indexes(self) -> list[Index]: ...
+    def create_index(self, label: str, *properties: str, unique: bool) -> Index: ...
+    def drop_index(self, label: str, *properties: str, unique: bool) -> None: ...
+    def find_nodes(self, labels: str, *, where: Condition) -> Iterable[Node]: ...
 
 
 class _Batch(NamedTuple):
@@ -121,7 +127,7 @@ def _count(result: LoadResult, batch: _Batch, outcomes: Sequence[Outcome]) -> No
             result.created += 1
 
 
-def ensure_unique_index(client: Client, label: str, key: Sequence[str], timeout_s: float) -> None:
+def ensure_unique_index(client: _Client, label: str, key: Sequence[str], timeout_s: float) -> None:
     """Create the index that upserts need, and wait as long as its build makes progress."""
     name = f"the unique index on {label}({', '.join(key)})"
     is_ours = False
@@ -144,7 +150,7 @@ def ensure_unique_index(client: Client, label: str, key: Sequence[str], timeout_
         sleep(POLL_S)
 
 
-def _indexes(client: Client, label: str, properties: Sequence[str]) -> list[Index]:
+def _indexes(client: _Client, label: str, properties: Sequence[str]) -> list[Index]:
     return [
         index
         for index in client.indexes()
@@ -155,7 +161,7 @@ def _indexes(client: Client, label: str, properties: Sequence[str]) -> list[Inde
 
 
 def find_ends(
-    client: Client, frame: Frame, columns: Sequence[tuple[str, NodeKey | None]]
+    client: _Client, frame: Frame, columns: Sequence[tuple[str, NodeKey | None]]
 ) -> list[End]:
     """Find the nodes that ``columns`` name: through an index, or else in one scan per key."""
     wanted: dict[NodeKey, dict[Hashable, Any]] = defaultdict(dict)
@@ -167,7 +173,7 @@ def find_ends(
     return [End(column, key, found[key] if key else {}) for column, key in columns]
 
 
-def _cids(client: Client, key: NodeKey, wanted: dict[Hashable, Any]) -> dict[Hashable, list[str]]:
+def _cids(client: _Client, key: NodeKey, wanted: dict[Hashable, Any]) -> dict[Hashable, list[str]]:
     label, name = key
     if any(index.state == "ready" for index in _indexes(client, label, [name])):
         values = list(wanted.values())
