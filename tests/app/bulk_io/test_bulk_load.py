@@ -15,7 +15,6 @@ import pytest
 from kotoba_server.cli.bulk_io.formats import text_files
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger
 from kotoba_server.cli.bulk_io.loading.bulk_load import BulkLoad
-from kotoba_server.cli.bulk_io.model import sources
 from kotoba_server.cli.bulk_io.model.rows import Names
 from kotoba_server.cli.bulk_io.model.sources import Source
 from kotoba_server.cli.bulk_io.reading import Reading
@@ -93,7 +92,7 @@ def test_columnar_and_row_by_row_loading_give_the_same_result(
         return made
 
     with (
-        patch.object(sources, "_BUFFER_BYTES", 64),
+        patch("kotoba_server.cli.bulk_io.reading._BUFFER_BYTES", 64),
         patch.object(text_files, "_BLOCK_CHARACTERS", 64),
     ):
         with patch.object(BulkLoad, "_by_columns", noting):
