@@ -29,7 +29,7 @@ __all__ = [
     "etcd_version",
 ]
 
-READ_NAMES: Final = 5_000
+READ_NAMES: Final = 30_000
 """How many entities the reads are spread over."""
 _READY_S: Final = 30.0
 

@@ -7,14 +7,12 @@ normal path.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import lru_cache, partial
+from functools import partial
 from time import perf_counter
 from typing import Any, Final, Protocol
 
 from starlette.types import ASGIApp
 
-from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.point_reads import Stored
 from cluster_core.graph.model.cid import parse_cid
@@ -29,11 +27,6 @@ from kotoba_server.gateway.rendering.responses import entity_response
 from kotoba_server.request_ids import REQUEST_ID
 
 __all__ = ["PendingRequest", "PointReadHandler"]
-
-CACHED_RESPONSES_MAX: Final = 8_192
-RECORD_BYTES_MAX: Final = 1 << 10
-CACHED_BYTES_MAX: Final = 2 << 10
-"""Bounds of the response cache, which typically takes 12 MB and at most 32 MB."""
 
 _TIMEOUT: Final = b"timeout_ms="
 _DIGITS_MAX: Final = 9
@@ -53,7 +46,7 @@ class PendingRequest(Protocol):
 
 
 class PointReadHandler:
-    """Serves strong reads of one node from a callback, and caches small responses.
+    """Serves strong reads of one node from a callback.
 
     ``admitted`` is the normal path for a request that is already admitted; it also releases it.
     """
@@ -70,9 +63,6 @@ class PointReadHandler:
         self._metrics = metrics
         self._admitted = admitted
         self._limits = database.config.limits
-        self._rendered: Callable[[Stored], _Rendered | None] = lru_cache(CACHED_RESPONSES_MAX)(
-            _if_small
-        )
 
     def take(self, request: PendingRequest) -> bool:
         """Return True if this handler takes responsibility for the response."""
@@ -113,7 +103,7 @@ class PointReadHandler:
         read_at: Timestamp,
     ) -> None:
         scope = request.scope
-        size = None if stored is None else self._respond(request, stored, max(session, read_at))
+        size = None if stored is None else _respond(request, stored, max(session, read_at))
         took_s = perf_counter() - started
         if size is None:
             scope["query_string"] = b"%b%d" % (_TIMEOUT, max(1, timeout_ms - 1000 * took_s))
@@ -124,30 +114,12 @@ class PointReadHandler:
         self._access.leave(scope)
         self._metrics.observe(NODE_PATH, "GET", 200, took_s)
 
-    def _respond(self, request: PendingRequest, stored: Stored, session: Timestamp) -> int | None:
-        """Send the response and return the size of its body, or None if nothing was sent."""
-        try:
-            known = self._rendered(stored) if len(stored.record) <= RECORD_BYTES_MAX else None
-            before, behind, size = known or _rendered(stored)
-        except Exception:  # the normal path reports and logs the error
-            return None
-        return (
-            size if request.answer(before + format_timestamp(session).encode() + behind) else None
-        )
 
-
-_Rendered = tuple[bytes, bytes, int]
-"""A response split at the value of Kotoba-Session, and the size of its body."""
-
-
-def _rendered(stored: Stored) -> _Rendered:
-    _, headers, body = entity_response(stored.entity(), 0, "strong")
+def _respond(request: PendingRequest, stored: Stored, session: Timestamp) -> int | None:
+    """Send the response and return the size of its body, or None if nothing was sent."""
+    try:
+        _, headers, body = entity_response(stored.entity(), session, "strong")
+    except Exception:  # the normal path reports and logs the error
+        return None
     lines = [b"HTTP/1.1 200 OK", *(b"%b: %b" % header for header in headers), b"", body]
-    before, _, behind = b"\r\n".join(lines).partition(b"session: %b" % format_timestamp(0).encode())
-    return before + b"session: ", behind, len(body)
-
-
-def _if_small(stored: Stored) -> _Rendered | None:
-    """Render a response for the cache, unless it is large: JSON can be 20 times the record."""
-    shown = _rendered(stored)
-    return shown if shown[2] <= CACHED_BYTES_MAX else None
+    return len(body) if request.answer(b"\r\n".join(lines)) else None

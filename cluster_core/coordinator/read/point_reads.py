@@ -24,7 +24,7 @@ __all__ = ["PointReads", "ReadCallback", "Stored"]
 
 
 class Stored(NamedTuple):
-    """An undecoded vertex version. A caller that has rendered an equal one can skip decoding."""
+    """An undecoded vertex version."""
 
     digest: Digest
     written: Timestamp
