@@ -18,7 +18,7 @@ from contextlib import asynccontextmanager
 from hashlib import sha256
 from itertools import count, islice
 from math import isfinite
-from typing import Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from cluster_core.common.activity import (
     DATABASE,
@@ -30,9 +30,11 @@ from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.ports import Clock
 from cluster_core.common.types import NodeId
 from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
-from cluster_core.cypher.statements import Program
-from cluster_core.cypher.values import Datum
 from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated
+
+if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
+    from cluster_core.cypher.statements import Program
+    from cluster_core.cypher.values import Datum
 
 __all__ = ["Activity", "ActivityRegistry", "Statement", "timed_out"]
 
