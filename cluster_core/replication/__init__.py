@@ -5,6 +5,6 @@
 - ``heartbeats.py``, ``failover.py``: coalesced heartbeats, quiescence and fast leader election.
 - ``confirmed_leaders.py``, ``ack_barrier.py``, ``closed_timestamps.py``: support for reads.
 - ``mvcc_gc.py``, ``consistency_check.py``, ``snapshots/``: background maintenance.
-- ``rpc.py``, ``router.py``: peer RPC and leader routing.
+- ``rpc.py``, ``methods.py``, ``router.py``: peer RPC and leader routing.
 - ``clock_skew.py``: clock skew detection. ``mode.py``: restore and standby modes.
 """

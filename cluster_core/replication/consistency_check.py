@@ -39,6 +39,7 @@ from cluster_core.graph.model.events import EventType
 from cluster_core.raft.messages import CHECKPOINT
 from cluster_core.raft.quorum import VoteResult
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.mvcc_gc import RetainedVersionFilter
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.rpc import PeerRpc
@@ -94,10 +95,10 @@ class _Checkpoint(msgspec.Struct, frozen=True):
     scan: Scan
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_report: Final = msgspec.msgpack.Decoder(_Report).decode
-_decode_verdict: Final = msgspec.msgpack.Decoder(_Verdict).decode
-_decode_groups: Final = msgspec.msgpack.Decoder(list[GroupId]).decode
+_REPORT: Final = Method("compare.report", _Report, EMPTY)
+_VERDICT: Final = Method("compare.verdict", _Verdict, EMPTY)
+_REBUILD: Final = Method("compare.rebuild", tuple[GroupId, ReplicaId], EMPTY)
+_QUARANTINED: Final = Method("compare.distrusted", list[GroupId], EMPTY)
 
 
 class ConsistencyChecker:
@@ -144,10 +145,10 @@ class ConsistencyChecker:
         """How often a replica on any server has entered or left quarantine, as far as known."""
         host.on_checkpoint = self._open
         host.on_difference = self._distrust
-        rpc.handle("compare.report", self._serve_report)
-        rpc.handle("compare.verdict", self._serve_verdict)
-        rpc.handle("compare.rebuild", self._serve_rebuild)
-        rpc.handle("compare.distrusted", self._serve_distrusted)
+        rpc.serve(_REPORT, self._serve_report)
+        rpc.serve(_VERDICT, self._serve_verdict)
+        rpc.serve(_REBUILD, self._serve_rebuild)
+        rpc.serve(_QUARANTINED, self._serve_distrusted)
 
     # Lifecycle.
 
@@ -287,19 +288,15 @@ class ConsistencyChecker:
                 if leader == self._host.node_id:
                     self._note(leader, report)
                 elif leader is not None:
-                    body = _encode(report)
-                    await self._rpc.request(
-                        leader, "compare.report", body, deadline=within(ASK_TIMEOUT_S)
-                    )
+                    await self._rpc.call(leader, _REPORT, report, within(ASK_TIMEOUT_S))
                 return
             except KotobaError:
                 await asyncio.sleep(LOOK_S)
 
     # The leader's verdict.
 
-    async def _serve_report(self, peer: NodeId, body: bytes) -> bytes:
-        self._note(peer, _decode_report(body))
-        return b""
+    async def _serve_report(self, peer: NodeId, report: _Report) -> None:
+        self._note(peer, report)
 
     def _note(self, peer: NodeId, report: _Report) -> None:
         replica = self._host.replicas.get(report.group)
@@ -341,21 +338,16 @@ class ConsistencyChecker:
                 if node == self._host.node_id:
                     await self._quarantine(verdict)
                 elif node is not None:
-                    body = _encode(verdict)
-                    await self._rpc.request(
-                        node, "compare.verdict", body, deadline=within(ASK_TIMEOUT_S)
-                    )
+                    await self._rpc.call(node, _VERDICT, verdict, within(ASK_TIMEOUT_S))
                 return
             except KotobaError:
                 await asyncio.sleep(LOOK_S)
 
-    async def _serve_verdict(self, peer: NodeId, body: bytes) -> bytes:
-        verdict = _decode_verdict(body)
+    async def _serve_verdict(self, peer: NodeId, verdict: _Verdict) -> None:
         replica = self._host.replicas.get(verdict.group)
         if replica is not None and replica.leader != peer:
             raise Refused(f"{peer} does not lead that group")
         await self._quarantine(verdict)
-        return b""
 
     # Quarantine.
 
@@ -399,8 +391,7 @@ class ConsistencyChecker:
         elif not replica.raft.distrusted:
             self._withdraw(replica)
         elif replica.leader is not None:
-            body = _encode((group, replica.id))
-            self._rpc.tell(replica.leader, "compare.rebuild", body)
+            self._rpc.notify(replica.leader, _REBUILD, (group, replica.id))
 
     def _transfer_leadership(self, replica: Replica) -> None:
         """Transfer leadership to a voter with another digest, or else step down."""
@@ -422,13 +413,12 @@ class ConsistencyChecker:
     def _is_marked(self, group: GroupId) -> bool:
         return self._engine.get(RAFT, keys.distrusted(group)) is not None
 
-    async def _serve_rebuild(self, peer: NodeId, body: bytes) -> bytes:
-        group, target = msgspec.msgpack.decode(body, type=tuple[GroupId, ReplicaId])
+    async def _serve_rebuild(self, peer: NodeId, request: tuple[GroupId, ReplicaId]) -> None:
+        group, target = request
         replica = self._host.replicas.get(group)
         if replica is None or not replica.is_leader or replica.members.get(target) != peer:
             raise NoLeader("this server does not lead that group")
         self._rebuild(replica, target)
-        return b""
 
     # Quarantine lists.
 
@@ -440,12 +430,11 @@ class ConsistencyChecker:
             self._looks % TELL_EVERY == 0
         ):
             for peer in sorted(self._rpc.peers):
-                self._rpc.tell(peer, "compare.distrusted", _encode(sorted(own)))
+                self._rpc.notify(peer, _QUARANTINED, sorted(own))
         self._learn(self._host.node_id, own)
 
-    async def _serve_distrusted(self, peer: NodeId, body: bytes) -> bytes:
-        self._learn(peer, frozenset(_decode_groups(body)))
-        return b""
+    async def _serve_distrusted(self, peer: NodeId, groups: list[GroupId]) -> None:
+        self._learn(peer, frozenset(groups))
 
     def _learn(self, node: NodeId, groups: frozenset[GroupId]) -> None:
         before = self._known.get(node, frozenset())

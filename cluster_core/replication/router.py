@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, title_of
 from cluster_core.errors import NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.methods import TEXT, Codec, Method, RequestT, ResponseT
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.topology.placement.table import GroupTable
@@ -19,6 +20,8 @@ __all__ = ["Router", "confirm"]
 
 RETRY_DELAY_S = 0.02
 """The delay between attempts to reach a leader. An election takes tens of milliseconds."""
+
+_LEADER_OF: Final = Method("leader_of", Codec.unsigned(2), TEXT)
 
 
 class Router:
@@ -46,7 +49,7 @@ class Router:
         """
         self._electorates: dict[GroupId, tuple[GroupTable, frozenset[NodeId]]] = {}
         """The cached electorate of each group, with the table that it was derived from."""
-        rpc.handle("leader_of", self._serve_leader_of)
+        rpc.serve(_LEADER_OF, self._serve_leader_of)
 
     @property
     def node_id(self) -> NodeId:
@@ -154,24 +157,36 @@ class Router:
         if table is None:
             raise NotFound(f"there is no partition {group - 1}")
         for node in table.members.values():
+            if node == self.node_id:
+                continue
             try:
-                body = group.to_bytes(2, "big")
-                soon = min(within(1.0), deadline)
-                answer = await self.rpc.request(node, "leader_of", body, deadline=soon)
+                leader = await self.rpc.call(node, _LEADER_OF, group, min(within(1.0), deadline))
             except (RetryError, OutcomeUnknown):
                 continue
-            if answer:
-                self._hints[group] = answer.decode()
+            if leader:
+                self._hints[group] = leader
                 return
         await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _serve_leader_of(self, peer: NodeId, body: bytes) -> bytes:
-        replica = self.host.replicas.get(int.from_bytes(body, "big"))
-        return b"" if replica is None or replica.leader is None else replica.leader.encode()
+    async def _serve_leader_of(self, peer: NodeId, group: GroupId) -> NodeId:
+        replica = self.host.replicas.get(group)
+        return "" if replica is None or replica.leader is None else replica.leader
+
+    async def call_leader(
+        self,
+        group: GroupId,
+        method: Method[RequestT, ResponseT],
+        request: RequestT,
+        deadline: float,
+    ) -> ResponseT:
+        """Call ``method`` on the leader of ``group``, with the retries of :meth:`at_leader`."""
+        return await self.at_leader(
+            group, deadline, lambda node: self.rpc.call(node, method, request, deadline)
+        )
 
     async def at_leader(
-        self, group: GroupId, deadline: float, ask: Callable[[NodeId], Awaitable[bytes]]
-    ) -> bytes:
+        self, group: GroupId, deadline: float, ask: Callable[[NodeId], Awaitable[ResponseT]]
+    ) -> ResponseT:
         """Await ``ask(leader)``, and retry after NoLeader, which means "not executed"."""
         while True:
             node = await self.find_leader(group, deadline)

@@ -5,6 +5,10 @@ confirmed heartbeat round is thus also a majority's promise never to lead with a
 leader serves T only if a majority has acknowledged a clock >= T. A frame whose clock is implausibly
 far ahead is dropped unread.
 
+Methods are declared in ``methods.py``, served with :meth:`PeerRpc.serve` and called with
+:meth:`PeerRpc.call`. These rest on ``handle`` and ``request``, which carry bytes. Only the paths of
+every read, write and heartbeat use those directly.
+
 Only *timeless* requests and their responses carry no clock. They detect clock skew and failures, so
 they must get through even when a clock is wrong.
 """
@@ -13,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -33,6 +37,7 @@ from cluster_core.errors import (
     error_from_fields,
 )
 from cluster_core.raft.messages import Message
+from cluster_core.replication.methods import Method, RequestT, ResponseT
 
 __all__ = ["InlineHandler", "PeerRpc", "RequestHandler", "decoded", "read_answer"]
 
@@ -143,6 +148,60 @@ class PeerRpc:
         self._up: set[NodeId] = set()
         self._is_traced: Final = is_traced()
 
+    def serve(
+        self,
+        method: Method[RequestT, ResponseT],
+        handler: Callable[[NodeId, RequestT], Awaitable[ResponseT]],
+    ) -> None:
+        """Register ``handler(caller, request)`` for calls from peers and from this server."""
+        decode, encode = method.request.decode, method.response.encode
+
+        async def serve(peer: NodeId, body: bytes) -> bytes:
+            return encode(await handler(peer, decode(body)))
+
+        self.handle(method.name, serve, cancellable=method.cancellable, timeless=method.timeless)
+
+    async def call(
+        self, node: NodeId, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
+    ) -> ResponseT:
+        """Call ``method`` on ``node``. Raises like :meth:`request`, or OutcomeUnknown if the
+        response is malformed.
+
+        On this server the handler runs in the caller's task, without the deadline. The request is
+        still encoded, so it is validated and copied as it would be for a peer.
+        """
+        body = method.request.encode(request)
+        if node == self.node_id:
+            return method.response.decode(await self._handlers[method.name](node, body))
+        try:
+            answer = await self.request(node, method.name, body, deadline=deadline)
+            return decoded(answer, method.response.decode)
+        except OutcomeUnknown as error:
+            if method.read_only:
+                raise NoLeader(error.detail) from error
+            raise
+
+    async def call_each(
+        self,
+        nodes: Iterable[NodeId],
+        method: Method[RequestT, ResponseT],
+        request: RequestT,
+        deadline: float,
+    ) -> list[ResponseT]:
+        """Call ``nodes`` concurrently, and return the responses of those that succeed."""
+        calls = (self.call(node, method, request, deadline) for node in nodes)
+        responses = []
+        for outcome in await asyncio.gather(*calls, return_exceptions=True):
+            if not isinstance(outcome, BaseException):
+                responses.append(outcome)
+            elif not isinstance(outcome, KotobaError):
+                raise outcome
+        return responses
+
+    def notify(self, peer: NodeId, method: Method[RequestT, None], request: RequestT) -> None:
+        """Call ``method`` on ``peer`` without a response. The request may be lost."""
+        self.tell(peer, method.name, method.request.encode(request))
+
     def handle(
         self,
         method: str,
@@ -151,11 +210,7 @@ class PeerRpc:
         cancellable: bool = False,
         timeless: bool = False,
     ) -> None:
-        """Register the handler of ``method``.
-
-        A ``cancellable`` handler may be interrupted when its caller stops waiting. The frames of a
-        ``timeless`` method carry no clock.
-        """
+        """Register a handler of encoded requests. :class:`Method` explains the options."""
         assert method not in self._handlers, method
         self._handlers[method] = handler
         if cancellable:

@@ -10,8 +10,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
-import msgspec
-
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Clock
 from cluster_core.common.release import VERSION
@@ -20,6 +18,7 @@ from cluster_core.common.types import META_GROUP, NodeId, group_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import is_constraint
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.server.diagnostics import Facts, PartitionFacts, Report, Surroundings
 from cluster_core.server.health import leaders_of, members_status, replication_lag_ms
 from cluster_core.server.redundancy import redundancy_of
@@ -31,10 +30,8 @@ __all__ = ["Diagnostics"]
 ANSWERS_S: Final = 1.5
 """Timeout for responses. A server that has been silent for a second is not asked at all."""
 
-_REPORT: Final = "examination.report"
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_report: Final = msgspec.msgpack.Decoder(Report).decode
+_REPORT: Final = Method("examination.report", EMPTY, Report, timeless=True)
 
 T = TypeVar("T")
 
@@ -56,7 +53,7 @@ class Diagnostics:
         self._wall = wall
         self._surroundings = surroundings
         self._own_damage = own_damage
-        node.rpc.handle(_REPORT, self._serve, timeless=True)
+        node.rpc.serve(_REPORT, self._serve)
 
     async def facts(self) -> Facts:
         """Collect the current facts."""
@@ -116,12 +113,12 @@ class Diagnostics:
     async def _ask(self, peer: NodeId, deadline: float) -> tuple[Report, tuple[int, int]]:
         """Return a peer's report, with lower and upper bounds on how far its clock is ahead."""
         asked = self._wall.wall_ms()
-        answer = await self._node.rpc.request(peer, _REPORT, b"", deadline=deadline)
-        answered, report = self._wall.wall_ms(), _decode_report(answer)
+        report = await self._node.rpc.call(peer, _REPORT, None, deadline)
+        answered = self._wall.wall_ms()
         return report, (report.wall_ms - answered, report.wall_ms - asked)
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(self._report())
+    async def _serve(self, peer: NodeId, request: None) -> Report:
+        return self._report()
 
     def _report(self) -> Report:
         node = self._node

@@ -22,6 +22,7 @@ from cluster_core.common.types import NodeId
 from cluster_core.errors import StorageFull
 from cluster_core.graph.model.events import EventType
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.rpc import PeerRpc
 
 __all__ = ["DiskMonitor"]
@@ -36,8 +37,7 @@ class _DiskReport(msgspec.Struct, array_like=True, frozen=True):
     has_replicas: bool
 
 
-_encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(_DiskReport).decode
+_REPORT: Final = Method("storage", _DiskReport, EMPTY)
 
 
 class DiskMonitor:
@@ -65,12 +65,12 @@ class DiskMonitor:
         """The event-loop time since which each peer has had no replicas. The entry stays if the
         peer stops.
         """
-        self._sent: dict[NodeId, bytes] = {}
+        self._sent: dict[NodeId, _DiskReport] = {}
         """The last message sent to each peer."""
         self._looks = 0
         self._reported = {host.node_id} if was_full else set()
         """The servers whose disks were last published as full."""
-        rpc.handle("storage", self._serve)
+        rpc.serve(_REPORT, self._serve)
 
     @property
     def state(self) -> StorageState:
@@ -108,11 +108,11 @@ class DiskMonitor:
         self._looks += 1
         if self._looks % RESEND_EVERY == 0:
             self._sent.clear()
-        message = _encode(_DiskReport(self.state, self._host.storage_error is None))
+        report = _DiskReport(self.state, self._host.storage_error is None)
         for peer in sorted(self._rpc.peers):
-            if self._sent.get(peer) != message:
-                self._sent[peer] = message
-                self._rpc.tell(peer, "storage", message)
+            if self._sent.get(peer) != report:
+                self._sent[peer] = report
+                self._rpc.notify(peer, _REPORT, report)
         self._note(self._host.node_id, self.state)
         self._host.set_full(self.without_room)
 
@@ -121,19 +121,18 @@ class DiskMonitor:
         self._peers.pop(peer, None)
         self._sent.pop(peer, None)
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        told, before = _decode(body), self._peers.get(peer)
-        self._peers[peer] = told
-        if told.has_replicas:
+    async def _serve(self, peer: NodeId, report: _DiskReport) -> None:
+        before = self._peers.get(peer)
+        self._peers[peer] = report
+        if report.has_replicas:
             self._broken.pop(peer, None)
         else:
             self._broken.setdefault(peer, asyncio.get_running_loop().time())
-        if not told.has_replicas and (before is None or before.has_replicas):
+        if not report.has_replicas and (before is None or before.has_replicas):
             self._host.on_peer_down(peer)
-        if before is None or before.state != told.state:
-            self._note(peer, told.state)
+        if before is None or before.state != report.state:
+            self._note(peer, report.state)
             self._host.set_full(self.without_room)
-        return b""
 
     def _note(self, node: NodeId, state: StorageState) -> None:
         is_full, was_full = state == "full", node in self._reported

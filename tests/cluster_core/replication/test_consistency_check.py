@@ -17,6 +17,7 @@ from cluster_core.common.ports import DATA
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.raft import Configuration
 from cluster_core.replication.consistency_check import ConsistencyChecker
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
 from tests.simulation.harness.loop import SimLoop
@@ -25,13 +26,15 @@ GROUP = 3
 SAME, OTHER, THIRD = b"same", b"other", b"third"
 
 
-class FakeMesh:
+class FakeMesh(PeerRpc):
+    node_id = "node1"
+    peers = frozenset({"node2", "node3", "node4"})
+
     def __init__(self) -> None:
         self.handlers: dict[str, Callable[[str, bytes], Awaitable[bytes]]] = {}
         self.asked: list[tuple[str, str, Any]] = []
-        self.peers = frozenset({"node2", "node3", "node4"})
 
-    def handle(self, method: str, handler: Callable[[str, bytes], Awaitable[bytes]]) -> None:
+    def handle(self, method, handler, **options):
         self.handlers[method] = handler
 
     async def request(self, node: str, method: str, body: bytes, *, deadline: float) -> bytes:

@@ -17,6 +17,7 @@ from cluster_core.common.tracing import REQUEST_ID
 from cluster_core.common.types import NodeId
 from cluster_core.errors import InternalError, NoLeader, NotFound, OutcomeUnknown
 from cluster_core.raft.messages import Append, Entry, Heartbeat, Message
+from cluster_core.replication.methods import EMPTY, RAW, TEXT, Codec, Method
 from cluster_core.replication.rpc import ERROR, RAFT, RAFT_FRAME_BYTES, REPLY, PeerRpc
 
 
@@ -253,3 +254,77 @@ async def test_a_trace_continues_through_nested_calls(
     assert middle.parent is not None
     assert last.parent.span_id == middle.context.span_id
     assert middle.parent.span_id == first.context.span_id
+
+
+APPEND = Method("append", list[str], list[str])
+
+
+async def append_caller(peer, names):
+    names.append(peer)
+    return names
+
+
+@pytest.mark.parametrize(
+    ("codec", "value", "body"),
+    [
+        (EMPTY, None, b""),
+        (RAW, b"\xc1", b"\xc1"),
+        (TEXT, "é", b"\xc3\xa9"),
+        (Codec.unsigned(4), 258, b"\0\0\1\2"),
+        (Codec.msgpack(str | None), None, b"\xc0"),
+        (Codec.optional(list[int]), None, b""),
+        (Codec.optional(list[int]), [], b"\x90"),
+    ],
+)
+def test_a_codec_has_a_fixed_encoding(codec, value, body):
+    assert codec.encode(value) == body
+    assert codec.decode(body) == value
+
+
+@pytest.mark.parametrize("node", ["a", "b"])
+async def test_a_local_or_remote_handler_gets_a_copy_of_the_request(node):
+    a, b = pair()
+    a.serve(APPEND, append_caller)
+    b.serve(APPEND, append_caller)
+    names = ["first"]
+    assert await a.call(node, APPEND, names, within(60)) == ["first", "a"]
+    assert names == ["first"]
+
+
+async def test_a_request_of_another_type_is_refused():
+    a, b = pair()
+    b.serve(APPEND, append_caller)
+    with pytest.raises(InternalError, match="append cannot be read"):
+        await a.call("b", APPEND, [1], within(60))
+
+
+@pytest.mark.parametrize(("read_only", "error"), [(False, OutcomeUnknown), (True, NoLeader)])
+async def test_only_a_read_may_be_retried_after_a_malformed_or_lost_response(read_only, error):
+    a, b = pair()
+    b.serve(APPEND, append_caller)
+    method = Method("append", list[str], int, read_only=read_only)
+    with pytest.raises(error, match="cannot be read"):
+        await a.call("b", method, [], within(60))
+    asyncio.get_running_loop().call_soon(a.on_peer_down, "b")
+    with pytest.raises(error, match="broke"):
+        await a.call("b", method, [], within(60))
+
+
+async def test_a_call_to_several_servers_omits_those_that_fail():
+    async def refuse(peer, names):
+        raise NotFound("no such name")
+
+    a, b = pair()
+    a.serve(APPEND, append_caller)
+    b.serve(APPEND, refuse)
+    assert await a.call_each(["a", "b", "unreachable"], APPEND, [], within(60)) == [["a"]]
+
+
+async def test_a_call_to_several_servers_does_not_hide_a_local_bug():
+    async def broken(peer, names):
+        return names[0]
+
+    a, _ = pair()
+    a.serve(APPEND, broken)
+    with pytest.raises(IndexError):
+        await a.call_each(["a"], APPEND, [], within(60))
