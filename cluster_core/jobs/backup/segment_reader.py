@@ -30,9 +30,9 @@ from cluster_core.jobs.backup.pins import collected
 from cluster_core.jobs.backup.scanner import BackupScanner, Found
 from cluster_core.jobs.backup.throttle import Share, Throttle
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import decoded
 
 __all__ = ["POSITION_BYTES_MAX", "SegmentReader", "SegmentRequest", "SegmentResult"]
 
@@ -92,9 +92,7 @@ class SegmentResult(msgspec.Struct, array_like=True, frozen=True):
     packed: bytes = b""
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_step: Final = msgspec.msgpack.Decoder(SegmentRequest).decode
-_decode_piece: Final = msgspec.msgpack.Decoder(SegmentResult).decode
+_STEP: Final = Method("backup.step", SegmentRequest, SegmentResult, cancellable=True)
 
 
 class _TargetState:
@@ -127,7 +125,7 @@ class SegmentReader:
         self._config = config
         self._steady_s = steady_s
         self._states: dict[str, _TargetState] = {}
-        router.rpc.handle("backup.step", self._serve, cancellable=True)
+        router.rpc.serve(_STEP, self._serve)
 
     def readers(self, partition: int) -> list[NodeId]:
         """Return the reachable servers that should have a replica of the partition."""
@@ -145,9 +143,7 @@ class SegmentReader:
         (target not allowed there) or a transient error.
         """
         if node != self._router.node_id:
-            rpc = self._router.rpc
-            answer = await rpc.request(node, "backup.step", _encode(step), deadline=deadline)
-            return decoded(answer, _decode_piece)
+            return await self._router.rpc.call(node, _STEP, step, deadline)
         try:
             async with asyncio.timeout_at(deadline):
                 return await self._take(step)
@@ -160,8 +156,8 @@ class SegmentReader:
             log.exception("partition %d cannot be read for a backup", step.partition)
             raise InternalError(f"{name_of(node)} cannot read partition {step.partition}") from None
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(await self._take(_decode_step(body)))
+    async def _serve(self, peer: NodeId, step: SegmentRequest) -> SegmentResult:
+        return await self._take(step)
 
     async def _take(self, step: SegmentRequest) -> SegmentResult:
         state = self._state_of(step.target)

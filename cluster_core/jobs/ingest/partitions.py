@@ -34,11 +34,11 @@ from cluster_core.jobs.ingest.external_sort import by_table, chunks_of, encoded_
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import EMPTY, Codec, Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_idempotency_record
 
@@ -90,11 +90,11 @@ class KeyRun(msgspec.Struct, array_like=True, frozen=True):
     lingers: bool
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_group: Final = msgspec.msgpack.Decoder(DataGroup).decode
-_decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
-_decode_parcel: Final = msgspec.msgpack.Decoder(list[KeyRun]).decode
-_decode_duplicates: Final = msgspec.msgpack.Decoder(list[int]).decode
+_REQUIRE_EMPTY: Final[Method[GroupId, None]] = Method(
+    "restore.empty", Codec.msgpack(DataGroup), EMPTY
+)
+_ENTER: Final = Method("restore.enter", _Enter, EMPTY)
+_PARCEL: Final = Method("restore.parcel", list[KeyRun], list[int])
 
 
 async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
@@ -114,35 +114,27 @@ class IngestPartitions:
     def __init__(self, router: Router, clock: HybridClock, partition_count: int) -> None:
         self.count = partition_count
         self.cluster_version = router.cluster_version
+        self.serve = router.rpc.serve
         self._router = router
         self._clock = clock
         self._groups = [group_of(partition) for partition in range(partition_count)]
-        self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
         self._under_way: defaultdict[NodeId | None, ByteBudget] = defaultdict(
             partial(ByteBudget, BYTES_UNDER_WAY_MAX)
         )
         self._gathering = KeyBuffer(self._load)
-        self.serve("restore.empty", self._serve_empty)
-        self.serve("restore.enter", self._serve_enter)
-        self.serve("restore.parcel", self._serve_parcel)
+        self.serve(_REQUIRE_EMPTY, self._serve_empty)
+        self.serve(_ENTER, self._serve_enter)
+        self.serve(_PARCEL, self._serve_parcel)
 
-    def serve(self, method: str, serve: Callable[[NodeId, bytes], Awaitable[bytes]]) -> None:
-        self._served[method] = serve
-        self._router.rpc.handle(method, serve)
-
-    async def ask(self, group: GroupId, method: str, request: object) -> bytes:
+    async def ask(
+        self, group: GroupId, method: Method[RequestT, ResponseT], request: RequestT
+    ) -> ResponseT:
         """Send a request to the leader of ``group`` and return its response."""
-        body, deadline = _encode(request), within(TIMEOUT_S)
-        return await self._router.at_leader(
-            group, deadline, lambda node: self._ask_at(node, method, body, deadline)
-        )
+        return await self._router.call_leader(group, method, request, within(TIMEOUT_S))
 
-    async def _ask_at(self, node: NodeId, method: str, body: bytes, deadline: float) -> bytes:
-        if node == self._router.node_id:
-            return await self._served[method](node, body)
-        return await self._router.rpc.request(node, method, body, deadline=deadline)
-
-    async def insist(self, group: GroupId, method: str, request: object) -> bytes:
+    async def insist(
+        self, group: GroupId, method: Method[RequestT, ResponseT], request: RequestT
+    ) -> ResponseT:
         """Like :meth:`ask`, with retries, so that a transient error does not restart a long
         step.
         """
@@ -156,7 +148,7 @@ class IngestPartitions:
 
     async def require_empty(self) -> None:
         """Raise AlreadyExists if any partition has data. This is only an advisory check."""
-        await all_of(self.ask(group, "restore.empty", group) for group in self._groups)
+        await all_of(self.ask(group, _REQUIRE_EMPTY, group) for group in self._groups)
 
     async def enter(self, mode: Mode, *, empties: bool = False, forgets: bool = False) -> None:
         """Wait until every partition's log has ``mode`` or a later one.
@@ -164,33 +156,29 @@ class IngestPartitions:
         Raises AlreadyExists if a partition with data is asked to enter restore mode.
         """
         await all_of(
-            self.ask(group, "restore.enter", _Enter(group, mode, empties, forgets))
-            for group in self._groups
+            self.ask(group, _ENTER, _Enter(group, mode, empties, forgets)) for group in self._groups
         )
 
-    async def _serve_empty(self, peer: NodeId, body: bytes) -> bytes:
-        _require_empty(*self._router.leading(_decode_group(body)))
-        return b""
+    async def _serve_empty(self, peer: NodeId, group: GroupId) -> None:
+        _require_empty(*self._router.leading(group))
 
-    async def _serve_enter(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_enter(body)
-        replica, evaluation = self._router.leading(asked.group)
-        if evaluation.mode.turn >= asked.mode.turn:
+    async def _serve_enter(self, peer: NodeId, request: _Enter) -> None:
+        replica, evaluation = self._router.leading(request.group)
+        if evaluation.mode.turn >= request.mode.turn:
             await confirm(replica)
-            return b""
+            return
         tables: tuple[bytes, ...] = ()
-        if asked.mode.name == "restoring":
+        if request.mode.name == "restoring":
             _require_empty(replica, evaluation)
             tables = _GRAPH  # uncollected tombstones on followers would hide restored rows
-        elif asked.empties and evaluation.mode.name == "restoring":
-            tables = (*_GRAPH, *_REQUESTS) if asked.forgets else _GRAPH
+        elif request.empties and evaluation.mode.name == "restoring":
+            tables = (*_GRAPH, *_REQUESTS) if request.forgets else _GRAPH
         draft = self._draft(replica)
-        draft.enter(asked.mode)
+        draft.enter(request.mode)
         for table in tables:
-            prefix = keys.table_prefix(asked.group, table)
+            prefix = keys.table_prefix(request.group, table)
             draft.clear(prefix, keys.after(prefix))
         await replica.propose(draft, within(TIMEOUT_S))
-        return b""
 
     def restoring(self, group: GroupId, turn: int) -> tuple[Replica, Evaluation]:
         """Like :meth:`Router.leading`. Raises Conflict unless the group is restoring in
@@ -244,22 +232,23 @@ class IngestPartitions:
         await self._under_way[node].room(size)
         with self._under_way[node].taken(size):
             answers = await self._deliver(parcel)
-        return [index for answer in answers for index in decoded(answer, _decode_duplicates)]
+        return [index for answer in answers for index in answer]
 
-    async def _deliver(self, parcel: list[KeyRun]) -> list[bytes]:
+    async def _deliver(self, parcel: list[KeyRun]) -> list[list[int]]:
         """Send a batch. After a leader change each run is routed alone, and some arrive twice."""
         if (node := self._router.ready_leader(parcel[0].group)) is not None:
             with suppress(NoLeader):
-                body = _encode(parcel)
-                return [await self._ask_at(node, "restore.parcel", body, within(TIMEOUT_S))]
-        return await all_of(self.ask(piece.group, "restore.parcel", [piece]) for piece in parcel)
+                return [await self._deliver_to(node, parcel)]
+        return await all_of(self.ask(piece.group, _PARCEL, [piece]) for piece in parcel)
 
-    async def _serve_parcel(self, peer: NodeId, body: bytes) -> bytes:
-        parcel = _decode_parcel(body)
+    async def _deliver_to(self, node: NodeId, parcel: list[KeyRun]) -> list[int]:
+        return await self._router.rpc.call(node, _PARCEL, parcel, within(TIMEOUT_S))
+
+    async def _serve_parcel(self, peer: NodeId, parcel: list[KeyRun]) -> list[int]:
         for piece in parcel:
             self.restoring(piece.group, piece.turn)[0].require_room()
         answers = await all_of(map(self._take, parcel))
-        return _encode([index for duplicates in answers for index in duplicates or ()])
+        return [index for duplicates in answers for index in duplicates or ()]
 
     def _take(self, piece: KeyRun) -> Awaitable[list[int] | None]:
         if piece.is_contested:

@@ -41,7 +41,8 @@ from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
 from cluster_core.jobs.ingest.job import IngestJob, Tally, sum_bytes
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, IngestPartitions, pieces_of
-from cluster_core.replication.rpc import PeerRpc, decoded
+from cluster_core.replication.methods import Method
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
     decode_idempotency_record,
@@ -70,9 +71,7 @@ class _Fetch(msgspec.Struct, array_like=True, frozen=True):
     keeps_keys: bool
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_fetch: Final = msgspec.msgpack.Decoder(_Fetch).decode
-_decode_tally: Final = msgspec.msgpack.Decoder(Tally).decode
+_LOAD: Final = Method("restore.page", _Fetch, Tally, cancellable=True)
 
 
 async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
@@ -128,7 +127,7 @@ class SegmentLoader:
         self._limits = config.limits
         self._retention = first_of_ms(config.replication.dedupe_retention_ms)
         self._unpacked = ByteBudget(UNPACKED_BYTES_MAX)
-        rpc.handle("restore.page", self._serve_page, cancellable=True)
+        rpc.serve(_LOAD, self._serve_page)
 
     @property
     def nodes(self) -> list[NodeId]:
@@ -140,27 +139,20 @@ class SegmentLoader:
 
         A server may be unable to reach the target. Raises BackupDamaged only if all report it.
         """
-        body = _encode(_Fetch(span, name, job.target, job.turn, job.as_of, job.keeps_keys))
+        request = _Fetch(span, name, job.target, job.turn, job.as_of, job.keeps_keys)
         nodes, errors = self.nodes, []
         first = number % len(nodes)
         for node in nodes[first:] + nodes[:first]:
             try:
-                tally: Tally = decoded(await self._ask(node, body), _decode_tally)
+                return await self._rpc.call(node, _LOAD, request, within(3 * TIMEOUT_S))
             except KotobaError as error:
                 errors.append(error)
-            else:
-                return tally
         raise min(errors, key=lambda error: isinstance(error, BackupDamaged))
 
-    async def _ask(self, node: NodeId, body: bytes) -> bytes:
-        if node == self._rpc.node_id:
-            return await self._serve_page(node, body)
-        return await self._rpc.request(node, "restore.page", body, deadline=within(3 * TIMEOUT_S))
-
-    async def _serve_page(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_fetch(body)
-        page = await BackupRepository(self._targets.open(asked.target)).page(asked.span, asked.name)
-        return _encode(await self.load(page, asked.turn, asked.as_of, keeps_keys=asked.keeps_keys))
+    async def _serve_page(self, peer: NodeId, request: _Fetch) -> Tally:
+        repository = BackupRepository(self._targets.open(request.target))
+        page = await repository.page(request.span, request.name)
+        return await self.load(page, request.turn, request.as_of, keeps_keys=request.keeps_keys)
 
     async def load(
         self, page: Segment, turn: int, as_of: Timestamp, *, keeps_keys: bool, lingers: bool = True

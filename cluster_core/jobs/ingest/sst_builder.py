@@ -22,6 +22,7 @@ from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions
 from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import RAW, Method
 from cluster_core.replication.router import confirm
 
 __all__ = ["SstBuilder"]
@@ -61,7 +62,7 @@ class _Place(NamedTuple):
     merge: Merge
 
 
-_decode_write: Final = msgspec.msgpack.Decoder(_Write).decode
+_WRITE: Final = Method("restore.table", _Write, RAW)
 
 
 class SstBuilder:
@@ -72,30 +73,31 @@ class SstBuilder:
         self._engine = engine
         self._under_way = asyncio.Semaphore(TABLES_MAX)
         self._places: StepCache[_Place] = StepCache()
-        partitions.serve("restore.table", self._serve_write)
+        partitions.serve(_WRITE, self._serve_write)
 
     async def write(self, group: GroupId, turn: int, stretch: Stretch) -> None:
         """Write all runs stored so far for ``stretch`` into the partition's SST files."""
         asked = _Write(group, turn, STRETCHES.index(stretch))
-        while last := await self._partitions.insist(group, "restore.table", asked):
+        while last := await self._partitions.insist(group, _WRITE, asked):
             asked = msgspec.structs.replace(asked, last=last)
 
-    async def _serve_write(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_write(body)
+    async def _serve_write(self, peer: NodeId, request: _Write) -> bytes:
         await self._until_uncrowded()
         async with self._under_way:
-            place = self._place(asked)
+            place = self._place(request)
             table, is_last = await self._next_table(place.merge)
-            replica, evaluation = self._partitions.restoring(asked.group, asked.turn)
+            replica, evaluation = self._partitions.restoring(request.group, request.turn)
             _require_same(evaluation, place.evaluation)
             if table:
-                await self._partitions.propose(asked.group, asked.turn, lambda to: to.ingest(table))
+                await self._partitions.propose(
+                    request.group, request.turn, lambda to: to.ingest(table)
+                )
             else:
                 await confirm(replica)
         if is_last:
             return b""
-        then = msgspec.structs.replace(asked, last=place.merge.last)
-        self._places.keep(asked.group, place._replace(asked=then))
+        then = msgspec.structs.replace(request, last=place.merge.last)
+        self._places.keep(request.group, place._replace(asked=then))
         return then.last
 
     async def _until_uncrowded(self) -> None:

@@ -31,8 +31,8 @@ from cluster_core.jobs.ingest.sst_builder import SstBuilder
 from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.jobs.ingest.tally import CountContext, RecordCounter, count_entries
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import Method
 from cluster_core.replication.router import confirm
-from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["IngestVerifier"]
@@ -89,9 +89,7 @@ class _Vertices:
         return lacking
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_step: Final = msgspec.msgpack.Decoder(_VerifyRequest).decode
-_decode_found: Final = msgspec.msgpack.Decoder(_VerifyResult).decode
+_VERIFY: Final = Method("restore.check", _VerifyRequest, _VerifyResult)
 
 
 class IngestVerifier:
@@ -102,7 +100,7 @@ class IngestVerifier:
         self._engine = engine
         self._tables = SstBuilder(partitions, engine)
         self._passed: StepCache[_Vertices] = StepCache()
-        partitions.serve("restore.check", self._serve_step)
+        partitions.serve(_VERIFY, self._serve_step)
 
     async def walk(self, job: IngestJob, group: GroupId) -> Tally:
         """Verify a partition, scanning each table range once its SST files are written.
@@ -122,13 +120,11 @@ class IngestVerifier:
         tally, rest = Tally(), table
         while rest:
             step = _VerifyRequest(group, job.turn, job.as_of, rest, job.is_bulk_load)
-            answer = await self._partitions.insist(group, "restore.check", step)
-            found: _VerifyResult = decoded(answer, _decode_found)
+            found = await self._partitions.insist(group, _VERIFY, step)
             tally, rest = tally + found.tally, found.rest
         return tally
 
-    async def _serve_step(self, peer: NodeId, body: bytes) -> bytes:
-        step = _decode_step(body)
+    async def _serve_step(self, peer: NodeId, step: _VerifyRequest) -> _VerifyResult:
         replica, evaluation = self._partitions.restoring(step.group, step.turn)
         table, confirmed = step.begin[:1], confirm(replica)
         if table not in _TABLES:
@@ -141,7 +137,7 @@ class IngestVerifier:
         if rest or table != _TABLES[-1]:
             self._passed.keep(step.group, passed)
         duplicates = await self._partitions.put(pieces)
-        return _encode(_VerifyResult(tally + Tally(duplicates=duplicates), rest))
+        return _VerifyResult(tally + Tally(duplicates=duplicates), rest)
 
     async def _count(
         self, evaluation: Evaluation, step: _VerifyRequest, passed: _Vertices

@@ -22,6 +22,7 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import OutcomeUnknown
 from cluster_core.raft.roles import Role
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 
@@ -50,8 +51,8 @@ class _Transfer(msgspec.Struct, array_like=True, frozen=True):
     node: NodeId
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(_Transfer).decode
+_TRANSFER: Final = Method("leader.transfer", _Transfer, EMPTY)
+_LEAVING: Final = Method("leader.leaving", EMPTY, EMPTY)
 
 
 class LeaderBalancer:
@@ -66,8 +67,8 @@ class LeaderBalancer:
         """Connected peers that are about to stop. No leadership is transferred to them."""
         self._hindered: dict[GroupId, float] = {}
         """For groups led here, when they began waiting for a server that only others can reach."""
-        router.rpc.handle("leader.transfer", self._serve_transfer)
-        router.rpc.handle("leader.leaving", self._serve_leaving)
+        router.rpc.serve(_TRANSFER, self._serve_transfer)
+        router.rpc.serve(_LEAVING, self._serve_leaving)
 
     def on_peer_up(self, peer: NodeId) -> None:
         """Clear the peer's leaving mark: it has restarted, or will announce that it is leaving."""
@@ -139,24 +140,22 @@ class LeaderBalancer:
 
     async def lead_at(self, group: GroupId, node: NodeId, deadline: float) -> None:
         """Wait until the voter ``node`` leads ``group``. Raises OutcomeUnknown."""
-        body = _encode(_Transfer(group, node))
+        request = _Transfer(group, node)
         loop = asyncio.get_running_loop()
         while (leader := self._router.ready_leader(group)) != node:
             if loop.time() + TRANSFER_LOOK_S >= deadline:
                 raise OutcomeUnknown(f"{node} does not lead the partition yet")
             if leader == self._router.node_id:
-                await self._serve_transfer(node, body)
+                await self._serve_transfer(node, request)
             elif leader is not None:
-                self._router.rpc.tell(leader, "leader.transfer", body)
+                self._router.rpc.notify(leader, _TRANSFER, request)
             else:
                 await self._router.leaders([group], min(deadline, loop.time() + TRANSFER_LOOK_S))
             await asyncio.sleep(TRANSFER_LOOK_S)
 
-    async def _serve_transfer(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode(body)
-        replica, _ = self._router.leading(asked.group)
-        self._host.transfer(replica, asked.node)
-        return b""
+    async def _serve_transfer(self, peer: NodeId, request: _Transfer) -> None:
+        replica, _ = self._router.leading(request.group)
+        self._host.transfer(replica, request.node)
 
     async def hand_over(self, grace_s: float) -> None:
         """Transfer all leaderships and accept no new ones, for a graceful shutdown.
@@ -184,15 +183,12 @@ class LeaderBalancer:
         await asyncio.gather(farewell, return_exceptions=True)
 
     async def _say_leaving(self, deadline: float) -> None:
-        ask = self._router.rpc.request
-        peers = sorted(self._router.rpc.peers)
-        asked = [ask(peer, "leader.leaving", b"", deadline=deadline) for peer in peers]
-        await asyncio.gather(*asked, return_exceptions=True)
+        rpc = self._router.rpc
+        await rpc.call_each(sorted(rpc.peers), _LEAVING, None, deadline)
 
-    async def _serve_leaving(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_leaving(self, peer: NodeId, request: None) -> None:
         self._leaving.add(peer)
         self._host.abort_transfers(peer)
-        return b""
 
     def _heirs(self, replica: Replica) -> list[NodeId]:
         """Return the group's other voters that are connected and can take over."""

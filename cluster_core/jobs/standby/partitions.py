@@ -37,11 +37,11 @@ from cluster_core.graph.indexes.unique import edge_indexes, index_of, unique_ind
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions, all_of
 from cluster_core.jobs.standby.windows import Load, Loads, Version, Window, derived_of
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["StandbyPartitions"]
@@ -114,17 +114,18 @@ class _Done(msgspec.Struct, array_like=True, frozen=True):
     position: bytes | None = None
 
 
+_Built = Annotated[list[bool], msgspec.Meta(min_length=1)]
+
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_head: Final = msgspec.msgpack.Decoder(_Head).decode
 _decode_undo: Final = msgspec.msgpack.Decoder(_Undo).decode
-_decode_take: Final = msgspec.msgpack.Decoder(_Take).decode
-_decode_build: Final = msgspec.msgpack.Decoder(_Build).decode
-_decode_build_small: Final = msgspec.msgpack.Decoder(_BuildSmall).decode
-_decode_built: Final = msgspec.msgpack.Decoder(
-    Annotated[list[bool], msgspec.Meta(min_length=1)]
-).decode
-_decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
-_decode_done: Final = msgspec.msgpack.Decoder(_Done).decode
+
+_TAKE: Final = Method("follow.take", _Take, _Done)
+_BUILD: Final = Method("follow.build", _Build, _Done)
+_BUILD_SMALL: Final[Method[_BuildSmall, _Built]] = Method(
+    "follow.build_small", _BuildSmall, Codec.msgpack(_Built)
+)
+_ENTER: Final = Method("follow.enter", _Enter, EMPTY)
 
 
 class StandbyPartitions:
@@ -140,14 +141,10 @@ class StandbyPartitions:
         self._router = router
         self._engine = engine
         self._clock = clock
-        partitions.serve("follow.take", self._serve_take)
-        partitions.serve("follow.build", self._serve_build)
-        partitions.serve("follow.build_small", self._serve_build_small)
-        partitions.serve("follow.enter", self._serve_enter)
-
-    async def _ask(self, method: str, asked: _Take | _Build) -> _Done:
-        done: _Done = decoded(await self._partitions.ask(asked.group, method, asked), _decode_done)
-        return done
+        partitions.serve(_TAKE, self._serve_take)
+        partitions.serve(_BUILD, self._serve_build)
+        partitions.serve(_BUILD_SMALL, self._serve_build_small)
+        partitions.serve(_ENTER, self._serve_enter)
 
     # Windows.
 
@@ -160,7 +157,7 @@ class StandbyPartitions:
 
         async def in_order(group: GroupId) -> None:
             for load in loads.of[group]:
-                done = await self._ask("follow.take", _Take(group, window, load, stays))
+                done = await self._partitions.ask(group, _TAKE, _Take(group, window, load, stays))
                 indexes[group] = done.index
                 for pair in done.owners:
                     owners.add_pair(pair)
@@ -174,26 +171,25 @@ class StandbyPartitions:
         nothing.of = {group: [Load()] for group in self._groups}
         return await self.take(window, nothing)
 
-    async def _serve_take(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_take(body)
-        replica, evaluation = self._following(asked.group, asked.window)
-        if not asked.load.size:
+    async def _serve_take(self, peer: NodeId, request: _Take) -> _Done:
+        replica, evaluation = self._following(request.group, request.window)
+        if not request.load.size:
             await confirm(replica)
-            return _encode(_Done(replica.applied))
-        prefix = keys.group_prefix(asked.group)
-        if any(key[:2] != prefix or key[2] not in _SENT for key, _ in asked.load.pairs):
+            return _Done(replica.applied)
+        prefix = keys.group_prefix(request.group)
+        if any(key[:2] != prefix or key[2] not in _SENT for key, _ in request.load.pairs):
             raise InvalidRequest("these keys do not belong to this partition")
-        head = _admitted(evaluation, asked.window)
-        own, owners = _parted(self._derived(evaluation, asked.load.versions))
+        head = _admitted(evaluation, request.window)
+        own, owners = _parted(self._derived(evaluation, request.load.versions))
         replica.require_room()
         draft = self._draft(replica)
-        undo = _write(draft, evaluation, own + asked.load.pairs)
-        if not asked.stays:
-            draft.put(_undo_key(asked.group, head.upto, head.undos), _encode(undo))
+        undo = _write(draft, evaluation, own + request.load.pairs)
+        if not request.stays:
+            draft.put(_undo_key(request.group, head.upto, head.undos), _encode(undo))
             head = _Head(head.upto, head.undos + 1)
         _move_head(draft, evaluation, head)
         await replica.propose(draft, within(TIMEOUT_S))
-        return _encode(_Done(draft.index, owners))
+        return _Done(draft.index, owners)
 
     def _derived(self, evaluation: Evaluation, versions: list[Version]) -> list[Pair]:
         """Derive the pairs of ``versions``. Earlier loads are applied, as each one is awaited."""
@@ -238,9 +234,10 @@ class StandbyPartitions:
             return indexes
         built: list[bool] = []
         while some := indexes[len(built) : len(built) + BUILD_INDEXES]:
-            asked = _BuildSmall(group, window, some)
-            answer = await self._partitions.ask(group, "follow.build_small", asked)
-            built += decoded(answer, _decode_built)
+            response = await self._partitions.ask(
+                group, _BUILD_SMALL, _BuildSmall(group, window, some)
+            )
+            built += response
         return [one for one, is_built in zip(indexes, built, strict=False) if not is_built]
 
     async def _build_in_steps(self, group: GroupId, window: Window, index: IndexDefinition) -> None:
@@ -248,20 +245,20 @@ class StandbyPartitions:
         for start in _starts(group, index):
             position = start
             while position is not None:
-                done = await self._ask("follow.build", _Build(group, window, index, position))
+                step = _Build(group, window, index, position)
+                done = await self._partitions.ask(group, _BUILD, step)
                 owners, position = Loads(window, self.count), done.position
                 for pair in done.owners:
                     owners.add_pair(pair)
                 await self.take(window, owners, stays=True)
-        await self._ask("follow.build", _Build(group, window, index, None))
+        await self._partitions.ask(group, _BUILD, _Build(group, window, index, None))
 
-    async def _serve_build_small(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_build_small(body)
-        group, window = asked.group, asked.window
+    async def _serve_build_small(self, peer: NodeId, request: _BuildSmall) -> _Built:
+        group, window = request.group, request.window
         replica, evaluation = self._following(group, window)
         head = _admitted(evaluation, window)
         built, ready, own, read = [], [], [], 0
-        for index in asked.indexes:
+        for index in request.indexes:
             known = evaluation.definition(index.id)
             if known is not None and known.state > IndexState.BUILDING:
                 built.append(True)
@@ -286,27 +283,28 @@ class StandbyPartitions:
         _write(draft, evaluation, own)
         _move_head(draft, evaluation, head)
         await replica.propose(draft, within(TIMEOUT_S))
-        return _encode(built)
+        return built
 
-    async def _serve_build(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_build(body)
-        replica, evaluation = self._following(asked.group, asked.window)
-        known = evaluation.definition(asked.index.id)
+    async def _serve_build(self, peer: NodeId, request: _Build) -> _Done:
+        replica, evaluation = self._following(request.group, request.window)
+        known = evaluation.definition(request.index.id)
         if known is not None and known.state > IndexState.BUILDING:
             await confirm(replica)
-            return _encode(_Done(replica.applied))
-        head = _admitted(evaluation, asked.window)
-        pairs, position = self._entries(asked)
+            return _Done(replica.applied)
+        head = _admitted(evaluation, request.window)
+        pairs, position = self._entries(request)
         own, owners = _parted(pairs)
         replica.require_room()
         draft = self._draft(replica)
-        state = IndexState.READY if asked.position is None else IndexState.BUILDING
+        state = IndexState.READY if request.position is None else IndexState.BUILDING
         if known is None or known.state < state:
-            draft.define(msgspec.structs.replace(asked.index, state=state, since=asked.window.upto))
+            draft.define(
+                msgspec.structs.replace(request.index, state=state, since=request.window.upto)
+            )
         _write(draft, evaluation, own)
         _move_head(draft, evaluation, head)
         await replica.propose(draft, within(TIMEOUT_S))
-        return _encode(_Done(draft.index, owners, position))
+        return _Done(draft.index, owners, position)
 
     def _entries(self, asked: _Build) -> tuple[list[Pair], bytes | None]:
         """Return the index entries of the next entities with the label, and the next position."""
@@ -334,27 +332,26 @@ class StandbyPartitions:
         This server's clock is then above every timestamp that the partitions closed before.
         """
         await all_of(
-            self._partitions.ask(group, "follow.enter", _Enter(group, mode, applied, empties))
+            self._partitions.ask(group, _ENTER, _Enter(group, mode, applied, empties))
             for group in self._groups
         )
 
-    async def _serve_enter(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_enter(body)
+    async def _serve_enter(self, peer: NodeId, request: _Enter) -> None:
         while True:
-            replica, evaluation = self._router.leading(asked.group)
-            if evaluation.mode.turn >= asked.mode.turn:
+            replica, evaluation = self._router.leading(request.group)
+            if evaluation.mode.turn >= request.mode.turn:
                 await confirm(replica)
-                return b""
-            if asked.empties and evaluation.is_writing:
+                return
+            if request.empties and evaluation.is_writing:
                 raise Conflict("a transaction is not decided yet")
             head, draft = _head(evaluation), self._draft(replica)
-            if head.undos and head.upto > asked.applied:
+            if head.undos and head.upto > request.applied:
                 _undo_last(draft, evaluation, head)
             else:
-                draft.enter(asked.mode)
+                draft.enter(request.mode)
                 _move_head(draft, evaluation, _Head())
-                for table in _EMPTIED if asked.empties else ():
-                    prefix = keys.table_prefix(asked.group, table)
+                for table in _EMPTIED if request.empties else ():
+                    prefix = keys.table_prefix(request.group, table)
                     draft.clear(prefix, keys.after(prefix))
             await replica.propose(draft, within(TIMEOUT_S))
 

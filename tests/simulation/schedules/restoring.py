@@ -19,7 +19,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import GATHERED
-from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp, group_of
+from cluster_core.common.types import META_GROUP, Digest, Timestamp, group_of
 from cluster_core.errors import (
     HistoryLost,
     KotobaError,
@@ -422,7 +422,7 @@ async def move_under_a_parcel(world: World) -> None:
     rows = await _begin_load(world, "first")
     leader, _ = leading(world, group_of(0))
     sender = next(node for node in world.nodes if node is not leader)
-    held = HeldUp(sender.cluster.node.restores.partitions, "_ask_at")
+    held = HeldUp(sender.cluster.node.restores.partitions, "_deliver_to")
     page = encode_page(Segment(rows))[1]
     sending = asyncio.ensure_future(sender.ask(lambda cluster: cluster.load_page("first", page)))
     await held.begun()
@@ -486,7 +486,7 @@ async def bring_a_deletion_first(world: World) -> None:
     await past.back_up(BackupRepository(world.target), [deletion.written - 1, deletion.written])
     ask_leader = IngestPartitions.ask
 
-    async def slowly(self: IngestPartitions, group: GroupId, method: str, request: object) -> bytes:
+    async def slowly(self, group, method, request):
         answer = await ask_leader(self, group, method, request)
         if answer == keys.versioned(keys.entity(group, deletion.entity), deletion.written):
             await asyncio.sleep(4.0)
