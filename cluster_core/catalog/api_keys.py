@@ -41,6 +41,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import TEXT, Codec, Method, RequestT
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 
@@ -117,8 +118,11 @@ class _Changed(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_table: Final = msgspec.msgpack.Decoder(_Table).decode
-_decode_changed: Final = msgspec.msgpack.Decoder(_Changed).decode
-_decode_new: Final = msgspec.msgpack.Decoder(_New).decode
+
+_CREATE: Final = Method("keys.create", _New, _Changed)
+_REVOKE: Final = Method("keys.revoke", TEXT, _Changed)
+_NEWEST: Final = Method("keys.table", Codec.unsigned(8), Codec.optional(_Table))
+_KNOWN: Final = Method("keys.known", Codec.unsigned(8), Codec.optional(_Table))
 
 
 def id_of(digest: Digest) -> str:
@@ -159,10 +163,10 @@ class ApiKeys:
         self._started = asyncio.get_running_loop().time()
         self._current_at: float | None = None
         """An event-loop time before which every committed change is in ``_table``."""
-        meta.serve("keys.create", self._serve_create)
-        meta.serve("keys.revoke", self._serve_revoke)
-        meta.serve("keys.table", self._serve_table)
-        meta.serve("keys.known", self._serve_known)
+        meta.serve(_CREATE, self._serve_create)
+        meta.serve(_REVOKE, self._serve_revoke)
+        meta.serve(_NEWEST, self._serve_table)
+        meta.serve(_KNOWN, self._serve_known)
 
     # Authentication.
 
@@ -236,23 +240,20 @@ class ApiKeys:
         except KotobaError as error:
             log.debug("asking peers for the API keys, because the leader failed: %s", error.detail)
             soon = within(ASK_TIMEOUT_S)
-            for answer in await self._meta.ask_peers("keys.known", self._known(), soon):
+            for answer in await self._meta.ask_peers(_KNOWN, self._table.version, soon):
                 self._take(answer)
 
     async def _ask_for_table(self, deadline: float) -> None:
-        self._take(await self._meta.ask("keys.table", self._known(), deadline))
+        self._take(await self._meta.ask(_NEWEST, self._table.version, deadline))
 
-    def _known(self) -> bytes:
-        return self._table.version.to_bytes(8, "big")
+    def _take(self, table: _Table | None) -> None:
+        """Adopt the table in a response, which is None if the table is unchanged."""
+        if table is not None:
+            self._learn(table)
 
-    def _take(self, answer: bytes) -> None:
-        """Adopt the table in a response, which is empty if the table is unchanged."""
-        if answer:
-            self._learn(_decode_table(answer))
-
-    async def _serve_known(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_known(self, peer: NodeId, version: int) -> _Table | None:
         self._refresh()
-        return _unless_known(self._table, body)
+        return _unless_known(self._table, version)
 
     # Administration.
 
@@ -268,34 +269,36 @@ class ApiKeys:
         if not re.fullmatch(KEY_NAME_PATTERN, name):
             raise _invalid("name", "must be 1 to 64 letters, digits, dots, hyphens, _ or @")
         new = _New(name, role, digest, expires_at)
-        return await self._ask_for_change("keys.create", _encode(new), deadline)
+        return await self._ask_for_change(_CREATE, new, deadline)
 
     async def revoke(self, id: str, deadline: float) -> ApiKey:
         """Revoke a key. Raises NotFound, or InvalidRequest for the last permanent admin key."""
-        return await self._ask_for_change("keys.revoke", id.encode(), deadline)
+        return await self._ask_for_change(_REVOKE, id, deadline)
 
     async def list(self, deadline: float) -> tuple[ApiKey, ...]:
         """Return all keys that have not been revoked, including expired ones."""
         await self._ask_for_table(deadline)
         return self._table.keys
 
-    async def _ask_for_change(self, method: str, body: bytes, deadline: float) -> ApiKey:
+    async def _ask_for_change(
+        self, method: Method[RequestT, _Changed], request: RequestT, deadline: float
+    ) -> ApiKey:
         """Commit a change and adopt it at once, so that a new key works on this server."""
-        changed = _decode_changed(await self._meta.ask(method, body, deadline))
+        changed = await self._meta.ask(method, request, deadline)
         self._learn(changed.table)
         return changed.key
 
     # At the meta leader.
 
-    async def _serve_create(self, peer: NodeId, body: bytes) -> bytes:
-        return await self._change(lambda table, now: _with(table, _decode_new(body), now))
+    async def _serve_create(self, peer: NodeId, new: _New) -> _Changed:
+        return await self._change(lambda table, now: _with(table, new, now))
 
-    async def _serve_revoke(self, peer: NodeId, body: bytes) -> bytes:
-        return await self._change(lambda table, _: _without(table, body.decode()))
+    async def _serve_revoke(self, peer: NodeId, id: str) -> _Changed:
+        return await self._change(lambda table, _: _without(table, id))
 
     async def _change(
         self, change: Callable[[_Table, Timestamp], tuple[ApiKey, tuple[ApiKey, ...]]]
-    ) -> bytes:
+    ) -> _Changed:
         """Propose ``change``, which returns the affected key and the new list of keys."""
         replica, evaluation = self._meta.leading()
         before = self._newest(evaluation)
@@ -308,7 +311,7 @@ class ApiKeys:
         table = _Table(before.version + 1, after)
         draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
         await self._meta.propose(replica, draft)
-        return _encode(_Changed(key, table))
+        return _Changed(key, table)
 
     def adopt(self, draft: Draft, evaluation: Evaluation, others: Sequence[ApiKey]) -> None:
         """Add the keys of another cluster to the table, as part of ``draft``."""
@@ -339,20 +342,20 @@ class ApiKeys:
         """Mark all keys as borrowed, so that the new primary controls their revocation."""
         draft.put(_BORROWED_KEY, _ids_of(self._newest(evaluation).keys))
 
-    async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
-        """Return the newest table, or an empty response if the caller has it."""
+    async def _serve_table(self, peer: NodeId, version: int) -> _Table | None:
+        """Return the newest table, or None if the caller has it."""
         replica, evaluation = self._meta.leading()
         table = self._newest(evaluation)
         await confirm(replica)
-        return _unless_known(table, body)
+        return _unless_known(table, version)
 
     def _newest(self, evaluation: Evaluation) -> _Table:
         value = evaluation.plain(keys.state(META_GROUP, _TABLE))
         return self._founded if value is None else _decode_table(value)
 
 
-def _unless_known(table: _Table, version: bytes) -> bytes:
-    return b"" if table.version == int.from_bytes(version, "big") else _encode(table)
+def _unless_known(table: _Table, version: int) -> _Table | None:
+    return None if table.version == version else table
 
 
 def _ids_of(some: Sequence[ApiKey]) -> bytes:

@@ -30,6 +30,7 @@ from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.status import UpgradeStatus
 from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError, Refused
+from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.topology.membership.members import MemberList
 
@@ -37,7 +38,7 @@ __all__ = ["ClusterVersion"]
 
 log = logging.getLogger("kotoba.members")
 
-PREPARE: Final = "version.prepare"
+PREPARE: Final = Method("version.prepare", Codec.unsigned(4), EMPTY)
 CHECK_EVERY_S: Final = 1.0
 PREPARE_TIMEOUT_S: Final = 5.0
 
@@ -64,7 +65,7 @@ class ClusterVersion:
         self._connected = connected
         self._raise_format = raise_format
         self._supported = member_directory.protocols.newest
-        rpc.handle(PREPARE, self._serve_prepare)
+        rpc.serve(PREPARE, self._serve_prepare)
 
     @property
     def current(self) -> int:
@@ -124,14 +125,11 @@ class ClusterVersion:
         if server == self._member_directory.own:
             self._raise_format(version)
         else:
-            deadline = within(PREPARE_TIMEOUT_S)
-            await self._rpc.request(server, PREPARE, version.to_bytes(4), deadline=deadline)
+            await self._rpc.call(server, PREPARE, version, within(PREPARE_TIMEOUT_S))
 
-    async def _serve_prepare(self, peer: NodeId, body: bytes) -> bytes:
-        version = int.from_bytes(body)
+    async def _serve_prepare(self, peer: NodeId, version: int) -> None:
         if version > self._supported:
             raise Refused(
                 f"{self._member_directory.own} does not support cluster version {version}"
             )
         self._raise_format(version)
-        return b""

@@ -7,9 +7,9 @@ Requests name the indexes that they ask about. An empty request, from an older s
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Annotated, Final, Literal, TypeVar
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -20,8 +20,6 @@ from cluster_core.common.status import IndexStatus
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.common.versions import MANY_INDEXES
-from cluster_core.common.wire import UNREADABLE
-from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
@@ -29,6 +27,7 @@ from cluster_core.graph.indexes.definitions import (
     has_rule,
     name_of,
 )
+from cluster_core.replication.methods import EMPTY, Codec, Method, RequestT, ResponseT
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
@@ -63,15 +62,14 @@ Violations = list[tuple[int, str]]
 """The ids of constraints that existing entities violate, each with a description."""
 
 _IndexId = Annotated[int, msgspec.Meta(ge=0, lt=1 << 32)]
-_T = TypeVar("_T")
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_ids: Final = msgspec.msgpack.Decoder(list[_IndexId]).decode
-_decode_states: Final = msgspec.msgpack.Decoder(_States).decode
-_decode_retired: Final = msgspec.msgpack.Decoder(list[tuple[int, GroupId]]).decode
-_decode_scanned: Final = msgspec.msgpack.Decoder(Scanned).decode
-_decode_violations: Final = msgspec.msgpack.Decoder(Violations).decode
-_decode_all_duplicates: Final = msgspec.msgpack.Decoder(list[tuple[int, Duplicate]]).decode
+
+_STATES: Final = Method("index.progress", Codec.optional(list[_IndexId]), _States)
+_DECLARED: Final = Method("index.declared", list[_IndexId], list[_IndexId])
+_RETIRED: Final = Method("index.retired", list[_IndexId], list[tuple[int, GroupId]])
+_SCANNED: Final = Method("index.scanned", EMPTY, Scanned)
+_DUPLICATES: Final = Method("index.twins", EMPTY, list[tuple[int, Duplicate]])
+_VIOLATIONS: Final = Method("index.violations", EMPTY, Violations)
 
 
 class IndexProgress:
@@ -84,16 +82,12 @@ class IndexProgress:
         self._router = router
         self._engine = engine
         self._partition_count = partition_count
-        self._handlers: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {
-            "index.progress": self._serve_states,
-            "index.declared": self._serve_declared,
-            "index.retired": self._serve_retired,
-            "index.scanned": self._serve_scanned,
-            "index.twins": self._serve_duplicates,
-            "index.violations": self._serve_violations,
-        }
-        for method, handler in self._handlers.items():
-            router.rpc.handle(method, handler)
+        router.rpc.serve(_STATES, self._serve_states)
+        router.rpc.serve(_DECLARED, self._serve_declared)
+        router.rpc.serve(_RETIRED, self._serve_retired)
+        router.rpc.serve(_SCANNED, self._serve_scanned)
+        router.rpc.serve(_DUPLICATES, self._serve_duplicates)
+        router.rpc.serve(_VIOLATIONS, self._serve_violations)
 
     async def statuses(self, definitions: Sequence[IndexDefinition]) -> list[IndexStatus]:
         """Return the status of each index. Indexes are built oldest first, so only the oldest
@@ -173,7 +167,7 @@ class IndexProgress:
         ids = {one.id for one in indexes if one.unique and one.state is IndexState.BUILDING}
         found: dict[int, list[Duplicate]] = {}
         if ids:
-            for answer in await self._ask_all("index.twins", [], _decode_all_duplicates):
+            for answer in await self._ask_all(_DUPLICATES, None):
                 for index, pair in answer:
                     if index in ids:
                         found.setdefault(index, []).append(pair)
@@ -182,13 +176,13 @@ class IndexProgress:
     async def _violations(self, indexes: Sequence[IndexDefinition]) -> dict[int, str]:
         """Return one violation of each of these constraints whose validation has found any."""
         ids = {one.id for one in indexes if has_rule(one) and one.state is IndexState.BUILDING}
-        answers = await self._ask_all("index.violations", [], _decode_violations) if ids else []
+        answers = await self._ask_all(_VIOLATIONS, None) if ids else []
         return {index: text for answer in answers for index, text in answer if index in ids}
 
     async def retired(self, ids: list[int]) -> set[int]:
         """Return those of the dropped unique indexes on which no lookup can rely any more."""
         groups: dict[int, set[GroupId]] = {index: set() for index in ids}
-        for answer in await self._ask_all("index.retired", ids, _decode_retired):
+        for answer in await self._ask_all(_RETIRED, ids):
             for index, group in answer:
                 groups.get(index, set()).add(group)
         return {index for index in ids if len(groups[index]) == self._partition_count}
@@ -202,7 +196,7 @@ class IndexProgress:
                     await asyncio.sleep(LIFT_POLL_S)
                     lifted.update(
                         group
-                        for answer in await self._ask_all("index.progress", [index], _decode_states)
+                        for answer in await self._ask_all(_STATES, [index])
                         for group, states in answer.items()
                         if index in states and states[index][0] >= IndexState.DROPPING
                     )
@@ -211,7 +205,7 @@ class IndexProgress:
         """Wait until every server's catalog has dropped an index, unless one is slow or down."""
         with suppress(TimeoutError):
             async with asyncio.timeout(min(LIFT_WAIT_S, left_ms(deadline) / 2_000)):
-                while any(await self._ask_all("index.declared", [index], _decode_ids)):  # noqa: ASYNC110
+                while [ids for ids in await self._ask_all(_DECLARED, [index]) if ids]:  # noqa: ASYNC110
                     await asyncio.sleep(LIFT_POLL_S)
 
     async def _done(
@@ -220,7 +214,7 @@ class IndexProgress:
         """Return, for each index, the partitions that have built or cleared it, and when."""
         goals = {one.id: _goal(one) for one in changing}
         done: dict[int, dict[GroupId, Timestamp]] = {}
-        for answer in await self._ask_all("index.progress", list(goals), _decode_states):
+        for answer in await self._ask_all(_STATES, list(goals) or None):
             for group in range(1, self._partition_count + 1):
                 for index, (state, since) in answer.get(group, {}).items():
                     if state == goals.get(index):
@@ -230,30 +224,19 @@ class IndexProgress:
     async def _scanned(self) -> Scanned:
         if self._router.cluster_version() < MANY_INDEXES:
             return []
-        answers = await self._ask_all("index.scanned", [], _decode_scanned)
+        answers = await self._ask_all(_SCANNED, None)
         return [one for answer in answers for one in answer]
 
     async def _ask_all(
-        self, method: str, ids: list[int], decode: Callable[[bytes], _T]
-    ) -> list[_T]:
+        self, method: Method[RequestT, ResponseT], request: RequestT
+    ) -> list[ResponseT]:
         """Return the responses of this server and of all reachable peers."""
-        rpc, soon, body = self._router.rpc, within(ASK_TIMEOUT_S), _encode(ids) if ids else b""
-        answers = await asyncio.gather(
-            self._handlers[method](self._router.node_id, body),
-            *(rpc.request(peer, method, body, deadline=soon) for peer in sorted(rpc.peers)),
-            return_exceptions=True,
-        )
-        found = []
-        for answer in answers:
-            if isinstance(answer, bytes):
-                with suppress(*UNREADABLE):
-                    found.append(decode(answer))
-            elif not isinstance(answer, KotobaError):
-                raise answer
-        return found
+        rpc = self._router.rpc
+        servers = [rpc.node_id, *sorted(rpc.peers)]
+        return await rpc.call_each(servers, method, request, within(ASK_TIMEOUT_S))
 
-    async def _serve_states(self, peer: NodeId, body: bytes) -> bytes:
-        ids, time_slice = _decode_ids(body) if body else None, TimeSlice(_READS_PER_TURN)
+    async def _serve_states(self, peer: NodeId, ids: list[int] | None) -> _States:
+        time_slice = TimeSlice(_READS_PER_TURN)
         states: _States = {}
         for group, replica in list(self._router.host.replicas.items()):
             if group == META_GROUP or replica.failed is not None:
@@ -268,11 +251,11 @@ class IndexProgress:
                 one.id: (one.state, one.since) for one in definitions if not one.still_enforced
             }
             await time_slice.spend(len(values))
-        return _encode(states)
+        return states
 
-    async def _serve_retired(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_retired(self, peer: NodeId, ids: list[int]) -> list[tuple[int, GroupId]]:
         """Report the partitions led here that refuse lookups, and hold none that they validated."""
-        ids, found, time_slice = _decode_ids(body), [], TimeSlice(_READS_PER_TURN)
+        found, time_slice = [], TimeSlice(_READS_PER_TURN)
         for group in self._router.led_here():
             await time_slice.spend(len(ids))
             replica = self._router.host.replicas.get(group)
@@ -283,29 +266,27 @@ class IndexProgress:
                 is_awaited = one.still_enforced and _has_intent_before(replica, one.since)
                 if one.state >= IndexState.DROPPING and not is_awaited:
                     found.append((one.id, group))
-        return _encode(found)
+        return found
 
-    async def _serve_declared(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_declared(self, peer: NodeId, ids: list[int]) -> list[int]:
         """Return those of the given indexes that the local catalog has, and has not dropped."""
-        get, ids = self._engine.get, _decode_ids(body)
+        get = self._engine.get
         values = filter(None, (get(DATA, keys.index_definition(META_GROUP, one)) for one in ids))
         found = map(decode_definition, values)
-        return _encode([one.id for one in found if one.state < IndexState.DROPPING])
+        return [one.id for one in found if one.state < IndexState.DROPPING]
 
-    async def _serve_scanned(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(self.scanned_here())
+    async def _serve_scanned(self, peer: NodeId, request: None) -> Scanned:
+        return self.scanned_here()
 
-    async def _serve_violations(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(self.violations_here())
+    async def _serve_violations(self, peer: NodeId, request: None) -> Violations:
+        return self.violations_here()
 
-    async def _serve_duplicates(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(
-            [
-                found
-                for group in self._router.led_here()
-                for found in stored_duplicates(self._router.leading(group)[1])
-            ]
-        )
+    async def _serve_duplicates(self, peer: NodeId, request: None) -> list[tuple[int, Duplicate]]:
+        return [
+            found
+            for group in self._router.led_here()
+            for found in stored_duplicates(self._router.leading(group)[1])
+        ]
 
 
 def _goal(changing: IndexDefinition) -> IndexState:

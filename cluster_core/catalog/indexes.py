@@ -50,6 +50,7 @@ from cluster_core.graph.model.values import Problem, invalid
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.graph.requests.validation import check_operation
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
@@ -128,11 +129,10 @@ class _Changed(msgspec.Struct, array_like=True, frozen=True):
     changed: bool
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_change: Final = msgspec.msgpack.Decoder(_Change).decode
-_decode_changed: Final = msgspec.msgpack.Decoder(_Changed).decode
-_decode_table: Final = msgspec.msgpack.Decoder(list[IndexDefinition]).decode
-_decode_table_request: Final = msgspec.msgpack.Decoder(_TableRequest).decode
+_CHANGE: Final = Method("index.change", _Change, _Changed)
+_NEWEST: Final = Method(
+    "index.table", Codec.optional(_TableRequest), Codec.optional(list[IndexDefinition])
+)
 
 
 class IndexTable:
@@ -155,8 +155,8 @@ class IndexTable:
         """Set once a search index has been declared."""
         self._cache = IndexCache()
         self._cached: Replica | None = None
-        meta.serve("index.change", self._serve_change)
-        meta.serve("index.table", self._serve_table)
+        meta.serve(_CHANGE, self._serve_change)
+        meta.serve(_NEWEST, self._serve_table)
 
     # Local state.
 
@@ -312,10 +312,10 @@ class IndexTable:
         cache = self.cache()
         local = cache.all() if label is None else cache.on([label])
         request = _TableRequest(cache.fingerprint, label)
-        answer = await self._meta.ask("index.table", _encode(request), deadline)
-        if not answer:
+        answer = await self._meta.ask(_NEWEST, request, deadline)
+        if answer is None:
             return local
-        return [one for one in _decode_table(answer) if label in (None, one.label)]
+        return [one for one in answer if label in (None, one.label)]
 
     async def require_no_duplicates(self, index: IndexDefinition) -> None:
         """Raise InvalidRequest, with examples, if the index has duplicates."""
@@ -326,12 +326,11 @@ class IndexTable:
             raise invalid([{"where": "key", "why": why + pairs}])
 
     async def _change(self, change: _Change, deadline: float) -> _Changed:
-        return _decode_changed(await self._meta.ask("index.change", _encode(change), deadline))
+        return await self._meta.ask(_CHANGE, change, deadline)
 
     # At the meta leader.
 
-    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
-        change = _decode_change(body)
+    async def _serve_change(self, peer: NodeId, change: _Change) -> _Changed:
         replica, evaluation = self._meta.leading()
         if evaluation.mode.name != "open":
             raise evaluation.mode.refusal()
@@ -349,7 +348,7 @@ class IndexTable:
             raise NotFound(f"there is no {kind} on {path_of(model)}")
         if before is not None and not change.drop:
             await confirm(replica)
-            return _encode(_Changed(before, False))
+            return _Changed(before, False)
         if before is None:
             try:
                 require_room_for(len(evaluation.definitions) + 1, self._config.limits, version)
@@ -370,16 +369,18 @@ class IndexTable:
             definition = _moved(before, IndexState.DROPPING, draft.timestamp)
         draft.define(definition)
         await self._meta.propose(replica, draft)
-        return _encode(_Changed(definition, True))
+        return _Changed(definition, True)
 
-    async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_table_request(body) if body else _TableRequest()
+    async def _serve_table(
+        self, peer: NodeId, request: _TableRequest | None
+    ) -> list[IndexDefinition] | None:
+        request = request or _TableRequest()
         replica, _ = self._meta.leading()
         await confirm(replica)
         cache = self.cache()
         if request.fingerprint == cache.fingerprint:
-            return b""
-        return _encode(cache.all() if request.label is None else cache.on([request.label]))
+            return None
+        return list(cache.all() if request.label is None else cache.on([request.label]))
 
     async def run(self) -> None:
         """Advance the definitions while this server leads the meta group, until cancelled."""

@@ -40,9 +40,9 @@ from cluster_core.graph.indexes.unique import (
 )
 from cluster_core.graph.model.records import all_properties, record_entity
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys
 
 __all__ = ["ClaimBatch", "KeyClaims"]
@@ -64,9 +64,7 @@ class _Request(msgspec.Struct, array_like=True, frozen=True):
     claims: list[tuple[_Key, _Vertex]]
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_request: Final = msgspec.msgpack.Decoder(_Request).decode
-_decode_contested: Final = msgspec.msgpack.Decoder(list[_Vertex]).decode
+_CLAIM: Final = Method("index.claim", _Request, list[_Vertex])
 
 
 class ClaimBatch:
@@ -108,7 +106,7 @@ class KeyClaims:
         self._router = router
         self._clock = clock
         self._timeout_s = timeout_s
-        router.rpc.handle("index.claim", self._serve)
+        router.rpc.serve(_CLAIM, self._serve)
 
     async def send(self, batch: ClaimBatch) -> list[Digest]:
         """Return the vertices whose claims are contested. All others have durably got their keys.
@@ -129,24 +127,16 @@ class KeyClaims:
         return contested
 
     async def _send(self, request: _Request) -> list[Digest]:
-        body, deadline = _encode(request), within(self._timeout_s)
+        deadline = within(self._timeout_s)
+        return await self._router.call_leader(request.group, _CLAIM, request, deadline)
 
-        async def ask(node: NodeId) -> bytes:
-            if node == self._router.node_id:
-                return await self._serve(node, body)
-            return await self._router.rpc.request(node, "index.claim", body, deadline=deadline)
-
-        answer = await self._router.at_leader(request.group, deadline, ask)
-        return decoded(answer, _decode_contested)
-
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_request(body)
+    async def _serve(self, peer: NodeId, request: _Request) -> list[Digest]:
         replica, evaluation = self._router.leading(request.group)
         replica.require_open()
         if _is_dropped(evaluation, request.index_id):
             raise Unavailable(DROPPED)
         if _may_have_collected(evaluation, request.read_at):
-            return _encode([vertex for _, vertex in request.claims])
+            return [vertex for _, vertex in request.claims]
         draft = replica.draft()
         draft.advance(self._clock.now())
         prefix, has_locks = keys.unique(request.group, b""), bool(evaluation.locks)
@@ -165,7 +155,7 @@ class KeyClaims:
             await replica.propose(draft, within(self._timeout_s))
         else:
             await confirm(replica)  # the entries that it found may be in flight
-        return _encode(contested)
+        return contested
 
 
 def _is_dropped(evaluation: Evaluation, index: int) -> bool:

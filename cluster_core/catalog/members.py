@@ -19,6 +19,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import EMPTY, TEXT, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
@@ -53,11 +54,12 @@ class _Describe(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_list: Final = msgspec.msgpack.Decoder(MemberList).decode
-_decode_member: Final = msgspec.msgpack.Decoder(Member).decode
-_decode_profile: Final = msgspec.msgpack.Decoder(Profile).decode
-_decode_leave: Final = msgspec.msgpack.Decoder(_Leave).decode
-_decode_describe: Final = msgspec.msgpack.Decoder(_Describe).decode
-_decode_nodes: Final = msgspec.msgpack.Decoder(list[NodeId]).decode
+
+_JOIN: Final = Method("members.join", Profile, MemberList)
+_ARRIVE: Final = Method("members.arrive", list[NodeId], EMPTY)
+_LEAVE: Final = Method("members.leave", _Leave, Member)
+_KEEP: Final = Method("members.keep", TEXT, Member)
+_DESCRIBE: Final = Method("members.describe", _Describe, Member)
 
 
 class Members:
@@ -89,11 +91,11 @@ class Members:
         """The meta group's applied index that ``applied`` reflects."""
         self.applied = self._founded
         """The member list as applied by the local replica."""
-        meta.serve("members.join", self._serve_join)
-        meta.serve("members.arrive", self._serve_arrive)
-        meta.serve("members.leave", self._serve_leave)
-        meta.serve("members.keep", self._serve_keep)
-        meta.serve("members.describe", self._serve_describe)
+        meta.serve(_JOIN, self._serve_join)
+        meta.serve(_ARRIVE, self._serve_arrive)
+        meta.serve(_LEAVE, self._serve_leave)
+        meta.serve(_KEEP, self._serve_keep)
+        meta.serve(_DESCRIBE, self._serve_describe)
 
     def refresh(self) -> None:
         """Load the list from the local meta replica, if that has advanced."""
@@ -117,15 +119,15 @@ class Members:
 
     async def join(self, profile: Profile, deadline: float) -> None:
         """Admit a new store and add it to the directory. Raises AlreadyExists or Refused."""
-        applied = await self._meta.ask("members.join", _encode(profile), deadline)
-        self._member_directory.learn(_decode_list(applied))
+        applied = await self._meta.ask(_JOIN, profile, deadline)
+        self._member_directory.learn(applied)
 
     async def arrive(self, deadline: float) -> None:
         """Ask to activate this server. Raises Unavailable if it lacks a connection to a member that
         the leader hears.
         """
         heard = sorted([*self._heard, self._member_directory.own])
-        await self._meta.ask("members.arrive", _encode(heard), deadline)
+        await self._meta.ask(_ARRIVE, heard, deadline)
 
     async def leave(self, name: NodeName, *, force: bool, deadline: float) -> Member:
         """Drain a server or force it out, and return once that is committed.
@@ -133,12 +135,11 @@ class Members:
         Raises NotFound, and InvalidRequest if no server can take its replicas or if ``force`` is
         used on a healthy member.
         """
-        body = _encode(_Leave(name, force))
-        return _decode_member(await self._meta.ask("members.leave", body, deadline))
+        return await self._meta.ask(_LEAVE, _Leave(name, force), deadline)
 
     async def keep(self, name: NodeName, deadline: float) -> Member:
         """Cancel a :meth:`leave`. Raises NotFound or AlreadyExists."""
-        return _decode_member(await self._meta.ask("members.keep", name.encode(), deadline))
+        return await self._meta.ask(_KEEP, name, deadline)
 
     async def describe(
         self,
@@ -154,8 +155,8 @@ class Members:
 
         Raises NotFound or InvalidRequest.
         """
-        body = _encode(_Describe(name, zone, role, virtual_nodes, given_up))
-        return _decode_member(await self._meta.ask("members.describe", body, deadline))
+        request = _Describe(name, zone, role, virtual_nodes, given_up)
+        return await self._meta.ask(_DESCRIBE, request, deadline)
 
     # At the meta leader.
 
@@ -187,12 +188,11 @@ class Members:
         draft.put(keys.state(META_GROUP, MEMBERS), _encode(after))
         await self._meta.propose(replica, draft)
 
-    async def _serve_join(self, peer: NodeId, body: bytes) -> bytes:
-        profile = _decode_profile(body)
-        return _encode(await self.change(lambda members: members.admit(profile, self._heard)))
+    async def _serve_join(self, peer: NodeId, profile: Profile) -> MemberList:
+        return await self.change(lambda members: members.admit(profile, self._heard))
 
-    async def _serve_arrive(self, peer: NodeId, body: bytes) -> bytes:
-        theirs = {peer, *_decode_nodes(body)}
+    async def _serve_arrive(self, peer: NodeId, heard: list[NodeId]) -> None:
+        theirs = {peer, *heard}
 
         def activate(members: MemberList) -> MemberList:
             missing = [node for node in members.present if node in self._heard]
@@ -205,16 +205,14 @@ class Members:
             return members.activate(peer)
 
         await self.change(activate)
-        return b""
 
-    async def _serve_leave(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_leave(body)
-        if asked.force:
-            await self._require_missed(asked.name, "force")
+    async def _serve_leave(self, peer: NodeId, request: _Leave) -> Member:
+        if request.force:
+            await self._require_missed(request.name, "force")
 
         def leave(members: MemberList) -> MemberList:
-            member = members.named(asked.name)
-            if asked.force or member.state == "joining":
+            member = members.named(request.name)
+            if request.force or member.state == "joining":
                 return members.lose(member.node_id)
             after = members.drain(member.node_id)
             if after is not members:
@@ -222,7 +220,7 @@ class Members:
             return after
 
         after = await self.change(leave)
-        return _encode(_latest(after, asked.name))
+        return _latest(after, request.name)
 
     async def _require_missed(self, name: NodeName, field: str) -> None:
         """Raise InvalidRequest if any server still hears this member. Waits briefly, because a
@@ -237,33 +235,31 @@ class Members:
                 raise InvalidRequest(why, errors=[{"where": field, "why": why}])
             await asyncio.sleep(MISSED_LOOK_S)
 
-    async def _serve_keep(self, peer: NodeId, body: bytes) -> bytes:
-        name = body.decode()
+    async def _serve_keep(self, peer: NodeId, name: NodeName) -> Member:
         after = await self.change(lambda members: members.keep(members.named(name).node_id))
-        return _encode(_latest(after, name))
+        return _latest(after, name)
 
-    async def _serve_describe(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_describe(body)
-        if asked.given_up:
-            await self._require_missed(asked.name, "given_up")
+    async def _serve_describe(self, peer: NodeId, request: _Describe) -> Member:
+        if request.given_up:
+            await self._require_missed(request.name, "given_up")
 
         def describe(members: MemberList) -> MemberList:
-            member = members.named(asked.name)
-            zone = member.zone if asked.zone is None else asked.zone or None
-            role = asked.role or member.role
+            member = members.named(request.name)
+            zone = member.zone if request.zone is None else request.zone or None
+            role = request.role or member.role
             after = members.describe(
                 member.node_id,
                 zone=zone,
                 role=role,
-                virtual_nodes=asked.virtual_nodes,
-                given_up=asked.given_up,
+                virtual_nodes=request.virtual_nodes,
+                given_up=request.given_up,
             )
-            if asked.given_up or role == "witness" != member.role:
+            if request.given_up or role == "witness" != member.role:
                 self._require_places(after)
             return after
 
         after = await self.change(describe)
-        return _encode(_latest(after, asked.name))
+        return _latest(after, request.name)
 
 
 def _latest(members: MemberList, name: NodeName) -> Member:

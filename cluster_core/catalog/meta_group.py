@@ -1,7 +1,7 @@
 """Meta group client and command dispatch: how a server changes the catalog.
 
 A command has two halves, side by side in one module of this package. Any server sends a request to
-the group's leader (:meth:`MetaGroup.ask`), naming a handler (:meth:`MetaGroup.serve`). The handler
+the group's leader (:meth:`MetaGroup.ask`), naming a method (:meth:`MetaGroup.serve`). The handler
 runs only at the leader: it reads the current state, writes its changes into a draft and proposes
 it, all in one turn of the event loop. Every server has a replica of the meta group, and finds the
 outcome there (:attr:`MetaGroup.replica`).
@@ -20,13 +20,12 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 
 __all__ = ["MetaGroup"]
-
-Serve = Callable[[NodeId, bytes], Awaitable[bytes]]
 
 
 class MetaGroup:
@@ -36,7 +35,6 @@ class MetaGroup:
         self._router = router
         self._clock = clock
         self._timeout_s = config.limits.timeout_ms / 1000
-        self._served: dict[str, Serve] = {}
 
     @property
     def replica(self) -> Replica | None:
@@ -49,7 +47,9 @@ class MetaGroup:
         replica = self.replica
         return Mode() if replica is None else replica.mode
 
-    async def ask(self, method: str, body: bytes, deadline: float) -> bytes:
+    async def ask(
+        self, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
+    ) -> ResponseT:
         """Send a request to the group's leader and return its response.
 
         Raises NoLeader if certainly nothing was committed, OutcomeUnknown at ``deadline``, or the
@@ -59,13 +59,11 @@ class MetaGroup:
         may_decide = False
         """True while a leader may be processing the request."""
 
-        async def ask(node: NodeId) -> bytes:
+        async def ask(node: NodeId) -> ResponseT:
             nonlocal may_decide
             may_decide = True
             try:
-                if node == self._router.node_id:
-                    return await self._served[method](node, body)
-                return await self._router.rpc.request(node, method, body, deadline=deadline)
+                return await self._router.rpc.call(node, method, request, deadline)
             except NoLeader:
                 may_decide = False
                 raise
@@ -82,26 +80,29 @@ class MetaGroup:
                 "the cluster has no leader; electing one needs a majority of the servers"
             ) from None
 
-    async def ask_peers(self, method: str, body: bytes, deadline: float) -> list[bytes]:
+    async def ask_peers(
+        self, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
+    ) -> list[ResponseT]:
         """Return the responses of all reachable peers, each from its possibly stale state."""
         rpc = self._router.rpc
-        asked = [rpc.request(peer, method, body, deadline=deadline) for peer in sorted(rpc.peers)]
-        answers = await asyncio.gather(*asked, return_exceptions=True)
-        return [answer for answer in answers if isinstance(answer, bytes)]
+        return await rpc.call_each(sorted(rpc.peers), method, request, deadline)
 
     # At the leader.
 
-    def serve(self, method: str, serve: Serve) -> None:
+    def serve(
+        self,
+        method: Method[RequestT, ResponseT],
+        serve: Callable[[NodeId, RequestT], Awaitable[ResponseT]],
+    ) -> None:
         """Register ``serve`` as the handler of ``method``, for local and remote requests."""
 
-        async def serve_or_defer(peer: NodeId, body: bytes) -> bytes:
+        async def serve_or_defer(peer: NodeId, request: RequestT) -> ResponseT:
             try:
-                return await serve(peer, body)
+                return await serve(peer, request)
             except ClockCeiling as error:  # over after one sync; NoLeader makes `ask` try again
                 raise NoLeader(error.detail) from None
 
-        self._served[method] = serve_or_defer
-        self._router.rpc.handle(method, serve_or_defer)
+        self._router.rpc.serve(method, serve_or_defer)
 
     def leading(self) -> tuple[Replica, Evaluation]:
         """See :meth:`Router.leading`."""

@@ -27,6 +27,7 @@ from cluster_core.errors import (
 )
 from cluster_core.raft import Configuration, decode_configuration, encode_configuration
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
@@ -68,9 +69,11 @@ class _Observation(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_change: Final = msgspec.msgpack.Decoder(_Change).decode
-_decode_observation: Final = msgspec.msgpack.Decoder(_Observation).decode
 _decode_table: Final = msgspec.msgpack.Decoder(GroupTable).decode
+
+_CHANGE: Final = Method("placement.change", _Change, GroupTable)
+_OBSERVE: Final = Method("placement.sight", _Observation, EMPTY)
+_READ_INDEX: Final = Method("placement.index", EMPTY, Codec.unsigned(8))
 
 
 class Placements:
@@ -98,9 +101,9 @@ class Placements:
         self._on_change = on_change
         self._seen = -1
         """The meta group's applied index that ``tables`` reflects."""
-        meta.serve("placement.change", self._serve_change)
-        meta.serve("placement.sight", self._serve_observation)
-        meta.serve("placement.index", self._serve_index)
+        meta.serve(_CHANGE, self._serve_change)
+        meta.serve(_OBSERVE, self._serve_observation)
+        meta.serve(_READ_INDEX, self._serve_index)
 
     # Local state.
 
@@ -138,13 +141,13 @@ class Placements:
 
     async def bring_up_to_date(self, deadline: float) -> None:
         """Wait until the local table is at least as recent as this call, or raise a KotobaError."""
-        answer = await self._meta.ask("placement.index", b"", deadline)
+        index = await self._meta.ask(_READ_INDEX, None, deadline)
         meta = self._meta.replica
         if meta is None:
             raise NoLeader("the partition table is not available on this server yet; try again")
         try:
             async with asyncio.timeout_at(deadline):
-                await meta.reached(int.from_bytes(answer, "big"))
+                await meta.reached(index)
         except TimeoutError:
             raise OutcomeUnknown("the partition table did not arrive in time") from None
         self.refresh()
@@ -182,21 +185,20 @@ class Placements:
     ) -> None:
         """Report what the confirmed leader of ``group`` observed under table ``version``."""
         observation = _Observation(group, version, encode_configuration(configuration), highest)
-        await self._meta.ask("placement.sight", _encode(observation), deadline)
+        await self._meta.ask(_OBSERVE, observation, deadline)
 
     async def _change(self, change: _Change, deadline: float) -> GroupTable:
         if change.group not in self.tables or change.group == META_GROUP:
             raise NotFound(f"there is no partition {change.group - 1}")
-        return _decode_table(await self._meta.ask("placement.change", _encode(change), deadline))
+        return await self._meta.ask(_CHANGE, change, deadline)
 
     # At the meta leader.
 
-    async def _serve_index(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_index(self, peer: NodeId, request: None) -> int:
         replica, _ = self._meta.leading()
-        return (await replica.read_barrier()).to_bytes(8, "big")
+        return await replica.read_barrier()
 
-    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
-        change = _decode_change(body)
+    async def _serve_change(self, peer: NodeId, change: _Change) -> GroupTable:
         replica, evaluation = self._meta.leading()
         before, members = self._table(evaluation, change.group), self._members.newest(evaluation)
         try:
@@ -204,7 +206,7 @@ class Placements:
         except KotobaError:
             await confirm(replica)
             raise
-        return _encode(await self._put(replica, change.group, before, after))
+        return await self._put(replica, change.group, before, after)
 
     async def want(self, layout: Sequence[Wanted]) -> None:
         """Commit a new layout in one log entry, at the meta leader. Raises NoLeader."""
@@ -217,15 +219,13 @@ class Placements:
                 draft.put(keys.placement(META_GROUP, wanted.group), _encode(after))
         await self._meta.propose(replica, draft)
 
-    async def _serve_observation(self, peer: NodeId, body: bytes) -> bytes:
-        observation = _decode_observation(body)
+    async def _serve_observation(self, peer: NodeId, observation: _Observation) -> None:
         replica, evaluation = self._meta.leading()
         before = self._table(evaluation, observation.group)
         if before.version == observation.version:
             configuration = decode_configuration(observation.configuration)
             after = observed(before, configuration, observation.highest)
             await self._put(replica, observation.group, before, after)
-        return b""
 
     def _table(self, evaluation: Evaluation, group: GroupId) -> GroupTable:
         """Return the newest table of ``group``, including changes in flight."""

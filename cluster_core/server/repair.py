@@ -40,6 +40,7 @@ from cluster_core.errors import (
     KotobaError,
     Refused,
 )
+from cluster_core.replication.methods import RAW, Method
 from cluster_core.topology.membership.bootstrap import Profile
 from cluster_core.topology.membership.members import MEMBERS_MAX, Damage, MemberList
 
@@ -66,6 +67,8 @@ class _Request(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_request: Final = msgspec.msgpack.Decoder(_Request).decode
+
+_DECIDE: Final = Method("members.replace", RAW, RAW)
 
 
 class StoreRepair:
@@ -259,7 +262,7 @@ class Replacements:
         self._reads = reads
         self._clock = clock
         self._cluster_id = cluster_id
-        meta.serve("members.replace", self._decide)
+        meta.serve(_DECIDE, self._decide)
 
     async def serve(self, body: bytes, certified: NodeName | None) -> bytes:
         """Answer the call ``REPLACE``. Raises a KotobaError unless the store may be given up."""
@@ -269,7 +272,7 @@ class Replacements:
         if certified not in (None, request.name):
             raise Refused(f"the certificate is that of {certified}, not of {request.name}")
         try:
-            return await self._meta.ask("members.replace", body, within(_QUORUM_CHECK_S + 1))
+            return await self._meta.ask(_DECIDE, body, within(_QUORUM_CHECK_S + 1))
         except (Refused, InternalError):
             raise
         except KotobaError:

@@ -182,8 +182,7 @@ async def _change_the_members(world: World) -> None:
 async def _prepare_and_replace(cluster: KotobaCluster) -> None:
     """Send the requests of an upgrade and of a store repair, in forms that change nothing."""
     node = cluster.node
-    version = node.cluster_version.current.to_bytes(4)
-    await node.rpc.request(min(node.peers_up), PREPARE, version, deadline=within(5))
+    await node.rpc.call(min(node.peers_up), PREPARE, node.cluster_version.current, within(5))
     stranger = msgspec.msgpack.encode(
         [node.initial_cluster.cluster_id, "stranger", "store", "test"]
     )

@@ -23,6 +23,7 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.jobs import BackupJob, BackupRequest
 from cluster_core.jobs.backup.pins import OF_BACKUPS, Pin, Pins
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 from cluster_core.topology.membership.bootstrap import InitialCluster
@@ -51,10 +52,12 @@ class PartitionProgress(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_job: Final = msgspec.msgpack.Decoder(BackupJob).decode
 _decode_jobs: Final = msgspec.msgpack.Decoder(dict[str, BackupJob]).decode
-_decode_wish: Final = msgspec.msgpack.Decoder(BackupRequest).decode
 _decode_copied: Final = msgspec.msgpack.Decoder(PartitionProgress).decode
+
+_START: Final = Method("backup.ask", BackupRequest, BackupJob)
+_STOP: Final = Method("backup.stop", str, BackupJob)
+_LIST: Final = Method("backup.jobs", EMPTY, dict[str, BackupJob])
 
 
 class JobTable:
@@ -76,20 +79,20 @@ class JobTable:
         self._cluster = initial_cluster.cluster_id
         self._partitions = range(initial_cluster.partition_count)
         self._on_change = on_change
-        meta.serve("backup.ask", self._serve_ask)
-        meta.serve("backup.stop", self._serve_stop)
-        meta.serve("backup.jobs", self._serve_jobs)
+        meta.serve(_START, self._serve_ask)
+        meta.serve(_STOP, self._serve_stop)
+        meta.serve(_LIST, self._serve_jobs)
 
     # On any server.
 
     async def ask(self, wish: BackupRequest, deadline: float) -> BackupJob:
-        return _decode_job(await self._meta.ask("backup.ask", _encode(wish), deadline))
+        return await self._meta.ask(_START, wish, deadline)
 
     async def stop(self, job_id: str, deadline: float) -> BackupJob:
-        return _decode_job(await self._meta.ask("backup.stop", _encode(job_id), deadline))
+        return await self._meta.ask(_STOP, job_id, deadline)
 
     async def all(self, deadline: float) -> list[BackupJob]:
-        return list(_decode_jobs(await self._meta.ask("backup.jobs", b"", deadline)).values())
+        return list((await self._meta.ask(_LIST, None, deadline)).values())
 
     def known(self) -> list[BackupJob]:
         """Return the jobs in the local replica of the meta group, which may be stale."""
@@ -145,8 +148,7 @@ class JobTable:
         await self._meta.propose(replica, draft)
         return job
 
-    async def _serve_ask(self, peer: NodeId, body: bytes) -> bytes:
-        wish = _decode_wish(body)
+    async def _serve_ask(self, peer: NodeId, wish: BackupRequest) -> BackupJob:
         replica, evaluation = self._meta.leading()
         try:
             if evaluation.mode.name == "restoring":
@@ -159,10 +161,9 @@ class JobTable:
         self._write(draft, evaluation, job.id, job)
         await self._meta.propose(replica, draft)
         self._on_change()
-        return _encode(job)
+        return job
 
-    async def _serve_stop(self, peer: NodeId, body: bytes) -> bytes:
-        job_id = msgspec.msgpack.decode(body, type=str)
+    async def _serve_stop(self, peer: NodeId, job_id: str) -> BackupJob:
         replica, evaluation = self._meta.leading()
         job = self.newest(evaluation).get(job_id)
         if job is None:
@@ -172,13 +173,13 @@ class JobTable:
         self._write(draft, evaluation, job_id, None)
         await self._meta.propose(replica, draft)
         self._on_change()
-        return _encode(job)
+        return job
 
-    async def _serve_jobs(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_jobs(self, peer: NodeId, request: None) -> dict[str, BackupJob]:
         replica, evaluation = self._meta.leading()
         jobs = self.newest(evaluation)
         await confirm(replica)
-        return _encode(jobs)
+        return jobs
 
     def _write(
         self,

@@ -36,6 +36,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.model.values import invalid
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.mvcc_gc import Pinned, pin, pinned
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
@@ -95,8 +96,11 @@ class _PinRequest(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_table: Final = msgspec.msgpack.Decoder(PinTable).decode
-_decode_wish: Final = msgspec.msgpack.Decoder(_PinRequest).decode
-_decode_hold: Final = msgspec.msgpack.Decoder(tuple[GroupId, Pinned]).decode
+
+_PUT: Final = Method("pins.put", _PinRequest, PinTable)
+_REMOVE: Final = Method("pins.remove", str, PinTable)
+_LIST: Final = Method("pins.table", EMPTY, PinTable)
+_HOLD: Final = Method("pins.hold", tuple[GroupId, Pinned], Codec.unsigned(8))
 
 
 class Pins:
@@ -118,10 +122,10 @@ class Pins:
         self._cluster = initial_cluster.cluster_id
         self._groups = range(1, initial_cluster.partition_count + 1)
         self._is_full = is_full
-        meta.serve("pins.put", self._serve_put)
-        meta.serve("pins.remove", self._serve_remove)
-        meta.serve("pins.table", self._serve_table)
-        router.rpc.handle("pins.hold", self._serve_hold)
+        meta.serve(_PUT, self._serve_put)
+        meta.serve(_REMOVE, self._serve_remove)
+        meta.serve(_LIST, self._serve_table)
+        router.rpc.serve(_HOLD, self._serve_hold)
 
     # Administrative requests.
 
@@ -138,8 +142,8 @@ class Pins:
         if lease_s is not None and not 1 <= lease_s <= LEASE_S_MAX:
             raise invalid([{"where": "lease_s", "why": f"must be 1 to {LEASE_S_MAX}"}])
         lease_ms = self._config.backup.lease_ms if lease_s is None else lease_s * 1000
-        wish = _encode(_PinRequest(name, timestamp, lease_ms))
-        table = _decode_table(await self._meta.ask("pins.put", wish, deadline))
+        wish = _PinRequest(name, timestamp, lease_ms)
+        table = await self._meta.ask(_PUT, wish, deadline)
         try:
             kept_since = await self.hold(table, deadline)
         except RetryError as error:
@@ -164,11 +168,11 @@ class Pins:
 
     async def remove(self, name: str, deadline: float) -> PinStatus:
         """Raises NotFound."""
-        before = _decode_table(await self._meta.ask("pins.remove", _encode(name), deadline))
+        before = await self._meta.ask(_REMOVE, name, deadline)
         return self._status(name, before.pins[name])
 
     async def all(self, deadline: float) -> list[PinStatus]:
-        return self._statuses(_decode_table(await self._meta.ask("pins.table", b"", deadline)))
+        return self._statuses(await self._meta.ask(_LIST, None, deadline))
 
     def known(self) -> list[PinStatus]:
         """Return the pins in the local replica of the meta group, which may be stale."""
@@ -205,8 +209,7 @@ class Pins:
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
         return table
 
-    async def _serve_put(self, peer: NodeId, body: bytes) -> bytes:
-        wish = _decode_wish(body)
+    async def _serve_put(self, peer: NodeId, wish: _PinRequest) -> PinTable:
         replica, evaluation = self._meta.leading()
         try:
             new = _granted(wish, self.newest(evaluation), self._clock.now())
@@ -216,10 +219,9 @@ class Pins:
         draft = self._meta.draft(replica)
         table = self.write(draft, evaluation, wish.name, new)
         await self._meta.propose(replica, draft)
-        return _encode(table)
+        return table
 
-    async def _serve_remove(self, peer: NodeId, body: bytes) -> bytes:
-        name = msgspec.msgpack.decode(body, type=str)
+    async def _serve_remove(self, peer: NodeId, name: str) -> PinTable:
         replica, evaluation = self._meta.leading()
         before = self.newest(evaluation)
         if name not in before.pins:
@@ -228,13 +230,13 @@ class Pins:
         draft = self._meta.draft(replica)
         self.write(draft, evaluation, name, None)
         await self._meta.propose(replica, draft)
-        return _encode(before)
+        return before
 
-    async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_table(self, peer: NodeId, request: None) -> PinTable:
         replica, evaluation = self._meta.leading()
         table = self.newest(evaluation)
         await confirm(replica)
-        return _encode(table)
+        return table
 
     def _end_forgotten(self, replica: Replica, evaluation: Evaluation) -> None:
         now = self._clock.latest
@@ -258,19 +260,12 @@ class Pins:
         before the call.
         """
 
-        async def at_leader(group: GroupId) -> bytes:
-            body = _encode((group, table.pinned))
-
-            async def ask(node: NodeId) -> bytes:
-                if node == self._router.node_id:
-                    return await self._serve_hold(node, body)
-                return await self._router.rpc.request(node, "pins.hold", body, deadline=deadline)
-
-            return await self._router.at_leader(group, deadline, ask)
+        async def hold_at(group: GroupId) -> Timestamp:
+            return await self._router.call_leader(group, _HOLD, (group, table.pinned), deadline)
 
         try:
             async with asyncio.timeout_at(deadline + 0.1), asyncio.TaskGroup() as tasks:
-                answers = [tasks.create_task(at_leader(group)) for group in self._groups]
+                answers = [tasks.create_task(hold_at(group)) for group in self._groups]
         except (ExceptionGroup, TimeoutError) as error:
             # Before Python 3.11.4, except* would regroup what it raises.
             errors = error.exceptions if isinstance(error, ExceptionGroup) else (error,)
@@ -278,14 +273,14 @@ class Pins:
                 raise
             late = OutcomeUnknown("not every partition responded in time")
             raise next((it for it in errors if isinstance(it, KotobaError)), late) from None
-        return max(int.from_bytes(answer.result(), "big") for answer in answers)
+        return max(answer.result() for answer in answers)
 
-    async def _serve_hold(self, peer: NodeId, body: bytes) -> bytes:
-        group, wanted = _decode_hold(body)
+    async def _serve_hold(self, peer: NodeId, request: tuple[GroupId, Pinned]) -> Timestamp:
+        group, wanted = request
         replica, evaluation = self._router.leading(group)
         kept_since = max(evaluation.horizon, evaluation.mode.begins)
         await (self._adopt(replica, evaluation, wanted) or confirm(replica))
-        return kept_since.to_bytes(8, "big")
+        return kept_since
 
     def _adopt(
         self, replica: Replica, evaluation: Evaluation, wanted: Pinned

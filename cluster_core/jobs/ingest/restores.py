@@ -45,6 +45,7 @@ from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.router import Router, confirm
 
 __all__ = ["INITIAL_PATTERN", "Restores", "begun", "given_up", "newest_job"]
@@ -68,8 +69,9 @@ class _RestoreCommand(msgspec.Struct, array_like=True, frozen=True):
     total: Digest = b""
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_asked: Final = msgspec.msgpack.Decoder(_RestoreCommand).decode
+_BEGIN: Final = Method("restore.begin", IngestJob, IngestJob)
+_JOB: Final = Method("restore.job", EMPTY, IngestJob)
+_CHANGE: Final = Method("restore.change", _RestoreCommand, IngestJob)
 
 
 class Restores:
@@ -106,9 +108,9 @@ class Restores:
             clock=clock,
             on_change=on_change,
         )
-        meta.serve("restore.begin", self._serve_begin)
-        meta.serve("restore.job", self._serve_job)
-        meta.serve("restore.change", self._serve_change)
+        meta.serve(_BEGIN, self._serve_begin)
+        meta.serve(_JOB, self._serve_job)
+        meta.serve(_CHANGE, self._serve_change)
 
     # Beginning.
 
@@ -183,23 +185,19 @@ class Restores:
         return await self._begin(IngestJob(as_of=0, initial=initial), deadline)
 
     async def _begin(self, job: IngestJob, deadline: float) -> RestoreStatus:
-        decided: IngestJob = decode_job(
-            await self._meta.ask("restore.begin", encode_job(job), deadline)
-        )
-        return decided.status()
+        return (await self._meta.ask(_BEGIN, job, deadline)).status()
 
-    async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_begin(self, peer: NodeId, request: IngestJob) -> IngestJob:
         """Check emptiness first, so that a cluster in use never starts refusing writes."""
-        asked = decode_job(body)
-        if asked.indexes:
-            indexes = (*self._meta.leading()[1].definitions.values(), *asked.indexes)
+        if request.indexes:
+            indexes = (*self._meta.leading()[1].definitions.values(), *request.indexes)
             count = len(set(map(target_of, indexes)))
-            require_kinds(asked.indexes, self._cluster_version())
+            require_kinds(request.indexes, self._cluster_version())
             require_room_for(count, self._config.limits, self._cluster_version())
         before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:
             await self.partitions.require_empty()
-        return await self._change(lambda *seen: begun(asked, *seen))
+        return await self._change(lambda *seen: begun(request, *seen))
 
     # While it is under way.
 
@@ -209,54 +207,42 @@ class Restores:
         return None if job is None else job.status()
 
     async def status(self, deadline: float) -> RestoreStatus:
-        return (await self._job(deadline)).status()
+        return (await self._meta.ask(_JOB, None, deadline)).status()
 
     async def insist(self, state: Obstacle, deadline: float) -> RestoreStatus:
-        return (await self._ask(_RestoreCommand(state), deadline)).status()
+        return (await self._meta.ask(_CHANGE, _RestoreCommand(state), deadline)).status()
 
     async def give_up(self, deadline: float) -> RestoreStatus:
-        return (await self._ask(_RestoreCommand("give_up"), deadline)).status()
+        return (await self._meta.ask(_CHANGE, _RestoreCommand("give_up"), deadline)).status()
 
     async def add_page(self, initial: str, packed: bytes, deadline: float) -> int:
         """Load one segment and return its row count once the partitions have it."""
-        job = await self._job(deadline)
+        job = await self._meta.ask(_JOB, None, deadline)
         _require_loading(job, initial)
         return await self.pages.load_firsts(packed, job.turn, job.as_of)
 
     async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
-        return (
-            await self._ask(_RestoreCommand("finish", initial, sum_bytes(total)), deadline)
-        ).status()
+        command = _RestoreCommand("finish", initial, sum_bytes(total))
+        return (await self._meta.ask(_CHANGE, command, deadline)).status()
 
-    async def _job(self, deadline: float) -> IngestJob:
-        job: IngestJob = decode_job(await self._meta.ask("restore.job", b"", deadline))
-        return job
-
-    async def _serve_job(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_job(self, peer: NodeId, request: None) -> IngestJob:
         replica, evaluation = self._meta.leading()
-        job = evaluation.plain(JOB_KEY)
+        job = newest_job(evaluation)
         await confirm(replica)
         if job is None:
             raise NotFound(_NEVER)
         return job
 
-    async def _ask(self, asked: _RestoreCommand, deadline: float) -> IngestJob:
-        job: IngestJob = decode_job(
-            await self._meta.ask("restore.change", _encode(asked), deadline)
-        )
-        return job
-
-    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_asked(body)
+    async def _serve_change(self, peer: NodeId, request: _RestoreCommand) -> IngestJob:
 
         def changed(job: IngestJob | None, evaluation: Evaluation, draft: Draft) -> IngestJob:
             if job is None:
                 raise NotFound(_NEVER)
-            match asked.what:
+            match request.what:
                 case "give_up":
                     return given_up(job, evaluation, draft)
                 case "finish":
-                    return _finished(job, asked, self.partitions.count)
+                    return _finished(job, request, self.partitions.count)
                 case obstacle:
                     return _forced(job, obstacle)
 
@@ -264,7 +250,7 @@ class Restores:
 
     async def _change(
         self, change: Callable[[IngestJob | None, Evaluation, Draft], IngestJob]
-    ) -> bytes:
+    ) -> IngestJob:
         """Commit a job change. ``change`` may write to the draft only if it changes the job."""
         replica, evaluation = self._meta.leading()
         before, draft = newest_job(evaluation), self._meta.draft(replica)
@@ -278,7 +264,7 @@ class Restores:
         else:
             draft.put(JOB_KEY, encode_job(job))
             await self._meta.propose(replica, draft)
-        return encode_job(job)
+        return job
 
 
 def newest_job(evaluation: Evaluation) -> IngestJob | None:

@@ -24,6 +24,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.status import MoveStatus, RebalancingStatus
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, name_of
 from cluster_core.jobs.rebalance.rebalancer import Rebalancer
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.snapshots import Sender
@@ -57,10 +58,8 @@ class _Copies(msgspec.Struct, array_like=True, frozen=True):
     bytes: int
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_groups: Final = msgspec.msgpack.Decoder(list[GroupId]).decode
-_decode_copies: Final = msgspec.msgpack.Decoder(list[_Copies]).decode
-_decode_status: Final = msgspec.msgpack.Decoder(RebalancingStatus).decode
+_STATUS: Final = Method("rebalancing.status", EMPTY, RebalancingStatus)
+_COPIES: Final = Method("rebalancing.copies", list[GroupId], list[_Copies])
 
 
 class MoveRate:
@@ -110,8 +109,8 @@ class Progress:
         self._rebalancer = rebalancer
         self._snapshots = snapshots
         self._pace = MoveRate()
-        meta.serve("rebalancing.status", self._serve_status)
-        router.rpc.handle("rebalancing.copies", self._serve_copies)
+        meta.serve(_STATUS, self._serve_status)
+        router.rpc.serve(_COPIES, self._serve_copies)
 
     def note(self, before: GroupTable, after: GroupTable) -> None:
         """Record a table change. Every server measures, since any may become the meta leader."""
@@ -123,11 +122,11 @@ class Progress:
 
     async def status(self, deadline: float) -> RebalancingStatus:
         """Fetch the status from the meta leader. Raises NoLeader and OutcomeUnknown."""
-        return _decode_status(await self._meta.ask("rebalancing.status", b"", deadline))
+        return await self._meta.ask(_STATUS, None, deadline)
 
     # At the meta leader.
 
-    async def _serve_status(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_status(self, peer: NodeId, request: None) -> RebalancingStatus:
         replica, _ = self._meta.leading()
         await confirm(replica)
         self._placements.refresh()
@@ -140,7 +139,7 @@ class Progress:
             left = 1  # the last move is the meta group's
         wanted = self._rebalancer.wanted
         now = asyncio.get_running_loop().time()
-        status = RebalancingStatus(
+        return RebalancingStatus(
             paused=wanted.paused,
             leader_zones=list(wanted.leader_zones),
             moving=await self._moves(),
@@ -148,7 +147,6 @@ class Progress:
             seconds_left=None if wanted.paused else self._pace.seconds_for(left, now),
             stranded=stranded,
         )
-        return _encode(status)
 
     async def _moves(self) -> list[MoveStatus]:
         moving = {
@@ -165,31 +163,25 @@ class Progress:
             leader = self._router.leader(group)
             if leader is not None:
                 led.setdefault(leader, []).append(group)
-        deadline = within(LOOK_TIMEOUT_S)
+        call, deadline = self._router.rpc.call, within(LOOK_TIMEOUT_S)
         answers = await asyncio.gather(
-            *(self._ask(node, of, deadline) for node, of in sorted(led.items())),
+            *(call(node, _COPIES, of, deadline) for node, of in sorted(led.items())),
             return_exceptions=True,
         )
         return {
             copies.group: copies
             for answer in answers
             if not isinstance(answer, BaseException)
-            for copies in _decode_copies(answer)
+            for copies in answer
         }
-
-    async def _ask(self, leader: NodeId, groups: list[GroupId], deadline: float) -> bytes:
-        body = _encode(groups)
-        if leader == self._router.node_id:
-            return await self._serve_copies(leader, body)
-        return await self._router.rpc.request(leader, "rebalancing.copies", body, deadline=deadline)
 
     # At the leaders of partitions.
 
-    async def _serve_copies(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_copies(self, peer: NodeId, groups: list[GroupId]) -> list[_Copies]:
         self._placements.refresh()
         replicas = self._router.host.replicas
-        asked = [replicas[group] for group in _decode_groups(body) if group in replicas]
-        return _encode([self._copies(replica) for replica in asked if replica.is_leader])
+        asked = [replicas[group] for group in groups if group in replicas]
+        return [self._copies(replica) for replica in asked if replica.is_leader]
 
     def _copies(self, replica: Replica) -> _Copies:
         table = self._placements.tables[replica.group]

@@ -31,6 +31,7 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.errors import InvalidRequest, KotobaError, NoLeader
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
@@ -72,7 +73,8 @@ class _RebalanceCommand(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Rebalancing).decode
-_decode_asked: Final = msgspec.msgpack.Decoder(_RebalanceCommand).decode
+
+_CHANGE: Final = Method("rebalancing.change", _RebalanceCommand, Rebalancing)
 
 
 class Rebalancer:
@@ -111,7 +113,7 @@ class Rebalancer:
         """The last result of :meth:`unfinished`, after the inputs that it was computed from."""
         self._moves = False
         """True if the last log message said that replicas are moving."""
-        meta.serve("rebalancing.change", self._serve_change)
+        meta.serve(_CHANGE, self._serve_change)
 
     # Operator settings.
 
@@ -130,16 +132,14 @@ class Rebalancer:
         Returns once every move that may start now has started.
         """
         zones = None if leader_zones is None else tuple(leader_zones)
-        body = _encode(_RebalanceCommand(paused, zones))
-        return _decode(await self._meta.ask("rebalancing.change", body, deadline))
+        return await self._meta.ask(_CHANGE, _RebalanceCommand(paused, zones), deadline)
 
-    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_asked(body)
+    async def _serve_change(self, peer: NodeId, request: _RebalanceCommand) -> Rebalancing:
         replica, evaluation = self._meta.leading()
         before = self._newest(evaluation)
         after = Rebalancing(
-            before.paused if asked.paused is None else asked.paused,
-            before.leader_zones if asked.leader_zones is None else asked.leader_zones,
+            before.paused if request.paused is None else request.paused,
+            before.leader_zones if request.leader_zones is None else request.leader_zones,
         )
         if after == before:
             await confirm(replica)
@@ -149,7 +149,7 @@ class Rebalancer:
             await self._meta.propose(replica, draft)
         for _ in range(2):  # a round changes either members or replicas
             await self._look()
-        return _encode(after)
+        return after
 
     def _newest(self, evaluation: Evaluation) -> Rebalancing:
         value = evaluation.plain(keys.state(META_GROUP, _REBALANCING))

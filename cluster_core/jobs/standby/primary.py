@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.api_keys import ApiKeys
@@ -38,11 +37,13 @@ from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import RAW, Method
 from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["Primary", "pin_of"]
 
-_decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
+
+_CHANGE: Final = Method("follow.asked", RAW, StandbyState)
 
 
 def pin_of(follower: str) -> str:
@@ -103,7 +104,7 @@ class Primary:
         self._api_keys = api_keys
         self._restart_fence = restart_fence
         self._address = address
-        meta.serve("follow.asked", self._serve_change)
+        meta.serve(_CHANGE, self._serve_change)
 
     async def answer(self, body: bytes) -> bytes:
         """Serve one request. Raises NotFound if it is for another cluster, or a specific
@@ -125,9 +126,7 @@ class Primary:
                 with suppress(NotFound):
                     await self._backups.pins.remove(pin_of(asked.follower), deadline)
             case _:
-                standby_state = _decode_standby_state(
-                    await self._meta.ask("follow.asked", body, deadline)
-                )
+                standby_state = await self._meta.ask(_CHANGE, body, deadline)
                 answer = replace(answer, standby_state=standby_state)
         return encode(replace(answer, now=self._clock.now()))
 
@@ -213,7 +212,7 @@ class Primary:
 
     # At the leader of the meta group.
 
-    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_change(self, peer: NodeId, body: bytes) -> StandbyState:
         asked = decode_asked(body)
 
         def changed(
@@ -224,7 +223,7 @@ class Primary:
             change = _fenced if asked.what == "fence" else _given_way
             return change(asked, standby_state, evaluation, draft)
 
-        return encode(await self._standby_states.change(changed))
+        return await self._standby_states.change(changed)
 
     def _handed_over(
         self,

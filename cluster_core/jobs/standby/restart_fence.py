@@ -18,7 +18,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -27,10 +26,10 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId
-from cluster_core.common.wire import UNREADABLE
 from cluster_core.jobs.backup.pins import PINS_MAX, Pins
 from cluster_core.jobs.standby.state import StandbyStateTable
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.methods import EMPTY, Method
 
 __all__ = ["PATIENCE_S", "RestartFence"]
 
@@ -53,7 +52,7 @@ class _Heard(msgspec.Struct, array_like=True, frozen=True):
     ages_s: dict[str, float]
 
 
-_decode_heard: Final = msgspec.msgpack.Decoder(_Heard).decode
+_HEARD: Final = Method("follow.heard", EMPTY, _Heard)
 
 
 class RestartFence:
@@ -77,7 +76,7 @@ class RestartFence:
         self._led_at = 0.0
         self._led_since: float | None = None
         self._is_leaderless = asyncio.Event()
-        meta.serve("follow.heard", self._serve_heard)
+        meta.serve(_HEARD, self._serve_heard)
 
     def hear(self, pin: str) -> None:
         """Record that the standby with this pin has not been promoted."""
@@ -112,7 +111,7 @@ class RestartFence:
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
-            peers = await self._ask_peers()
+            peers = await self._meta.ask_peers(_HEARD, None, within(ANSWERS_S))
             self.look()
             state = self._standby_states.applied().state
             has_gone_on = 2 * sum(not peer.is_holding for peer in peers) > self._size()
@@ -131,17 +130,10 @@ class RestartFence:
             log.warning("no longer waiting for the silent standby %s", ", ".join(sorted(unheard)))
         return not unheard or waited_s >= PATIENCE_S
 
-    async def _ask_peers(self) -> list[_Heard]:
-        peers: list[_Heard] = []
-        for answer in await self._meta.ask_peers("follow.heard", b"", within(ANSWERS_S)):
-            with suppress(*UNREADABLE):
-                peers.append(_decode_heard(answer))
-        return peers
-
     def _heard(self) -> _Heard:
         now = within(0)
         ages_s = {pin: now - at for pin, at in self._asked_at.items()}
         return _Heard(self._host.holds_writes, ages_s)
 
-    async def _serve_heard(self, peer: NodeId, body: bytes) -> bytes:
-        return msgspec.msgpack.encode(self._heard())
+    async def _serve_heard(self, peer: NodeId, request: None) -> _Heard:
+        return self._heard()

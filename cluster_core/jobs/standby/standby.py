@@ -30,11 +30,12 @@ from cluster_core.jobs.standby.driver import StandbyDriver
 from cluster_core.jobs.standby.initial_copy import InitialCopy
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.primary import Primary, pin_of
-from cluster_core.jobs.standby.protocol import PrimaryLink, encode
+from cluster_core.jobs.standby.protocol import PrimaryLink
 from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import Codec, Method
 from cluster_core.replication.router import Router
 from cluster_core.topology.membership.bootstrap import InitialCluster
 
@@ -52,9 +53,8 @@ class _Begin(msgspec.Struct, array_like=True, frozen=True):
     api_keys: list[ApiKey]
 
 
-_decode_begin: Final = msgspec.msgpack.Decoder(_Begin).decode
-_decode_wish: Final = msgspec.msgpack.Decoder(Wish).decode
-_decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
+_BEGIN: Final = Method("follow.begin", _Begin, StandbyState)
+_WISH: Final[Method[Wish, StandbyState]] = Method("follow.wish", Codec.msgpack(Wish), StandbyState)
 
 
 class Standby:
@@ -123,8 +123,8 @@ class Standby:
             limits=config.limits,
             on_change=on_change,
         )
-        meta.serve("follow.begin", self._serve_begin)
-        meta.serve("follow.wish", self._serve_wish)
+        meta.serve(_BEGIN, self._serve_begin)
+        meta.serve(_WISH, self._serve_wish)
 
     async def follow(self, address: str, deadline: Callable[[], float]) -> FollowStatus:
         """Start following. ``deadline`` is called again after the primary responds."""
@@ -138,10 +138,8 @@ class Standby:
             raise InvalidRequest(
                 "the clocks of the primary are ahead of those here: synchronize them"
             )
-        begin = encode(_Begin(answer.cluster, address, answer.api_keys))
-        return self._status(
-            _decode_standby_state(await self._meta.ask("follow.begin", begin, deadline()))
-        )
+        begin = _Begin(answer.cluster, address, answer.api_keys)
+        return self._status(await self._meta.ask(_BEGIN, begin, deadline()))
 
     async def _require_empty(self) -> None:
         try:
@@ -168,7 +166,7 @@ class Standby:
         return self._status(standby_state)
 
     async def _ask(self, wish: Wish, deadline: float) -> StandbyState:
-        return _decode_standby_state(await self._meta.ask("follow.wish", encode(wish), deadline))
+        return await self._meta.ask(_WISH, wish, deadline)
 
     def known(self) -> FollowStatus | None:
         """Return the locally applied status, which may be stale."""
@@ -200,27 +198,26 @@ class Standby:
 
     # At the leader of the meta group.
 
-    async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_begin(body)
+    async def _serve_begin(self, peer: NodeId, request: _Begin) -> StandbyState:
 
         def changed(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
             if (
                 standby_state.state in ("copying", "following")
-                and standby_state.other == asked.other
+                and standby_state.other == request.other
             ):
                 return standby_state
             _require_free(standby_state)
-            job = IngestJob(0, initial=f"a copy of {asked.address}", source=asked.address)
+            job = IngestJob(0, initial=f"a copy of {request.address}", source=request.address)
             draft.put(JOB_KEY, encode_job(begun(job, newest_job(evaluation), evaluation, draft)))
-            self._api_keys.borrow(draft, evaluation, asked.api_keys)
-            return StandbyState("copying", asked.other, asked.address)
+            self._api_keys.borrow(draft, evaluation, request.api_keys)
+            return StandbyState("copying", request.other, request.address)
 
-        return encode(await self.standby_states.change(changed))
+        return await self.standby_states.change(changed)
 
-    async def _serve_wish(self, peer: NodeId, body: bytes) -> bytes:
-        wished = _WISHES[_decode_wish(body)]
+    async def _serve_wish(self, peer: NodeId, wish: Wish) -> StandbyState:
+        wished = _WISHES[wish]
 
         def changed(before: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
             standby_state = wished(before, evaluation, draft)
@@ -228,7 +225,7 @@ class Standby:
                 self._pins.write(draft, evaluation, pin_of(standby_state.other), None)
             return standby_state
 
-        return encode(await self.standby_states.change(changed))
+        return await self.standby_states.change(changed)
 
 
 def _text(timestamp: Timestamp) -> str | None:

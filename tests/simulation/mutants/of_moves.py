@@ -56,14 +56,12 @@ def moves_by_an_old_table(patch: pytest.MonkeyPatch) -> None:
 def accepts_stale_placement_reports(patch: pytest.MonkeyPatch) -> None:
     """A leader's report is accepted regardless of the table version it was based on."""
 
-    async def take_it(self: Placements, peer: NodeId, body: bytes) -> bytes:
-        sight = placements._decode_observation(body)
+    async def take_it(self: Placements, peer: NodeId, observation: placements._Observation) -> None:
         replica, evaluation = self._meta.leading()
-        before = self._table(evaluation, sight.group)
-        configuration = decode_configuration(sight.configuration)
-        after = observed(before, configuration, sight.highest)
-        await self._put(replica, sight.group, before, after)
-        return b""
+        before = self._table(evaluation, observation.group)
+        configuration = decode_configuration(observation.configuration)
+        after = observed(before, configuration, observation.highest)
+        await self._put(replica, observation.group, before, after)
 
     patch.setattr(Placements, "_serve_observation", take_it)
 

@@ -11,6 +11,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
+from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 from tests.simulation.harness.world import World, play
@@ -19,6 +20,7 @@ from tests.simulation.schedules.steps import leading, set_links, settle
 pytestmark = pytest.mark.simulation
 
 MOTTO = b"motto"
+CHANGE = Method("motto.change", str, EMPTY)
 
 
 class Motto:
@@ -26,7 +28,7 @@ class Motto:
 
     def __init__(self, meta: MetaGroup) -> None:
         self._meta = meta
-        meta.serve("motto.change", self._serve_change)
+        meta.serve(CHANGE, self._serve_change)
 
     def known(self) -> str:
         """Return the motto in the local replica, which may lag by a heartbeat."""
@@ -36,19 +38,18 @@ class Motto:
 
     async def change(self, motto: str, deadline: float) -> None:
         """Change the motto, and return once the change is committed."""
-        await self._meta.ask("motto.change", motto.encode(), deadline)
+        await self._meta.ask(CHANGE, motto, deadline)
 
     # At the meta leader.
 
-    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_change(self, peer: NodeId, motto: str) -> None:
         replica, evaluation = self._meta.leading()
-        if evaluation.plain(keys.state(META_GROUP, MOTTO)) == body:
+        if evaluation.plain(keys.state(META_GROUP, MOTTO)) == motto.encode():
             await confirm(replica)  # required before any response that proposes nothing
-            return b""
+            return
         draft = self._meta.draft(replica)
-        draft.put(keys.state(META_GROUP, MOTTO), body)
+        draft.put(keys.state(META_GROUP, MOTTO), motto.encode())
         await self._meta.propose(replica, draft)
-        return b""
 
 
 @pytest.mark.slow
