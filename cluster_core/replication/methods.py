@@ -8,7 +8,8 @@ A method is declared once, beside its handler, and both ends use the declaration
     table = await rpc.call(server, _PUT, _PinRequest(...), deadline)
 
 A type travels as msgpack, and is validated when it arrives. A :class:`Codec` in its place chooses
-another encoding. Names and encodings are the wire protocol, so a release never changes them.
+another encoding, such as ``encode_message`` for property values. Names and encodings are the wire
+protocol, so a release never changes them.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ leader serves T only if a majority has acknowledged a clock >= T. A frame whose 
 far ahead is dropped unread.
 
 Methods are declared in ``methods.py``, served with :meth:`PeerRpc.serve` and called with
-:meth:`PeerRpc.call`. These rest on ``handle`` and ``request``, which carry bytes. Only the paths of
-every read, write and heartbeat use those directly.
+:meth:`PeerRpc.call`. These rest on ``handle`` and ``request``, which carry bytes. Hot paths, and
+methods that encode their bodies piecemeal, use those directly.
 
 Only *timeless* requests and their responses carry no clock. They detect clock skew and failures, so
 they must get through even when a clock is wrong.

@@ -13,13 +13,11 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-import msgspec
-
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock, wall_of
 from cluster_core.common.ports import Random
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
-from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, RequestError
+from cluster_core.errors import Conflict, RequestError
 from cluster_core.graph.evaluation.decompose_transaction import (
     FetchedState,
     StateRequest,
@@ -44,7 +42,13 @@ from cluster_core.txn.edge_claims import EdgeClaims
 from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_record_quota
 from cluster_core.txn.items import TransactionItem, result_of
 from cluster_core.txn.key_owners import KeyOwners
-from cluster_core.txn.participant import PARTS_PER_TURN, LocksHeld, Participant, wait_or_die_for
+from cluster_core.txn.participant import (
+    PARTS_PER_TURN,
+    SHOW,
+    LocksHeld,
+    Participant,
+    wait_or_die_for,
+)
 from cluster_core.txn.read_validation import (
     conflicting_reader,
     conflicting_writer,
@@ -58,8 +62,6 @@ __all__ = ["AtomicExecutor"]
 LOOKS_AT_ONCE: Final = 8
 """Partitions queried concurrently to decompose a large statement, at a few milliseconds each."""
 
-_encode_wanted = msgspec.msgpack.Encoder().encode
-_decode_shown = msgspec.msgpack.Decoder(FetchedState).decode
 
 Parts = list[tuple[int, int, Part]]
 """(operation index, partition, part) triples."""
@@ -185,16 +187,12 @@ class AtomicExecutor:
         return {want.group: shown for want, shown in zip(looks, found, strict=True)}
 
     async def _look_at(self, want: StateRequest, deadline: float) -> FetchedState:
-        async def ask(node: NodeId) -> bytes:
+        async def ask(node: NodeId) -> FetchedState:
             if node == self._router.node_id:
-                return _encode_wanted(self._participant.show(want))
-            try:
-                body = _encode_wanted(want)
-                return await self._router.rpc.request(node, "txn.show", body, deadline=deadline)
-            except OutcomeUnknown as error:
-                raise NoLeader(error.detail) from error  # only a read, so safe to retry
+                return self._participant.show(want)
+            return await self._router.rpc.call(node, SHOW, want, deadline)
 
-        return _decode_shown(await self._router.at_leader(want.group, deadline, ask))
+        return await self._router.at_leader(want.group, deadline, ask)
 
     def _begin(
         self,

@@ -51,6 +51,7 @@ from cluster_core.graph.evaluation.evaluate_write_set import Writes, delete_edge
 from cluster_core.graph.evaluation.parts import Change, DropEdge, DropEdgeIn, encode_change
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.storage import keys, mvcc
@@ -105,8 +106,10 @@ class DetachRequest(msgspec.Struct, array_like=True, frozen=True):
     commit: Timestamp
 
 
-_decode_detach = message_decoder(DetachRequest)
-_decode_request = message_decoder(EdgesRequest)
+_DETACH: Final = Method("txn.detach", Codec(encode_message, message_decoder(DetachRequest)), EMPTY)
+_DELETE_EDGES: Final = Method(
+    "txn.edges", Codec(encode_message, message_decoder(EdgesRequest)), EMPTY
+)
 
 
 class EdgeDeletion:
@@ -130,8 +133,8 @@ class EdgeDeletion:
         """Resume position by transaction and list. All edges up to it are deleted. It outlives
         the deletion, so that a repeated request need not read all the tombstones.
         """
-        router.rpc.handle("txn.edges", self._serve_edges)
-        router.rpc.handle("txn.detach", self._serve_detach)
+        router.rpc.serve(_DELETE_EDGES, self._serve_edges)
+        router.rpc.serve(_DETACH, self._serve_detach)
 
     async def check_edge_count(self, home: GroupId, vertex: EntityId) -> None:
         """Raise TooLarge if the vertex has more than ``detach_edges_max`` edges during this
@@ -171,22 +174,18 @@ class EdgeDeletion:
         return group_of(partition_of(vertex, self._partition_count))
 
     async def _detach_at_leader(self, request: DetachRequest) -> None:
-        async def ask(node: NodeId) -> bytes:
-            body, deadline = encode_message(request), in_ms(DETACH_WAIT_MS)
-            if node == self._router.node_id:
-                return await self._serve_detach(node, body)
-            return await self._router.rpc.request(node, "txn.detach", body, deadline=deadline)
+        async def ask(node: NodeId) -> None:
+            await self._router.rpc.call(node, _DETACH, request, in_ms(DETACH_WAIT_MS))
 
         await self._router.at_leader(self._group_of(request.vertex), self._deadline(), ask)
 
-    async def _serve_detach(self, peer: NodeId, body: bytes) -> bytes:
-        request, deadline = _decode_detach(body), in_ms(DETACH_WAIT_MS)
+    async def _serve_detach(self, peer: NodeId, request: DetachRequest) -> None:
+        deadline = in_ms(DETACH_WAIT_MS)
         while request.transaction in self._running and self._router.may_try_again(deadline):  # noqa: ASYNC110
             await asyncio.sleep(RETRY_DELAY_S)
         replica, _ = self._router.leading(self._group_of(request.vertex))
         await confirm(replica)  # a deposed leader may not know all edges
         await self._detach_here(request)
-        return b""
 
     async def _detach_here(self, request: DetachRequest) -> None:
         transaction, vertex = request.transaction, request.vertex
@@ -285,20 +284,17 @@ class EdgeDeletion:
     async def _delete_at(self, request: EdgesRequest, turns: asyncio.Semaphore) -> None:
         """Send a chunk to the leader of its group, once ``turns`` admits it."""
 
-        async def ask(node: NodeId) -> bytes:
+        async def ask(node: NodeId) -> None:
             if node == self._router.node_id:
                 await self._delete_here(request)
-                return b""
-            body = encode_message(request)
-            deadline = self._deadline()
-            return await self._router.rpc.request(node, "txn.edges", body, deadline=deadline)
+            else:
+                await self._router.rpc.call(node, _DELETE_EDGES, request, self._deadline())
 
         async with turns:
             await self._router.at_leader(request.group, self._deadline(), ask)
 
-    async def _serve_edges(self, peer: NodeId, body: bytes) -> bytes:
-        await self._delete_here(_decode_request(body))
-        return b""
+    async def _serve_edges(self, peer: NodeId, request: EdgesRequest) -> None:
+        await self._delete_here(request)
 
     async def _delete_here(self, request: EdgesRequest) -> None:
         """Delete a chunk and wait until it is applied. Raises NoLeader, StorageFull and the

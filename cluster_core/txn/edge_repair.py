@@ -49,6 +49,7 @@ from cluster_core.graph.evaluation.parts import DropEdge, LockKind, encode_chang
 from cluster_core.graph.indexes.definitions import PRESENT
 from cluster_core.graph.model.records import EDGE, VERTEX, edge_ends, record_kind
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
@@ -98,9 +99,8 @@ class _Found(IntEnum):
     LOCKED = 2
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_question: Final = msgspec.msgpack.Decoder(_Request).decode
-_decode_answer: Final = msgspec.msgpack.Decoder(list[_Found]).decode
+_EDGES: Final = Method("mend.edges", _Request, list[_Found])
+_ENTRIES: Final = Method("mend.entries", _Request, list[_Found])
 
 
 class EdgeRepair:
@@ -121,8 +121,8 @@ class EdgeRepair:
         self._limits = config.limits
         self._partition_count = partition_count
         self._mark = cluster_id.encode()
-        router.rpc.handle("mend.edges", self._serve_edges)
-        router.rpc.handle("mend.entries", self._serve_entries)
+        router.rpc.serve(_EDGES, self._serve_edges)
+        router.rpc.serve(_ENTRIES, self._serve_entries)
 
     async def run(self) -> None:
         """Repair the partitions that this server leads, until cancelled."""
@@ -227,34 +227,23 @@ class EdgeRepair:
             for half, found in zip(question.halves, answer, strict=True)
         }
 
-    async def _ask(self, question: _Request, table: bytes) -> list[_Found]:
-        is_edge = table == keys.OUT
-        method = "mend.entries" if is_edge else "mend.edges"
-        serve = self._serve_entries if is_edge else self._serve_edges
-        body, deadline = _encode(question), self._deadline()
+    async def _ask(self, request: _Request, table: bytes) -> list[_Found]:
+        method = _ENTRIES if table == keys.OUT else _EDGES
+        return await self._router.call_leader(request.group, method, request, self._deadline())
 
-        async def ask(node: NodeId) -> bytes:
-            if node == self._router.node_id:
-                return await serve(node, body)
-            return await self._router.rpc.request(node, method, body, deadline=deadline)
-
-        return _decode_answer(await self._router.at_leader(question.group, deadline, ask))
-
-    async def _serve_edges(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_edges(self, peer: NodeId, request: _Request) -> list[_Found]:
         """Report which of the edges exist here."""
-        question = _decode_question(body)
-        replica, evaluation = self._router.leading(question.group)
-        answer = [_edge(evaluation, half) for half in question.halves]
+        replica, evaluation = self._router.leading(request.group)
+        answer = [_edge(evaluation, half) for half in request.halves]
         await confirm(replica)
-        return _encode(answer)
+        return answer
 
-    async def _serve_entries(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_entries(self, peer: NodeId, request: _Request) -> list[_Found]:
         """Add the missing IN entries of the edges, and report those whose target is gone."""
-        question = _decode_question(body)
-        replica, evaluation = self._router.leading(question.group)
-        answer = [_target(evaluation, half) for half in question.halves]
+        replica, evaluation = self._router.leading(request.group)
+        answer = [_target(evaluation, half) for half in request.halves]
         draft = self._draft(replica, evaluation)
-        for half, found in zip(question.halves, answer, strict=True):
+        for half, found in zip(request.halves, answer, strict=True):
             if found is _Found.THERE:
                 key = _entry_key(evaluation, half)
                 entry = evaluation.newest(key)
@@ -264,7 +253,7 @@ class EdgeRepair:
             await replica.propose(draft, self._deadline())
         else:
             await confirm(replica)
-        return _encode(answer)
+        return answer
 
     async def _delete(
         self, replica: Replica, evaluation: Evaluation, table: bytes, gone: Sequence[_Half]

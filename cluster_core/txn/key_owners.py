@@ -14,13 +14,13 @@ import msgspec
 
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
 from cluster_core.common.types import Digest, GroupId, NodeId, group_of
-from cluster_core.errors import Conflict, KotobaError, NoLeader, OutcomeUnknown, Unavailable
+from cluster_core.errors import Conflict, KotobaError, Unavailable
 from cluster_core.graph.evaluation.key_ownership import is_dropped, owner_of
 from cluster_core.graph.evaluation.parts import LockKind
 from cluster_core.graph.indexes.unique import DROPPED, UniqueKey, lock_of, partition_of_key
 from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import Method
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.rpc import decoded
 
 __all__ = ["KeyOwners"]
 
@@ -31,9 +31,7 @@ class _Request(msgspec.Struct, array_like=True, frozen=True):
     timeout_ms: Milliseconds
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_question: Final = msgspec.msgpack.Decoder(_Request).decode
-_decode_answer: Final = msgspec.msgpack.Decoder(list[Digest | None]).decode
+_OWNERS: Final = Method("txn.owners", _Request, list[Digest | None], read_only=True)
 """An owner is None if the key's index was dropped."""
 
 
@@ -43,7 +41,7 @@ class KeyOwners:
     def __init__(self, router: Router, partition_count: int) -> None:
         self._router = router
         self._partition_count = partition_count
-        router.rpc.handle("txn.owners", self._serve)
+        router.rpc.serve(_OWNERS, self._serve)
 
     async def find(self, keys: Iterable[UniqueKey], deadline: float) -> dict[UniqueKey, Digest]:
         """Return the owner of each key, or ``b""`` if it is free.
@@ -84,20 +82,16 @@ class KeyOwners:
     async def _find_at(
         self, group: GroupId, keys: list[UniqueKey], deadline: float
     ) -> Sequence[Digest | None]:
-        async def ask(node: NodeId) -> bytes:
+        async def ask(node: NodeId) -> list[Digest | None]:
             if node == self._router.node_id:
-                return _encode(await self._owners(group, keys, deadline))
-            body = _encode(_Request(group, keys, left_ms(deadline)))
-            try:
-                return await self._router.rpc.request(node, "txn.owners", body, deadline=deadline)
-            except OutcomeUnknown as error:
-                raise NoLeader(error.detail) from error  # only a read, so safe to retry
+                return await self._owners(group, keys, deadline)
+            request = _Request(group, keys, left_ms(deadline))
+            return await self._router.rpc.call(node, _OWNERS, request, deadline)
 
-        return decoded(await self._router.at_leader(group, deadline, ask), _decode_answer)
+        return await self._router.at_leader(group, deadline, ask)
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_question(body)
-        return _encode(await self._owners(asked.group, asked.keys, in_ms(asked.timeout_ms)))
+    async def _serve(self, peer: NodeId, request: _Request) -> list[Digest | None]:
+        return await self._owners(request.group, request.keys, in_ms(request.timeout_ms))
 
     async def _owners(
         self, group: GroupId, keys: Sequence[UniqueKey], deadline: float

@@ -42,6 +42,7 @@ from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.locks import Priority
+from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.segments import is_complete, is_segment, outcome_key, transaction_of
@@ -65,7 +66,9 @@ from cluster_core.txn.records import (
 
 __all__ = [
     "BEGIN_FLOOR",
+    "CHECK",
     "PARTS_PER_TURN",
+    "SHOW",
     "LocksHeld",
     "Participant",
     "PartsRefused",
@@ -97,8 +100,9 @@ FIND_LEADER_S: Final = 0.5
 _encode = encode_message
 _decode_prepare = message_decoder(PrepareRequest)
 _decode_resolve = msgspec.msgpack.Decoder(ResolveRequest).decode
-_decode_wanted = msgspec.msgpack.Decoder(StateRequest).decode
-_decode_check = msgspec.msgpack.Decoder(CheckRequest).decode
+
+SHOW: Final = Method("txn.show", StateRequest, FetchedState, read_only=True)
+CHECK: Final = Method("txn.check", CheckRequest, Decision)
 
 
 class LocksHeld(Exception):
@@ -284,8 +288,8 @@ class Participant:
         self._resolving = asyncio.Semaphore(RESOLUTIONS_IN_FLIGHT)
         router.rpc.handle("txn.prepare", self._serve_prepare)
         router.rpc.handle("txn.resolve", self._serve_resolve)
-        router.rpc.handle("txn.check", self._serve_check)
-        router.rpc.handle("txn.show", self._serve_show)
+        router.rpc.serve(CHECK, self._serve_check)
+        router.rpc.serve(SHOW, self._serve_show)
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -560,8 +564,8 @@ class Participant:
         _, evaluation = self._router.leading(want.group)
         return show(want, evaluation, self._config.limits)
 
-    async def _serve_show(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(self.show(_decode_wanted(body)))
+    async def _serve_show(self, peer: NodeId, want: StateRequest) -> FetchedState:
+        return self.show(want)
 
     # Recovery.
 
@@ -588,7 +592,7 @@ class Participant:
             await confirm(replica)
         return False
 
-    async def _serve_check(self, peer: NodeId, body: bytes) -> bytes:
+    async def _serve_check(self, peer: NodeId, request: CheckRequest) -> Decision:
         deadline = in_ms(self._config.limits.timeout_ms)
-        prepared = await self.check(_decode_check(body), deadline)
-        return _encode(Decision(1 if prepared else 0))
+        prepared = await self.check(request, deadline)
+        return Decision(1 if prepared else 0)

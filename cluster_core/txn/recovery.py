@@ -32,12 +32,13 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import StoredIntent
+from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.segments import is_segment, transaction_of
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import forget
-from cluster_core.txn.participant import Participant, begin_floor, find_leaders
+from cluster_core.txn.participant import CHECK, Participant, begin_floor, find_leaders
 from cluster_core.txn.records import (
     CheckRequest,
     DecideRequest,
@@ -82,9 +83,9 @@ peer.
 
 _Found = TypeVar("_Found")
 
-_decode_decide = msgspec.msgpack.Decoder(DecideRequest).decode
-_decode_transactions = msgspec.msgpack.Decoder(list[bytes]).decode
-_decode_decision = msgspec.msgpack.Decoder(Decision).decode
+
+_DECIDE: Final = Method("txn.decide", DecideRequest, Decision)
+_ACTIVE: Final = Method("txn.in_hand", list[bytes], list[bytes])
 
 
 class Recovery:
@@ -106,8 +107,8 @@ class Recovery:
         self._coordinated: dict[bytes, asyncio.Future[None]] = {}
         """Transactions that this server is coordinating. Each future completes when it is done."""
         self._turns = asyncio.Semaphore(RECOVERIES_MAX)
-        router.rpc.handle("txn.decide", self._serve_decide)
-        router.rpc.handle("txn.in_hand", self._serve_active)
+        router.rpc.serve(_DECIDE, self._serve_decide)
+        router.rpc.serve(_ACTIVE, self._serve_active)
 
     @contextmanager
     def coordinating(self, transactions: Sequence[bytes]) -> Iterator[None]:
@@ -135,22 +136,20 @@ class Recovery:
 
         A live coordinator is given time to finish first.
         """
-        body = msgspec.msgpack.encode(DecideRequest(home, transaction, begin))
+        request = DecideRequest(home, transaction, begin)
 
-        async def ask(node: NodeId) -> bytes:
+        async def ask(node: NodeId) -> Timestamp:
             if node == self._router.node_id:
-                commit = await self._decide_here(home, transaction, begin, deadline)
-                return msgspec.msgpack.encode(Decision(commit))
-            return await self._router.rpc.request(node, "txn.decide", body, deadline=deadline)
+                return await self._decide_here(home, transaction, begin, deadline)
+            return (await self._router.rpc.call(node, _DECIDE, request, deadline)).commit
 
-        return _decode_decision(await self._router.at_leader(home, deadline, ask)).commit
+        return await self._router.at_leader(home, deadline, ask)
 
-    async def _serve_decide(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_decide(body)
+    async def _serve_decide(self, peer: NodeId, request: DecideRequest) -> Decision:
         commit = await self._decide_here(
             request.home, request.transaction, request.begin, self._deadline()
         )
-        return msgspec.msgpack.encode(Decision(commit))
+        return Decision(commit)
 
     async def _decide_here(
         self, home: GroupId, transaction: bytes, begin: Timestamp, deadline: float
@@ -223,16 +222,12 @@ class Recovery:
         return all(answers)
 
     async def _check(self, request: CheckRequest, deadline: float) -> bool:
-        body = msgspec.msgpack.encode(request)
-
-        async def ask(node: NodeId) -> bytes:
+        async def ask(node: NodeId) -> bool:
             if node == self._router.node_id:
-                prepared = await self._participant.check(request, deadline)
-                return msgspec.msgpack.encode(Decision(1 if prepared else 0))
-            return await self._router.rpc.request(node, "txn.check", body, deadline=deadline)
+                return await self._participant.check(request, deadline)
+            return (await self._router.rpc.call(node, CHECK, request, deadline)).commit == 1
 
-        answer = await self._router.at_leader(request.group, deadline, ask)
-        return _decode_decision(answer).commit == 1
+        return await self._router.at_leader(request.group, deadline, ask)
 
     async def _settle_staged(
         self,
@@ -308,10 +303,10 @@ class Recovery:
     ) -> list[StoredIntent]:
         if node == self._router.node_id:
             return intents
-        body = msgspec.msgpack.encode([intent.transaction for intent in intents])
+        transactions = [intent.transaction for intent in intents]
         deadline = in_ms(self._config.replication.coordinator_silence_ms)
         try:
-            answer = await self._router.rpc.request(node, "txn.in_hand", body, deadline=deadline)
+            active = await self._router.rpc.call(node, _ACTIVE, transactions, deadline)
         except KotobaError as error:
             log.debug(
                 "querying coordinators for group %d failed, will retry: %s",
@@ -319,15 +314,13 @@ class Recovery:
                 error.detail,
             )
             return []
-        in_hand = frozenset(_decode_transactions(answer))
-        now = asyncio.get_running_loop().time()
+        in_hand, now = frozenset(active), asyncio.get_running_loop().time()
         for transaction in in_hand:
             replica.intents.heard_of(transaction, now)
         return [intent for intent in intents if intent.transaction not in in_hand]
 
-    async def _serve_active(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_transactions(body)
-        return msgspec.msgpack.encode([one for one in asked if self._is_active(one)])
+    async def _serve_active(self, peer: NodeId, request: list[bytes]) -> list[bytes]:
+        return [one for one in request if self._is_active(one)]
 
     async def _led(self, groups: Sequence[GroupId]) -> set[GroupId]:
         """Return the ``groups`` that have a leader now or soon.

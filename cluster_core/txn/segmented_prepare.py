@@ -37,6 +37,7 @@ from cluster_core.errors import (
 from cluster_core.graph.evaluation.parts import Part
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.values import encode_message, message_decoder
+from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.replication.segments import segment_id
 from cluster_core.txn.attempt import Transaction
@@ -63,7 +64,9 @@ class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
     timeout_ms: Milliseconds
 
 
-_decode_request = message_decoder(SegmentRequest)
+_SEGMENT: Final = Method(
+    "txn.segment", Codec(encode_message, message_decoder(SegmentRequest)), EMPTY
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +86,7 @@ class SegmentedPrepare:
         self._limits = limits
         self._turn = asyncio.Lock()
         """Gives each segment that is evaluated here an event-loop turn of its own."""
-        router.rpc.handle("txn.segment", self._serve)
+        router.rpc.serve(_SEGMENT, self._serve)
 
     # The coordinator.
 
@@ -127,22 +130,20 @@ class SegmentedPrepare:
         name = segment_id(transaction.id, next(attempt.numbers), is_last=is_last)
         item = PrepareItem(name, transaction.begin, transaction.home, group, parts)
 
-        async def ask(node: NodeId) -> bytes:
+        async def ask(node: NodeId) -> None:
             if node == self._router.node_id:
                 await self._prepare_here(item, deadline)
-                return b""
-            body = encode_message(SegmentRequest(item, left_ms(deadline)))
-            return await self._router.rpc.request(node, "txn.segment", body, deadline=deadline)
+            else:
+                request = SegmentRequest(item, left_ms(deadline))
+                await self._router.rpc.call(node, _SEGMENT, request, deadline)
 
         transaction.holding.add(group)
         await self._router.at_leader(group, deadline, ask)
 
     # The participant.
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_request(body)
+    async def _serve(self, peer: NodeId, request: SegmentRequest) -> None:
         await self._prepare_here(request.item, in_ms(request.timeout_ms))
-        return b""
 
     async def _prepare_here(self, item: PrepareItem, deadline: float) -> None:
         patience = min(deadline, within(YOUNGER_WAIT_S))
