@@ -53,6 +53,7 @@ from cluster_core.graph.evaluation.parts import decode_change
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.events import Change, Resolved
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.methods import Method
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 
@@ -116,11 +117,8 @@ class _PortionsRequest(msgspec.Struct, array_like=True, frozen=True):
     limit: _Limit
 
 
-_encode = msgspec.msgpack.Encoder().encode
-_decode_request = msgspec.msgpack.Decoder(_PortionsRequest).decode
-_decode_portions = msgspec.msgpack.Decoder(list[Portion]).decode
-_decode_piece_request = msgspec.msgpack.Decoder(_PieceRequest).decode
-_decode_piece = msgspec.msgpack.Decoder(list[_Stored]).decode
+_PORTIONS: Final = Method("feed", _PortionsRequest, list[Portion])
+_PIECE: Final = Method("feed.piece", _PieceRequest, list[_Stored])
 
 
 def read_portion(
@@ -184,8 +182,8 @@ class Feed:
         self._told_at = 0.0
         """The time at which the last Resolved was published."""
         self._tasks: set[asyncio.Task[None]] = set()
-        router.rpc.handle("feed", self._serve)
-        router.rpc.handle("feed.piece", self._serve_piece)
+        router.rpc.serve(_PORTIONS, self._serve)
+        router.rpc.serve(_PIECE, self._serve_piece)
 
     # Publishing.
 
@@ -386,21 +384,18 @@ class Feed:
         self, nodes: dict[NodeId, dict[GroupId, int]], after: Timestamp, upto: Timestamp
     ) -> list[Portion]:
         requests = {
-            node: _encode(_PortionsRequest(groups, after, upto, self._limit))
+            node: _PortionsRequest(groups, after, upto, self._limit)
             for node, groups in nodes.items()
         }
         answers = await asyncio.gather(
-            *(self._sources.ask(node, "feed", body) for node, body in requests.items())
+            *(self._sources.ask(node, _PORTIONS, request) for node, request in requests.items())
         )
-        return [portion for answer in answers for portion in _decode_portions(answer)]
+        return [portion for answer in answers for portion in answer]
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_request(body)
+    async def _serve(self, peer: NodeId, request: _PortionsRequest) -> list[Portion]:
         for group, index in request.groups.items():
             await self._sources.wait_for(group, index)
-        return _encode(
-            await self._read_here(request.groups, request.after, request.upto, request.limit)
-        )
+        return await self._read_here(request.groups, request.after, request.upto, request.limit)
 
     # Reading one large timestamp in pieces.
 
@@ -410,9 +405,8 @@ class Feed:
         if self._sources.is_here(group, timestamp):
             return self._piece_here(group, timestamp, after, SLICE_CHANGES)
         index = self._sources.closed_index(group)
-        body = _encode(_PieceRequest(group, index, timestamp, after, SLICE_CHANGES))
-        node = self._sources.reader_of(group)
-        return _decode_piece(await self._sources.ask(node, "feed.piece", body))
+        request = _PieceRequest(group, index, timestamp, after, SLICE_CHANGES)
+        return await self._sources.ask(self._sources.reader_of(group), _PIECE, request)
 
     def _piece_here(
         self, group: GroupId, timestamp: Timestamp, after: bytes, limit: int
@@ -422,12 +416,9 @@ class Feed:
         self._sources.require_history(replica, timestamp - 1)
         return piece
 
-    async def _serve_piece(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_piece_request(body)
+    async def _serve_piece(self, peer: NodeId, request: _PieceRequest) -> list[_Stored]:
         await self._sources.wait_for(request.group, request.index)
-        return _encode(
-            self._piece_here(request.group, request.timestamp, request.after, request.limit)
-        )
+        return self._piece_here(request.group, request.timestamp, request.after, request.limit)
 
 
 async def _retry_while_open(subscription: Subscription, read: Callable[[], Awaitable[T]]) -> T:

@@ -14,6 +14,7 @@ from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import HistoryCollected, HistoryLost, KotobaError, NoLeader
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.methods import Method, RequestT, ResponseT
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 
@@ -76,12 +77,12 @@ class Sources:
         except TimeoutError:
             raise NoLeader("this replica did not catch up in time; ask again") from None
 
-    async def ask(self, node: NodeId, method: str, body: bytes) -> bytes:
+    async def ask(
+        self, node: NodeId, method: Method[RequestT, ResponseT], request: RequestT
+    ) -> ResponseT:
         """Read changes from ``node``. Raises HistoryCollected, HistoryLost or NoLeader."""
         try:
-            return await self._router.rpc.request(
-                node, method, body, deadline=within(REMOTE_TIMEOUT_S)
-            )
+            return await self._router.rpc.call(node, method, request, within(REMOTE_TIMEOUT_S))
         except (HistoryCollected, HistoryLost):
             raise
         except KotobaError as error:

@@ -19,6 +19,7 @@ from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.errors import NoLeader
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.events import Change
+from cluster_core.replication.methods import Method
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.storage import keys
 
@@ -38,9 +39,7 @@ class _VersionsRequest(msgspec.Struct, array_like=True, frozen=True):
     names: list[_Name]
 
 
-_encode = msgspec.msgpack.Encoder().encode
-_decode_request = msgspec.msgpack.Decoder(_VersionsRequest).decode
-_decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
+_RECORDS: Final = Method("feed.versions", _VersionsRequest, list[bytes])
 
 
 class Versions:
@@ -51,7 +50,7 @@ class Versions:
         self._engine = engine
         self._bytes_max = bytes_max
         self._rpc = rpc
-        rpc.handle("feed.versions", self._serve)
+        rpc.serve(_RECORDS, self._serve)
 
     async def add_to(self, changes: Sequence[Change]) -> list[Change]:
         """A non-empty prefix of ``changes`` with their records; all of them if they fit.
@@ -88,15 +87,13 @@ class Versions:
 
     async def _ask(self, node: NodeId, names: list[_Name]) -> dict[_Name, bytes]:
         groups = {group: self._sources.closed_index(group) for group, _, _ in names}
-        body = _encode(_VersionsRequest(groups, names))
-        answer = await self._sources.ask(node, "feed.versions", body)
-        return dict(zip(names, _decode_records(answer), strict=False))
+        records = await self._sources.ask(node, _RECORDS, _VersionsRequest(groups, names))
+        return dict(zip(names, records, strict=False))
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        request = _decode_request(body)
+    async def _serve(self, peer: NodeId, request: _VersionsRequest) -> list[bytes]:
         for group, index in request.groups.items():
             await self._sources.wait_for(group, index)
-        return _encode(await self._read(request.names))
+        return await self._read(request.names)
 
     async def _read(self, names: Sequence[_Name]) -> list[bytes]:
         """The records of a prefix of ``names``, up to the size limit."""

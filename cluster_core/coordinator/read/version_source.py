@@ -32,9 +32,9 @@ from cluster_core.common.types import (
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import decoded
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.storage import keys, mvcc
 
@@ -135,9 +135,7 @@ class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
             raise ValueError("the key at which to resume is outside the table")
 
 
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_request: Final = msgspec.msgpack.Decoder(_PageRequest).decode
-_decode_page: Final = msgspec.msgpack.Decoder(VersionPage).decode
+_PAGE: Final = Method("versions", _PageRequest, VersionPage, cancellable=True)
 
 _Found = tuple[int, list[bytes], list[bytes], bool, bytes]
 """Pairs read, keys, records, True if these are deletions, and the key at which to resume."""
@@ -150,7 +148,7 @@ class VersionSource:
         self._router = router
         self._reads = reads
         self._timeout_ms = timeout_ms
-        router.rpc.handle("versions", self._serve, cancellable=True)
+        router.rpc.serve(_PAGE, self._serve)
 
     def has_large_graph(self) -> bool:
         """Estimate from one local partition, since ids spread entities evenly."""
@@ -197,15 +195,13 @@ class VersionSource:
             if server == self._reads.node_id:
                 page = await self._page(request)
             else:
-                deadline, body = in_ms(self._timeout_ms), _encode(request)
-                body = await self._router.rpc.request(server, "versions", body, deadline=deadline)
-                page = decoded(body, _decode_page)
+                page = await self._router.rpc.call(server, _PAGE, request, in_ms(self._timeout_ms))
             states.update(zip(partitions, page.finished, strict=False))
             partitions = partitions[len(page.finished) :]
             yield page
 
-    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(await self._page(_decode_request(body)))
+    async def _serve(self, peer: NodeId, request: _PageRequest) -> VersionPage:
+        return await self._page(request)
 
     async def _page(self, request: _PageRequest) -> VersionPage:
         try:

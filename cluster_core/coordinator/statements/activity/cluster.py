@@ -24,7 +24,8 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
 from cluster_core.errors import KotobaError
-from cluster_core.replication.rpc import PeerRpc, decoded
+from cluster_core.replication.methods import Method
+from cluster_core.replication.rpc import PeerRpc
 
 __all__ = ["ClusterActivity"]
 
@@ -44,10 +45,8 @@ class _ActivityRequest(msgspec.Struct, array_like=True, frozen=True):
     ids: list[str] | None
 
 
-_encode: Final = msgspec.msgpack.encode
-_decode_request: Final = msgspec.msgpack.Decoder(_ActivityRequest).decode
-_decode_running: Final = msgspec.msgpack.Decoder(list[RunningTransaction]).decode
-_decode_terminations: Final = msgspec.msgpack.Decoder(list[Termination]).decode
+_LIST: Final = Method("activity.list", _ActivityRequest, list[RunningTransaction])
+_TERMINATE: Final = Method("activity.terminate", _ActivityRequest, list[Termination])
 
 
 class ClusterActivity:
@@ -59,14 +58,14 @@ class ClusterActivity:
         self.local: Final = local
         self._rpc = rpc
         self._members = members
-        rpc.handle("activity.list", self._serve_list)
-        rpc.handle("activity.terminate", self._serve_terminate)
+        rpc.serve(_LIST, self._serve_list)
+        rpc.serve(_TERMINATE, self._serve_terminate)
 
     async def running(
         self, client: ClientInfo, ids: Sequence[str] | None = None
     ) -> RunningTransactions:
         request = _request(client, ids)
-        found, unreachable = await self._ask_peers("activity.list", request, _decode_running)
+        found, unreachable = await self._ask_peers(_LIST, request)
         found += await self._describe(request)
         return RunningTransactions(sorted(found, key=lambda one: -one.elapsed_ms), unreachable)
 
@@ -76,9 +75,7 @@ class ClusterActivity:
         found = self._terminate(request)
         unreachable: list[NodeId] = []
         if len(found) < len(wanted):
-            more, unreachable = await self._ask_peers(
-                "activity.terminate", request, _decode_terminations
-            )
+            more, unreachable = await self._ask_peers(_TERMINATE, request)
             found += more
         by_id = {one.id: one for one in found}
         return [
@@ -87,27 +84,29 @@ class ClusterActivity:
         ]
 
     async def _ask_peers(
-        self, method: str, request: _ActivityRequest, decode: Callable[[bytes], list[T]]
+        self, method: Method[_ActivityRequest, list[T]], request: _ActivityRequest
     ) -> tuple[list[T], list[NodeId]]:
-        body, deadline = _encode(request), within(RESPONSE_S_MAX)
+        deadline = within(RESPONSE_S_MAX)
         found: list[T] = []
         unreachable: list[NodeId] = []
 
         async def ask(peer: NodeId) -> None:
             try:
-                answer = await self._rpc.request(peer, method, body, deadline=deadline)
-                found.extend(decoded(answer, decode))
+                response = await self._rpc.call(peer, method, request, deadline)
+                found.extend(response)
             except KotobaError:
                 unreachable.append(peer)
 
         await asyncio.gather(*map(ask, sorted(set(self._members()) - {self.local.node_id})))
         return found, sorted(unreachable)
 
-    async def _serve_list(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(await self._describe(_decode_request(body)))
+    async def _serve_list(
+        self, peer: NodeId, request: _ActivityRequest
+    ) -> list[RunningTransaction]:
+        return await self._describe(request)
 
-    async def _serve_terminate(self, peer: NodeId, body: bytes) -> bytes:
-        return _encode(self._terminate(_decode_request(body)))
+    async def _serve_terminate(self, peer: NodeId, request: _ActivityRequest) -> list[Termination]:
+        return self._terminate(request)
 
     def _selected(self, request: _ActivityRequest) -> list[Activity]:
         ids = None if request.ids is None else set(request.ids)
