@@ -1,6 +1,7 @@
 """The seeded fuzzing loop, and the in-process server that it tests.
 
-``KOTOBA_FUZZ_SECONDS`` sets the duration and ``KOTOBA_FUZZ_FIRST`` the first seed.
+Each fuzzer runs a fixed number of cases, unless ``KOTOBA_FUZZ_SECONDS`` sets a duration.
+``KOTOBA_FUZZ_FIRST`` sets the first seed, in place of ``KOTOBA_TEST_SEED``.
 """
 
 from __future__ import annotations
@@ -22,11 +23,12 @@ from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.main import create_app
 from kotoba_server.peers.transport import HttpTransport
+from tests.seeds import SEED, parse_seed
 
-__all__ = ["KEY", "fuzz", "serving"]
+__all__ = ["FIRST", "KEY", "SECONDS", "fuzz", "serving"]
 
-SECONDS: Final = float(os.environ.get("KOTOBA_FUZZ_SECONDS", "2"))
-FIRST: Final = os.environ.get("KOTOBA_FUZZ_FIRST", "0")
+SECONDS: Final = float(os.environ.get("KOTOBA_FUZZ_SECONDS", "0"))
+FIRST: Final = parse_seed(os.environ.get("KOTOBA_FUZZ_FIRST", str(SEED)))
 RUN_S: Final = 20.0
 KEY: Final = "k" * 64
 
@@ -43,24 +45,23 @@ class _Faults(logging.Handler):
             self.seen.append(logging.Formatter().format(record))
 
 
-async def fuzz(run: Callable[[random.Random], Awaitable[None]]) -> None:
-    """Call ``run`` with consecutive seeds until the time is up or a run fails."""
+async def fuzz(run: Callable[[random.Random], Awaitable[None]], *, cases: int) -> None:
+    """Call ``run`` with consecutive seeds: ``cases`` times, or for ``SECONDS`` if that is set."""
     faults, root = _Faults(), logging.getLogger()
     others, root.handlers = root.handlers, [faults]  # pytest's would keep every line
-    first = seed = time.time_ns() // 1_000_000 if FIRST == "now" else int(FIRST)
-    began = time.monotonic()
+    seed, began = FIRST, time.monotonic()
     try:
-        while time.monotonic() < began + SECONDS:
+        while (time.monotonic() < began + SECONDS) if SECONDS else (seed < FIRST + cases):
             async with asyncio.timeout(RUN_S):
                 await run(random.Random(seed))
             assert not faults.seen, "\n".join(faults.seen)
             seed += 1
     except BaseException as error:
-        error.add_note(f"again: make fuzz FIRST={seed}")
+        error.add_note(f"again: KOTOBA_TEST_SEED={FIRST}, or this case: make fuzz FIRST={seed}")
         raise
     finally:
         root.handlers = others
-    print(f"{seed - first} runs, {(seed - first) / (time.monotonic() - began):.0f}/s")
+    print(f"{seed - FIRST} runs, {(seed - FIRST) / (time.monotonic() - began):.0f}/s")
 
 
 @asynccontextmanager

@@ -92,7 +92,7 @@ async def test_fuzzed_driver_messages_are_handled(key: str) -> None:
             honest = handshake() + framed(*greeting(KEY), wire.run("RETURN 1"), ALL)
             assert "RECORD" in await _answers(address, honest)
 
-        await fuzz(run)
+        await fuzz(run, cases=250)
 
 
 async def _answers(address: str, sent: bytes) -> list[str]:

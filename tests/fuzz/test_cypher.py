@@ -42,7 +42,7 @@ async def test_any_statement_is_answered_or_refused() -> None:
                 assert answer.status_code != 500, (text, answer.text)
                 assert answer.json().keys() & {"rows", "code"}, (text, answer.text)
 
-        await fuzz(run)
+        await fuzz(run, cases=8)
 
 
 def _question(chance: random.Random, graph: Graph) -> tuple[str, list[tuple[Any, ...]]]:
@@ -113,4 +113,4 @@ async def test_pattern_matching_agrees_with_brute_force() -> None:
                     text,
                 )
 
-        await fuzz(run)
+        await fuzz(run, cases=15)

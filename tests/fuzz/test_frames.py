@@ -41,7 +41,7 @@ async def test_fuzzed_peer_streams_are_handled() -> None:
                 assert all(reader.feed(stream[:size]))
                 stream = stream[size:]
 
-    await fuzz(run)
+    await fuzz(run, cases=20_000)
 
 
 @pytest.mark.slow
@@ -61,5 +61,5 @@ async def test_fuzzed_peer_calls_are_handled() -> None:
             with suppress(RequestError, RetryError, Refused):
                 await calls.post(at, path, body)
 
-        await fuzz(run)
+        await fuzz(run, cases=500)
         await cluster.execute_operation(CREATE)

@@ -65,7 +65,7 @@ async def test_fuzzed_socket_bytes_are_handled(keys: bool) -> None:
             assert b"HTTP/1.1 500" not in answer, (sent, answer)
             await _is_well(address)
 
-        await fuzz(run)
+        await fuzz(run, cases=250)
 
 
 async def _is_well(address: str) -> None:
@@ -124,7 +124,7 @@ async def test_whole_and_fragmented_requests_get_the_same_responses() -> None:
         assert whole == parted or None in (whole, parted), (sent, cut, whole, parted)
 
     try:
-        await fuzz(run)
+        await fuzz(run, cases=2_000)
     finally:
         await server.close()
 
@@ -166,5 +166,5 @@ async def test_fuzzed_api_requests_are_handled(keys: bool) -> None:
                 assert answer.json()["code"], said
 
         await _is_well(address)  # with data in it, no bulk load can close the cluster
-        await fuzz(run)
+        await fuzz(run, cases=600)
         await _is_well(address)

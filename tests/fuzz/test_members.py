@@ -130,7 +130,7 @@ async def _hear_mutants(
     with pytest.MonkeyPatch.context() as patch:
         # Members are trusted about membership and addresses, so here updates are only decoded.
         patch.setattr(MemberDirectory, "_take", lambda self, told: None)
-        await fuzz(run)
+        await fuzz(run, cases=280)
 
 
 @pytest.mark.slow
@@ -168,7 +168,7 @@ def test_fuzzed_raft_message_streams_are_handled() -> None:
 
     async def scenario(world: World) -> None:
         await settle(world)
-        chance = random.Random()
+        chance = random.Random(0)
         on_frames = PeerRpc.on_frames
 
         def disturb(rpc: PeerRpc, peer: NodeId, frames: list[bytes]) -> None:
@@ -188,7 +188,7 @@ def test_fuzzed_raft_message_streams_are_handled() -> None:
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(PeerRpc, "on_frames", disturb)
-            await fuzz(run)
+            await fuzz(run, cases=440)
 
     play(1, scenario)
 

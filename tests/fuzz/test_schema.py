@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from math import ceil
 from pathlib import Path
@@ -23,7 +21,7 @@ from tests.fuzz.runs import FIRST, KEY, SECONDS
 
 pytestmark = pytest.mark.process
 
-IS_LONG: Final = "KOTOBA_FUZZ_SECONDS" in os.environ
+IS_LONG: Final = SECONDS > 0
 QUICK: Final = """
 [[operations]]
 include-path = [
@@ -82,7 +80,6 @@ def test_the_server_conforms_to_the_openapi_document(
     node: LocalCluster, certs: Path, role: str, tmp_path: Path
 ) -> None:
     key = _key_of(node, role)
-    seed = str(time.time_ns() // 1_000_000) if FIRST == "now" else FIRST
     if not IS_LONG:
         (tmp_path / "schemathesis.toml").write_text(QUICK)
     phases = ["examples", "coverage"]
@@ -93,7 +90,7 @@ def test_the_server_conforms_to_the_openapi_document(
         "--tls-verify": certs / "ca.crt",
         **({"--header": f"Authorization: Bearer {key}"} if key else {}),
         "--phases": ",".join(phases),
-        "--seed": seed,
+        "--seed": FIRST,
         "--generation-database": "none",
         "--suppress-health-check": "all",
         "--request-timeout": 60,
@@ -115,7 +112,7 @@ def test_the_server_conforms_to_the_openapi_document(
         text=True,
         check=False,
     )
-    assert done.returncode == 0, f"{done.stdout}{done.stderr}\nagain: make fuzz FIRST={seed}"
+    assert done.returncode == 0, f"{done.stdout}{done.stderr}\nagain: KOTOBA_TEST_SEED={FIRST}"
 
 
 def _key_of(node: LocalCluster, role: str) -> str:

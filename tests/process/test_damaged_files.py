@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import random
 
 import httpx
 import pytest
@@ -32,7 +32,8 @@ def get(node, path):
 
 def write(node):
     for number in range(COUNT):
-        cypher(node, "CREATE (:Paid {n: $n, pad: $pad})", n=number, pad=os.urandom(500).hex())
+        pad = random.Random(number).randbytes(500).hex()
+        cypher(node, "CREATE (:Paid {n: $n, pad: $pad})", n=number, pad=pad)
 
 
 def total(node):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 from pathlib import Path
 from typing import Final
 
@@ -12,15 +11,18 @@ import pytest
 from benchmarks.turnover import let_go, until_at_rest
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.process.recorded import Recorder
+from tests.process.recorded import OVERTIME_S, Recorder
+from tests.seeds import reported_seed
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 START_S: Final = 60.0
+WRITES: Final = 50
 
 
 async def test_histories_are_linearizable_during_membership_changes(tmp_path: Path) -> None:
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = reported_seed()
     with LocalCluster(1, folder=tmp_path, options={"partition_count": 8}) as cluster:
         cluster.wait_ready(START_S)
         urls = cluster.urls
@@ -36,12 +38,13 @@ async def test_histories_are_linearizable_during_membership_changes(tmp_path: Pa
             urls.remove(cluster.nodes[name].url)
             await asyncio.to_thread(let_go, cluster, name)
         await asyncio.to_thread(_replace_a_disk, cluster, "node3")
+        await asyncio.to_thread(eventually, recorder.goal(0, WRITES), 2 * OVERTIME_S)
         recorder.stopping = True
         await clients
         for url in cluster.urls:
             await recorder.read_all(url)
     recorder.verdict()
-    assert recorder.acknowledged > 50, f"seed {seed}: hardly a write went through"
+    assert recorder.acknowledged > WRITES, f"seed {seed}: hardly a write went through"
 
 
 def _replace_a_disk(cluster: LocalCluster, name: str) -> None:

@@ -18,6 +18,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT
 from tests.prerequisites import missing
 from tests.process.recorded import Recorder
+from tests.seeds import reported_seed
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -64,6 +65,7 @@ class Edges:
         self._urls = urls
 
     async def run(self, recorder):
+        chance = random.Random(recorder.seed)
         operations = [
             {"op": "create_node", "ref": "a"},
             {"op": "create_node", "ref": "b"},
@@ -71,7 +73,7 @@ class Edges:
         ]
         while not recorder.stopping:
             await asyncio.sleep(0.05)
-            url = f"{random.choice(self._urls)}/v1/transactions"
+            url = f"{chance.choice(self._urls)}/v1/transactions"
             try:
                 answer = await self._http.post(url, json={"operations": operations})
             except httpx.TransportError:
@@ -123,7 +125,7 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
     locate = "import kotoba_server; print(kotoba_server.__file__)"
     probe = ["env", path, sys.executable, "-P", "-c", locate]
     assert str(previous_release) in await asyncio.to_thread(subprocess.getoutput, shlex.join(probe))
-    recorder = Recorder(cluster.urls, random.randrange(1 << 30))
+    recorder = Recorder(cluster.urls, reported_seed())
     http = httpx.AsyncClient(timeout=60, trust_env=False)
     edges = Edges(http, cluster.urls)
 

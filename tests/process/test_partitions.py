@@ -16,6 +16,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.prerequisites import missing, require
 from tests.process.recorded import OVERTIME_S, Recorder
+from tests.seeds import reported_seed
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -129,7 +130,7 @@ def cluster(network: Network, tmp_path: Path) -> Iterator[LocalCluster]:
 async def test_histories_are_linearizable_under_network_partitions(
     network: Network, cluster: LocalCluster
 ) -> None:
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = reported_seed()
     source = random.Random(seed)
     recorder = Recorder(cluster.urls, seed)
     clients = asyncio.create_task(recorder.run(8))

@@ -9,6 +9,7 @@ import asyncio
 import os
 import random
 from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -16,10 +17,12 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.process.recorded import OVERTIME_S, Recorder
+from tests.seeds import reported_seed
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SECONDS: Final = float(os.environ.get("KOTOBA_SOAK_SECONDS", "12"))
+FAULTS: Final = int(SECONDS / 1.5)
 WRITES: Final = int(2 * SECONDS)
 START_S: Final = 60.0
 
@@ -40,40 +43,33 @@ class Trouble:
         self.done: list[str] = []
 
     async def run(self, is_enough: Callable[[], bool]) -> None:
-        busy: set[str] = set()
-        under_way: set[asyncio.Task[None]] = set()
-        while not is_enough():
-            await asyncio.sleep(self.random.expovariate(1 / 1.5))
-            free = [name for name in self.cluster.nodes if name not in busy]
-            if not free:
-                continue
-            name = self.random.choice(free)
-            fault = self.random.choice([self._kill, self._kill, self._pause, self._pause])
-            busy.add(name)
-            task = asyncio.create_task(self._through(fault, name, busy))
-            under_way.add(task)
-            task.add_done_callback(under_way.discard)
-        await asyncio.gather(*under_way)
+        """Inject at least ``FAULTS`` faults. The seed alone decides each server's sequence."""
+        turns = {name: asyncio.Lock() for name in self.cluster.nodes}
 
-    async def _through(
-        self, fault: Callable[[str], Awaitable[None]], name: str, busy: set[str]
-    ) -> None:
-        try:
-            await fault(name)
-        finally:
-            busy.discard(name)
+        async def inject(fault: Callable[[str], Awaitable[None]], name: str) -> None:
+            async with turns[name]:
+                await fault(name)
 
-    async def _kill(self, name: str) -> None:
+        faults: list[asyncio.Task[None]] = []
+        while len(faults) < FAULTS or not is_enough():
+            await asyncio.sleep(self.random.uniform(0, 3))
+            name = self.random.choice(list(turns))
+            kill = partial(self._kill, seconds=self.random.uniform(0, 3))
+            pause = partial(self._pause, seconds=self.random.choice([0.2, 1.0, 2.0, 4.0]))
+            faults.append(asyncio.create_task(inject(self.random.choice([kill, pause]), name)))
+        await asyncio.gather(*faults)
+
+    async def _kill(self, name: str, seconds: float) -> None:
         self.done.append(f"kill -9 {name}")
         await asyncio.to_thread(self.cluster.kill, name)
-        await asyncio.sleep(self.random.uniform(0, 3))
+        await asyncio.sleep(seconds)
         self.cluster.start(name)
         await asyncio.sleep(1)
 
-    async def _pause(self, name: str) -> None:
+    async def _pause(self, name: str, seconds: float) -> None:
         self.done.append(f"SIGSTOP {name}")
         self.cluster.pause(name)
-        await asyncio.sleep(self.random.choice([0.2, 1.0, 2.0, 4.0]))
+        await asyncio.sleep(seconds)
         self.cluster.resume(name)
 
 
@@ -81,7 +77,7 @@ class Trouble:
 async def test_histories_are_linearizable_while_servers_are_killed_and_stopped(
     cluster: LocalCluster,
 ) -> None:
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = reported_seed()
     recorder, trouble = Recorder(cluster.urls, seed), Trouble(cluster, seed)
     clients = asyncio.create_task(recorder.run(8))
     await trouble.run(recorder.goal(SECONDS, WRITES))

@@ -18,6 +18,7 @@ from neo4j.exceptions import DatabaseError, IncompleteCommit, ServiceUnavailable
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT
+from tests.seeds import reported_seed
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -105,10 +106,12 @@ def test_bank_transfers_are_neither_lost_nor_duplicated_when_a_server_is_killed(
         "UNWIND range(1, $n) AS id CREATE (:Account {id: id, balance: 0})", n=ACCOUNTS
     )
     numbers, done, in_doubt, over = itertools.count(), set[int](), set[int](), Event()
+    seed = reported_seed()
 
     def work() -> None:
         while not over.is_set():
-            number, accounts = next(numbers), random.sample(range(1, ACCOUNTS + 1), 2)
+            number = next(numbers)
+            accounts = random.Random(seed + number).sample(range(1, ACCOUNTS + 1), 2)
             try:
                 with driver.session() as session:
                     session.execute_write(transfer, number, *accounts)

@@ -20,6 +20,7 @@ from kotoba_client.errors import (
 )
 from kotoba_client.models import Leader, Problem
 from kotoba_client.routing import Attempts, Cluster, Request, partition_of, pause_s
+from tests.seeds import reported_seed
 
 A, B, C = (f"http://{name}:8080" for name in "abc")
 CID = cid_text(bytes(range(32)))
@@ -55,8 +56,9 @@ def known_cluster(*addresses: str) -> Cluster:
 
 
 def test_the_client_computes_the_same_partition_as_the_database() -> None:
+    chance = random.Random(reported_seed())
     for _ in range(100):
-        digest = random.randbytes(32)
+        digest = chance.randbytes(32)
         assert partition_of(cid_text(digest), 64) == database_partition_of(digest, 64)
 
 

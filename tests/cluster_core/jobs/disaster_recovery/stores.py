@@ -45,7 +45,7 @@ class Store:
 
     async def enter(self, initial_cluster: InitialCluster) -> None:
         engine = self.open()
-        identity = await Identity.load(engine, self.name, random.Random())
+        identity = await Identity.load(engine, self.name, random.Random(self.name))
         known = KnownMembers(initial_members(initial_cluster))
         await identity.enter(initial_cluster, known, first_records(initial_cluster, self.name))
         engine.close()
