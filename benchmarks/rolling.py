@@ -21,7 +21,7 @@ import orjson
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-__all__ = ["Rolling", "measure_rolling", "under_half_load"]
+__all__ = ["Clients", "Rolling", "measure_rolling", "under_half_load"]
 
 _CLIENTS: Final = 16
 _PEAK_S: Final = 3.0
@@ -49,7 +49,7 @@ class Rolling:
 class _Client:
     """Creates vertices serially over a persistent connection."""
 
-    def __init__(self, clients: _Clients, number: int) -> None:
+    def __init__(self, clients: Clients, number: int) -> None:
         self._clients = clients
         self._turn = number
         self._prefix = secrets.token_hex(4)
@@ -128,7 +128,7 @@ def _reason(body: bytes) -> str:
         return repr(body[:100])
 
 
-class _Clients:
+class Clients:
     """All clients. They share ``rate`` requests per second; 0 means no limit."""
 
     def __init__(self, urls: list[str], rate: float = 0.0) -> None:
@@ -195,11 +195,11 @@ async def under_half_load(
     Yields ``mark``, which labels the current phase, and the result, which is filled in on exit.
     """
     say("finding the peak")
-    peak = _Clients(cluster.urls)
+    peak = Clients(cluster.urls)
     async with peak.at_work():
         await asyncio.sleep(_PEAK_S)
     result = Rolling(peak_per_second=len(peak.acknowledged) / _PEAK_S)
-    clients = _Clients(cluster.urls, rate=result.peak_per_second / 2)
+    clients = Clients(cluster.urls, rate=result.peak_per_second / 2)
     marks: list[tuple[float, str]] = []
 
     def mark(text: str) -> None:

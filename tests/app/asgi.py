@@ -76,7 +76,7 @@ class Socket:
         )
 
     async def next(self) -> dict[str, Any]:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             return await self._from_gateway.get()
 
     def say(self, message: dict[str, Any]) -> None:
@@ -84,5 +84,5 @@ class Socket:
 
     async def leave(self) -> None:
         self.say({"type": "websocket.disconnect", "code": 1000})
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             await self.task

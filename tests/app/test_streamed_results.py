@@ -17,6 +17,7 @@ from kotoba_client import AsyncClient, Client, InvalidRequest
 from kotoba_server.cli.shell.runner import Runner
 from tests.app.bolt.wire import ALL, BEGIN, DISCARD, PULL, RESET, ROLLBACK, Port, run
 from tests.fuzz.runs import serving
+from tests.waiting import idle
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -93,7 +94,7 @@ async def until_blocked(cluster, computed):
         before = None
         while len(computed) != before:
             before = len(computed)
-            await asyncio.sleep(0.2)
+            await idle(0.2)
     assert running(cluster) == 1
     assert sum(computed) * len(TEXT) < 64 << 20
 

@@ -41,6 +41,7 @@ from tests.app.bolt.wire import (
 )
 from tests.app.fake_database import TIMESTAMP, FakeDatabase
 from tests.app.gateway.test_access import ROLES_OF_KEYS, add_key
+from tests.waiting import idle
 
 OK, IGNORED = "SUCCESS", "IGNORED"
 INVALID = "ClientError.Request.Invalid"
@@ -391,7 +392,7 @@ async def until_output_blocks(port: Port) -> None:
         before = None
         while (now := served.transport.progress()) != before or not now[1]:
             before = now
-            await asyncio.sleep(0.1)
+            await idle(0.1)
 
 
 @pytest.mark.slow

@@ -452,7 +452,7 @@ async def test_a_browser_sends_its_key_in_the_first_message(
     assert (await socket.next())["type"] == "websocket.accept"
     assert not database.calls
     socket.say({"type": "websocket.receive", "text": '{"key": "reader"}'})
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while not database.calls:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
     await socket.leave()

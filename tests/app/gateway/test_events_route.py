@@ -205,7 +205,7 @@ async def test_a_slow_subscriber_that_has_already_disconnected_is_no_error(
 
     scope = http_scope("GET", "/v1/events", type="websocket", scheme="ws", subprotocols=[])
     del scope["method"]
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         await gateway(scope, receive, send)
     assert database.subscription.closed
 

@@ -19,6 +19,7 @@ from kotoba_server.gateway.main import Gateway, create_app
 from tests.app.asgi import http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
+from tests.waiting import idle
 
 CREATE = b'{"op": "create_node"}'
 NODE = f"/v1/nodes/{cid_text(digest_of('alice'))}"
@@ -193,7 +194,7 @@ async def test_a_request_cancelled_by_shutdown_is_told_whether_to_retry(
     serving = asyncio.ensure_future(
         create_app(Stuck(SMALL))(http_scope(method, path), receive, send)
     )
-    await asyncio.sleep(0.01)
+    await idle(0.01)
     assert not sent
     serving.cancel()
     await serving

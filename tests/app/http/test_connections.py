@@ -22,6 +22,7 @@ from kotoba_server.http.protocol import HEAD_BYTES_MAX, PIPELINED_MAX, BoundedHt
 from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
 from kotoba_server.tls import NodeTls, TlsFiles
 from tests.app.fake_database import FakeDatabase
+from tests.waiting import idle
 
 PLACES = 4
 LARGE = 16 << 20
@@ -506,4 +507,4 @@ def test_the_minimum_rate_is_measured_from_the_start_of_the_transfer() -> None:
 
 async def turns() -> None:
     """Time for what was sent to arrive."""
-    await asyncio.sleep(0.05)
+    await idle(0.05)

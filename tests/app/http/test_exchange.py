@@ -15,6 +15,7 @@ from kotoba_server.http import exchange
 from kotoba_server.http.exchange import Exchange, read_whole
 from kotoba_server.http.server import Receive, Scope, Send
 from tests.app.http.test_protocol import connected
+from tests.waiting import idle
 
 FIRST = b"GET /first HTTP/1.1\r\nHost: x\r\n\r\n"
 """Only who has had an answer gets the next one in the short way."""
@@ -129,7 +130,7 @@ async def test_a_header_may_come_in_two_pieces() -> None:
     async with connected(app) as (reader, writer):
         for piece in (FIRST, b"GET / HTTP/1.1\r\nHost: x\r\nKotoba-Session: 17", b"35\r\n\r\n"):
             writer.write(piece)
-            await asyncio.sleep(0.02)
+            await idle(0.02)
         for _ in range(2):
             await reader.readuntil(b"ok")
     assert [scope["headers"][1:] for scope in app.scopes] == [[], [(b"kotoba-session", b"1735")]]
@@ -192,7 +193,7 @@ async def test_both_parsers_lead_to_the_same_response(answer: tuple[dict[str, An
             await reader.readuntil(b"ok")
             for piece in pieces:
                 writer.write(piece)
-                await asyncio.sleep(0.02)
+                await idle(0.02)
             writer.write(b"GET /first HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             answers.append(re.sub(rb"(?<=\ndate: ).+", b"", await reader.read()))
         assert app.ways[:2] == [False, len(pieces) == 1]
@@ -205,7 +206,7 @@ async def test_both_parsers_lead_to_the_same_response(answer: tuple[dict[str, An
 
 async def test_pipelined_requests_wait_for_the_previous_response() -> None:
     async def echo(scope: Scope, receive: Receive, send: Send) -> None:
-        await asyncio.sleep(0.02)
+        await idle(0.02)
         path = scope["path"].encode()
         await send(start((b"content-length", b"%d" % len(path))))
         await send(part(path))
@@ -234,6 +235,6 @@ async def test_a_handler_that_waits_for_a_disconnect_is_notified() -> None:
         writer.write(FIRST)
         await reader.readuntil(b"ok")
         writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-        await asyncio.sleep(0.02)
+        await idle(0.02)
         writer.close()
         await ended.wait()

@@ -11,6 +11,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
+from tests.waiting import idle
 
 UPGRADE = (
     "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
@@ -130,7 +131,7 @@ async def test_a_stopping_server_starts_no_request_and_waits_for_no_reader() -> 
         while app.begun < 2:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         await server.close()
-        await asyncio.sleep(0.05)
+        await idle(0.05)
         running = [one for one in asyncio.all_tasks() if one is not asyncio.current_task()]
     writer.close()
     assert (app.begun, running) == (2, [])

@@ -20,7 +20,8 @@ from kotoba_server.peers.authentication import CHALLENGE_HEADER, PROOF_HEADER, C
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.framing import FRAME_BYTES_MAX, frame_header
 from kotoba_server.peers.handshake import HELLO, NODE_HEADER, STREAM
-from tests.app.peers.nodes import SECRET, Node, closing, exchange, known, pair, until
+from tests.app.peers.nodes import CALL_S, SECRET, Node, closing, exchange, known, pair, until
+from tests.waiting import idle
 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
 
@@ -33,12 +34,12 @@ async def test_a_wrong_secret_is_refused_and_logged_once(caplog: pytest.LogCaptu
             await a.start(b)
             await b.start(a)
             await until(lambda: caplog.text.count("has a different cluster secret") == 2)
-            await asyncio.sleep(0.3)  # they try again meanwhile
+            await idle(0.3)  # they try again meanwhile
         assert not a.events
         assert not b.events
         assert caplog.text.count("has a different cluster secret") == 2, caplog.messages
         with pytest.raises(Refused, match="a different cluster secret"):
-            await a.transport.call(b.address, "forming", b"", timeout=1)
+            await a.transport.call(b.address, "forming", b"", timeout=CALL_S)
 
 
 EXCHANGE = [("old", ""), ("old", "new"), ("new", "old"), ("new", "")]
@@ -64,7 +65,7 @@ async def test_no_other_secret_is_accepted(stranger: str, accepted: str) -> None
     async with closing(a, b):
         await b.start()
         with pytest.raises(Refused, match="a different cluster secret"):
-            await a.transport.call(b.address, "forming", b"", timeout=5)
+            await a.transport.call(b.address, "forming", b"", timeout=CALL_S)
 
 
 async def test_a_secret_may_be_any_text() -> None:
@@ -133,7 +134,7 @@ async def test_a_lost_peer_is_reported_once(caplog: pytest.LogCaptureFixture) ->
         caplog.clear()
         await b.transport.close()
         await until(lambda: not a.is_up(b))
-        await asyncio.sleep(0.3)  # it tries again meanwhile
+        await idle(0.3)  # it tries again meanwhile
         said = [line for line in caplog.messages if line.startswith("b at ")]
         assert len(said) == 1
         assert "is unreachable" in said[0] or "is silent" in said[0]
@@ -332,7 +333,7 @@ async def test_the_responder_must_know_the_secret_too() -> None:
     async with closing(a, b):
         await b.transport.listen(b.address, b)
         with pytest.raises(Refused, match="does not prove that it knows"):
-            await a.transport.call(b.address, "forming", b"", timeout=1)
+            await a.transport.call(b.address, "forming", b"", timeout=CALL_S)
 
 
 async def test_an_oversized_frame_ends_the_stream() -> None:

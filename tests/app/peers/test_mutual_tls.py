@@ -20,7 +20,7 @@ from kotoba_server.cli.commands.certs import Authority, NodeSpec, make_certifica
 from kotoba_server.http.server import Receive, Scope, Send
 from kotoba_server.peers.transport import HttpTransport
 from kotoba_server.tls import NodeTls, TlsFiles
-from tests.app.peers.nodes import PATIENT, Node, closing, exchange, free_address, until
+from tests.app.peers.nodes import CALL_S, PATIENT, Node, closing, exchange, free_address, until
 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
 on_both_loops = pytest.mark.asyncio(loop_factories=["uvloop", "asyncio"])
@@ -98,7 +98,7 @@ async def test_servers_connect_and_call_each_other(folder: Path) -> None:
         await b.start(a)
         await until(lambda: a.is_up(b) and b.is_up(a))
         await exchange(a, b)
-        assert await a.transport.call(b.address, "x", b"abc", timeout=5.0) == b"ABC"
+        assert await a.transport.call(b.address, "x", b"abc", timeout=CALL_S) == b"ABC"
         assert b.certified == "a"
 
 

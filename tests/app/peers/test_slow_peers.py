@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.errors import Unreachable
 from kotoba_server.peers.duplex import DuplexTransport
-from tests.app.peers.nodes import Node, closing, until
+from tests.app.peers.nodes import QUICK, Node, closing, until
 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
 on_both_loops = pytest.mark.asyncio(loop_factories=["uvloop", "asyncio"])
@@ -50,7 +50,7 @@ async def test_a_timeout_that_keeps_expiring_is_lengthened():
 
 @pytest.mark.slow
 async def test_peers_connect_although_every_request_outlasts_the_first_timeout():
-    a, b = Node("a"), Node("b")
+    a, b = Node("a", config=QUICK), Node("b", config=QUICK)
     delay_requests(a, 1.2)
     delay_requests(b, 1.7)
     async with closing(a, b):

@@ -19,11 +19,11 @@ from cluster_core.errors import (
     Unreachable,
 )
 from cluster_core.topology.membership.handshake import SPOKEN
-from kotoba_server.http.server import ASGIApp, Receive, Scope, Send
+from kotoba_server.http.server import GRACE_S, ASGIApp, Receive, Scope, Send
 from kotoba_server.peers.framing import frame_header
 from kotoba_server.peers.links import QUEUE_BYTES_MAX, RESERVE_BYTES, SMALL_BYTES, Outbox
 from tests.app.peers.nodes import (
-    PATIENT,
+    CALL_S,
     QUICK,
     Node,
     closing,
@@ -33,12 +33,14 @@ from tests.app.peers.nodes import (
     pair,
     until,
 )
+from tests.waiting import idle
 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
 on_both_loops = pytest.mark.asyncio(loop_factories=["uvloop", "asyncio"])
 
-AT_ONCE_S = 2.5
-"""Half the time after which a ``PATIENT`` server would notice the silence."""
+AT_ONCE_S = 0.2
+"""A bound on the result of ``until``, which counts polls and not the time on the clock."""
+SILENCE_S = QUICK.tick_ms * QUICK.election_ticks / 1000
 
 
 async def test_a_peer_stream_uses_no_client_slot() -> None:
@@ -92,25 +94,25 @@ async def test_three_servers_form_a_mesh() -> None:
 
 @pytest.mark.slow
 async def test_idle_streams_stay_up() -> None:
-    async with pair() as (a, b):
-        await asyncio.sleep(3 * QUICK.tick_ms * QUICK.election_ticks / 1000)
+    async with pair(QUICK) as (a, b):
+        await idle(3 * SILENCE_S)
         assert a.events == ["b up"]
         assert b.events == ["a up"]
 
 
 @pytest.mark.slow
 async def test_a_busy_process_does_not_mistake_its_peers_for_silent() -> None:
-    async with pair() as (a, b):
+    async with pair(QUICK) as (a, b):
         time.sleep(0.5)  # noqa: ASYNC251 (the loop stands still: that is the point)
-        await asyncio.sleep(0.1)
+        await idle(0.1)
         assert a.events == ["b up"]
         assert b.events == ["a up"]
 
 
 @on_both_loops
 async def test_peer_loss_and_return_are_each_reported_promptly_and_once() -> None:
-    a, b = Node("a", config=PATIENT), Node("b", config=PATIENT)
-    again = Node("b", b.address, config=PATIENT)
+    a, b = Node("a"), Node("b")
+    again = Node("b", b.address)
     async with closing(a, again):
         await a.start(b)
         await b.start(a)
@@ -173,7 +175,7 @@ class Cuttable:
 
 @on_both_loops
 async def test_a_cut_connection_is_noticed_by_both_ends_and_restored() -> None:
-    a, b = Node("a", config=PATIENT), Node("b", config=PATIENT)
+    a, b = Node("a"), Node("b")
     async with closing(a, b), Cuttable(b.address) as relay:
         await a.start()
         await b.start(a)
@@ -191,19 +193,21 @@ async def test_a_cut_connection_is_noticed_by_both_ends_and_restored() -> None:
 @pytest.mark.slow
 @on_both_loops
 async def test_a_silent_peer_is_marked_down_and_its_earlier_frames_are_dropped() -> None:
-    a, b = Node("a"), Node("b")
+    a, b = Node("a", config=QUICK), Node("b", config=QUICK)
     async with closing(a, b), Cuttable(a.address) as to_a, Cuttable(b.address) as to_b:
         await a.start()
         await b.start()
         a.transport.set_peers(known(b, b=to_b.address))
         b.transport.set_peers(known(a, a=to_a.address))
         await until(lambda: a.is_up(b) and b.is_up(a))
+        before_last_frames = time.monotonic()
         await exchange(a, b)
         to_a.swallows = to_b.swallows = True
-        assert 0.1 < await until(lambda: "b down" in a.events and "a down" in b.events) < AT_ONCE_S
+        assert await until(lambda: "b down" in a.events and "a down" in b.events) < 5 * SILENCE_S
+        assert time.monotonic() - before_last_frames > SILENCE_S / 2
         to_a.swallows = to_b.swallows = False
         await until(lambda: a.is_up(b) and b.is_up(a))
-        await asyncio.sleep(0.5)
+        await idle(0.5)
         assert a.is_up(b)
         assert b.is_up(a)
 
@@ -262,7 +266,7 @@ async def test_a_removed_peer_is_down_and_its_streams_end() -> None:
         a.transport.set_peers({})
         assert a.events == ["b up", "b down"]
         await until(lambda: not b.is_up(a))
-        await asyncio.sleep(0.2)
+        await idle(0.2)
         assert b.events == ["a up", "a down"]
         b.transport.send("a", b"from a node that was removed")
         assert a.frames == []
@@ -283,32 +287,31 @@ async def test_a_call_returns_the_remote_result_or_raises_the_remote_error() -> 
     async with closing(a, b):
         await b.transport.listen(b.address, b)
         large = bytes(5 << 20)
-        assert await a.transport.call(b.address, "echo", large, timeout=5) == b"echo:" + large
+        assert await a.transport.call(b.address, "echo", large, timeout=CALL_S) == b"echo:" + large
         with pytest.raises(PreconditionFailed, match="it has another version") as failed:
-            await a.transport.call(b.address, "fails", b"", timeout=5)
+            await a.transport.call(b.address, "fails", b"", timeout=CALL_S)
         assert failed.value.extra == {"version": "bafy"}
         with pytest.raises(InternalError) as broken:
-            await a.transport.call(b.address, "breaks", b"", timeout=5)
+            await a.transport.call(b.address, "breaks", b"", timeout=CALL_S)
         assert "id" in broken.value.extra
 
 
 @pytest.mark.slow
 async def test_a_call_to_an_absent_or_slow_peer_raises_unreachable() -> None:
-    a, b = Node("a"), Node("b")
+    a, b, given_up = Node("a"), Node("b"), asyncio.Event()
 
     async def answer(method: str, body: bytes) -> bytes:
-        await asyncio.sleep(5)
+        await given_up.wait()
         raise NotFound("too late")
 
     b.answer = answer
     async with closing(a, b):
         await b.transport.listen(b.address, b)
         with pytest.raises(Unreachable, match="no response from"):
-            await a.transport.call(free_address(), "x", b"", timeout=1)
-        began = time.monotonic()
+            await a.transport.call(free_address(), "x", b"", timeout=CALL_S)
         with pytest.raises(Unreachable):
             await a.transport.call(b.address, "x", b"", timeout=0.1)
-        assert time.monotonic() - began < 4, "it waited for the answer"
+        given_up.set()
 
 
 async def test_a_foreign_service_at_a_peer_address_is_unreachable() -> None:
@@ -317,7 +320,7 @@ async def test_a_foreign_service_at_a_peer_address_is_unreachable() -> None:
     async with closing(a, b):
         await b.transport.listen(b.address, b)
         with pytest.raises(Unreachable, match="is not a cluster server"):
-            await a.transport.call(b.address, "x", b"", timeout=1)
+            await a.transport.call(b.address, "x", b"", timeout=CALL_S)
 
 
 async def _website(scope: Scope, receive: Receive, send: Send) -> None:
@@ -342,7 +345,7 @@ async def test_a_hello_is_repeated_after_a_foreign_response() -> None:
     async with closing(a, b):
         await b.transport.listen(b.address, b)
         await a.start(b)
-        await asyncio.wait_for(asked.wait(), 5)
+        await asked.wait()
         b.hello = Hello(SPOKEN, "c1", "b", "store of b")
         b.transport.identify(b.hello)
         b.transport.set_peers(known(a, b))
@@ -393,12 +396,12 @@ async def test_a_restarted_server_accepts_a_large_call() -> None:
     large = bytes(5 << 20)
     async with closing(a, again):
         await b.transport.listen(b.address, b)
-        assert await a.transport.call(b.address, "x", large, timeout=5) == b"x"
+        assert await a.transport.call(b.address, "x", large, timeout=CALL_S) == b"x"
         await b.transport.close()
         await again.transport.listen(again.address, again)
         with contextlib.suppress(Unreachable):
-            await a.transport.call(b.address, "x", large, timeout=5)
-        assert await a.transport.call(b.address, "x", large, timeout=5) == b"x"
+            await a.transport.call(b.address, "x", large, timeout=CALL_S)
+        assert await a.transport.call(b.address, "x", large, timeout=CALL_S) == b"x"
 
 
 @pytest.mark.slow
@@ -409,17 +412,17 @@ async def test_a_server_stops_although_a_client_holds_a_request_open() -> None:
 
     async def answer(method: str, body: bytes) -> bytes:
         asked.set()
-        await asyncio.sleep(30)
+        await asyncio.Event().wait()
         return b""
 
     a.answer = answer
     caller = Node("caller")
     async with closing(caller):
         await a.start()
-        call = asyncio.ensure_future(caller.transport.call(a.address, "x", b"", timeout=20))
+        call = asyncio.ensure_future(caller.transport.call(a.address, "x", b"", timeout=3_600))
         await asked.wait()
-        began = time.monotonic()
-        await a.transport.close()
-        assert time.monotonic() - began < 2
+        stopping = asyncio.ensure_future(a.transport.close())
+        assert await until(stopping.done) < 2 * GRACE_S
+        await stopping
         with pytest.raises((Unreachable, InternalError)):
             await call

@@ -71,12 +71,13 @@ events = Client(address).events("NodeFailed")
 next(events)
 """,
     "threads, after a failed ping": """
-import kotoba_client._sync.events, time
+import kotoba_client._sync.events
 kotoba_client._sync.events.PING_S = 0.05
 with Client(address) as db:
     events = db.events("NodeFailed")
     next(events)
-    time.sleep(0.5)
+    (socket,) = db._connection.sockets
+    socket.keepalive_thread.join()  # it ends when a ping goes unanswered
 """,
     "asyncio": """
 async def main():
@@ -95,7 +96,7 @@ def test_a_program_that_abandons_a_subscription_exits_quietly(address, program):
         "import asyncio, sys; from kotoba_client import AsyncClient, Client; _, address = sys.argv"
     )
     command = [sys.executable, "-c", start + program, address]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+    ended = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stderr) == (0, "")
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import random
-import time
 from typing import Any
 
 import pytest
@@ -465,12 +464,11 @@ def test_the_search_agrees_with_brute_force(
     assert check(changed, RegisterModel()).ok == brute_force(changed, RegisterModel())
 
 
-def test_two_thousand_operations_are_checked_in_a_second() -> None:
+def test_two_thousand_operations_are_checked_in_a_few_steps_each() -> None:
     made = real_history(random.Random(7), clients=12, operations=2_000, keys=50, lost=0.02)
-    started = time.perf_counter()
     result = check(made, RegisterModel())
     assert result.ok, result.report
-    assert time.perf_counter() - started < 2.0
+    assert result.steps < 2 * len(made)
 
 
 @pytest.mark.parametrize("seed", range(5))

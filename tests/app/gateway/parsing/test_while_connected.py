@@ -8,6 +8,7 @@ import pytest
 
 from kotoba_server.gateway.parsing.requests import UNWATCHED_S, while_connected
 from kotoba_server.gateway.problems import ClientGone
+from tests.waiting import idle
 
 
 async def test_a_read_is_cancelled_when_its_client_disconnects() -> None:
@@ -21,7 +22,7 @@ async def test_a_read_is_cancelled_when_its_client_disconnects() -> None:
 async def test_the_disconnect_watcher_stops_after_the_response(seconds: float) -> None:
     before = asyncio.all_tasks()
     assert await while_connected(asyncio.Event().wait, asyncio.sleep(seconds, 7)) == 7
-    await asyncio.sleep(2 * UNWATCHED_S)
+    await idle(2 * UNWATCHED_S)
     assert asyncio.all_tasks() == before
 
 

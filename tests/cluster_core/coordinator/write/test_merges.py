@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import gc
-import time
+import sys
 from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any
@@ -361,15 +360,18 @@ async def test_explain_refuses_an_invalid_key_as_the_query_does(
 
 @pytest.mark.slow
 async def test_many_merges_yield_the_event_loop(cluster: KotobaCluster) -> None:
-    turns: list[float] = []
+    turns = [0]  # the function calls in each iteration of the event loop
+
+    def count_call(*_: object) -> None:
+        turns[-1] += 1
 
     async def watch() -> None:
         while True:
-            before = time.process_time()
             await asyncio.sleep(0)
-            turns.append(time.process_time() - before)
+            turns.append(0)
 
-    gc.disable()  # what earlier tests have left takes a second to look through
+    tracer = sys.gettrace()
+    sys.settrace(count_call)
     try:
         watching = asyncio.ensure_future(watch())
         await cluster.execute_batch(
@@ -377,7 +379,7 @@ async def test_many_merges_yield_the_event_loop(cluster: KotobaCluster) -> None:
         )
         watching.cancel()
     finally:
-        gc.enable()
+        sys.settrace(tracer)
     assert max(turns) < sum(turns) / 4
 
 
