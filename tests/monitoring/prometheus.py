@@ -1,10 +1,12 @@
 """Runs a real Prometheus with the configuration and rules of ``monitoring/``.
 
-To keep tests short, it scrapes every second and its alerts fire without delay.
+To keep tests short, it scrapes every second, and its alerts fire without delay and look back only
+``WINDOW``.
 """
 
 from __future__ import annotations
 
+import re
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,10 +20,11 @@ from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from tests.documents import ROOT
 from tests.prerequisites import require
 
-__all__ = ["MONITORING", "Prometheus", "promtool"]
+__all__ = ["MONITORING", "WINDOW", "Prometheus", "promtool"]
 
 MONITORING: Final = ROOT / "monitoring"
 HURRY: Final = "1s"
+WINDOW: Final = "10s"
 STOP_S: Final = 20.0
 
 
@@ -91,6 +94,7 @@ def _configuration(folder: Path, urls: Sequence[str], tls: Path | None) -> Path:
     rules = yaml.safe_load((MONITORING / "alerts.yml").read_text())
     for rule in rules["groups"][0]["rules"]:
         rule.pop("for", None)
+        rule["expr"] = re.sub(r"\[\d+[mhd]\]", f"[{WINDOW}]", rule["expr"])
     (folder / "alerts.yml").write_text(yaml.safe_dump(rules))
     name = "prometheus.yml" if tls is None else "prometheus.secure.yml"
     text = (MONITORING / name).read_text().replace("/tls/", f"{tls}/")

@@ -15,7 +15,7 @@ import pytest
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.monitoring.prometheus import MONITORING, Prometheus
+from tests.monitoring.prometheus import MONITORING, WINDOW, Prometheus
 from tests.process.test_full_disk import disk, fill_to_the_last_byte
 from tests.waiting import eventually
 
@@ -29,16 +29,6 @@ pytestmark = [
 START_S: Final = 60.0
 NOTICE_S: Final = 60.0
 """Covers the failure timeout of fifteen seconds and a few scrapes."""
-
-OF_THE_MACHINE: Final = {
-    "KotobaDiskFillsUp",
-    "KotobaDiskSlow",
-    "KotobaNodeBusy",
-    "KotobaLeadersChange",
-    "KotobaRequestsRefused",
-}
-"""Alerts that look back five minutes or more, and so keep firing after a slow start, a stall of
-the machine, or another program's writes to the same disk."""
 
 PANELS: Final[list[dict[str, Any]]] = [
     panel
@@ -60,11 +50,29 @@ def work(url: str) -> None:
             client.get(f"/v1/nodes/{cid}").raise_for_status()
 
 
+def wait_until_no_alert_holds(prometheus: Prometheus) -> None:
+    """Wait until every alert has been silent at least once, with samples in its window.
+
+    A slow start or a stall of the machine raises some alerts, but only for the length of a window.
+    """
+
+    def is_silent(alert: str) -> bool:
+        return alert not in prometheus.firing()
+
+    sampled = f"count_over_time(kotoba_ready[{WINDOW}]) >= 4"
+    eventually(lambda: len(prometheus.ask(sampled)) == 3, START_S, "samples of each server")
+    for alert in prometheus.firing():
+        eventually(partial(is_silent, alert), 2 * NOTICE_S, f"{alert} ends")
+
+
 def test_a_killed_server_raises_an_alert_and_every_panel_has_data(tmp_path: Path) -> None:
-    with LocalCluster(3) as cluster, Prometheus(tmp_path, cluster.urls) as prometheus:
+    with (
+        LocalCluster(3, options={"partition_count": 8}) as cluster,
+        Prometheus(tmp_path, cluster.urls) as prometheus,
+    ):
         cluster.wait_settled(START_S)
         eventually(lambda: len(prometheus.ask("kotoba_ready == 1")) == 3, START_S, "3 ready")
-        eventually(lambda: prometheus.firing() <= OF_THE_MACHINE, NOTICE_S, "all is well")
+        wait_until_no_alert_holds(prometheus)
         cluster.kill("node3")
         for url in cluster.urls[:2]:
             work(url)
