@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Any
 
 import httpx
 import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
-from tests.dashboard.visit import Visitor, eventually, expect
+from tests.dashboard.visit import PATIENCE_MS, Visitor, eventually, expect
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-SOON_MS = 10_000
-"""Detection takes under a second; this allows for load. A timeout alone would take 15 s."""
+
+@pytest.fixture(scope="module")
+def cluster(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    """Its failure timeout outlasts every wait, so the page must show a dead server before that."""
+    options = {"failure_timeout_ms": 4 * PATIENCE_MS}
+    with LocalCluster(3, folder=tmp_path_factory.mktemp("cluster"), options=options) as nodes:
+        nodes.wait_settled()
+        yield nodes
 
 
 @pytest.fixture
@@ -35,7 +42,7 @@ def test_a_dead_server_is_shown_with_a_remedy_and_so_is_its_return(
 ) -> None:
     health = page.get_by_role("region", name="Health")
     cluster.kill("node3")
-    expect(health).to_contain_text(re.compile("node3 (is down|does not answer)"), timeout=SOON_MS)
+    expect(health).to_contain_text(re.compile("node3 (is down|does not answer)"))
     expect(member(page, "node3")).to_contain_text("does not answer")
     expect(health).to_contain_text("node3 is down. Reads and writes go on.")
     replicas = page.locator("section", has=page.get_by_role("heading", name="Partition"))
@@ -53,7 +60,7 @@ def test_a_dead_server_is_shown_with_a_remedy_and_so_is_its_return(
 
     cluster.start("node3")
     cluster.wait_settled()
-    expect(health).not_to_contain_text("node3", timeout=SOON_MS)
+    expect(health).not_to_contain_text("node3")
     expect(panel).not_to_contain_text("What to do")
     expect(page.get_by_text("node3 is back").first).to_be_visible()
 
