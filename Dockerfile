@@ -11,7 +11,9 @@ RUN python3 -c 'import tomllib; \
         > requirements.txt \
     && pip --python /opt/kotoba install --no-cache-dir -c constraints.txt -r requirements.txt
 COPY . .
-RUN pip --python /opt/kotoba install --no-cache-dir --no-deps .
+# Newer releases of pip apply only the second variable to build requirements.
+RUN PIP_CONSTRAINT=/build/constraints.txt PIP_BUILD_CONSTRAINT=/build/constraints.txt \
+    pip --python /opt/kotoba install --no-cache-dir --no-deps .
 
 FROM python:3.13-slim
 RUN useradd --uid 1000 --no-create-home --home-dir /data kotoba \

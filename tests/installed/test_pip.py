@@ -1,6 +1,7 @@
 """Tests the installation commands in the READMEs and the quickstart: ``make test-install``.
 
-They run with the system's Python and fetch all libraries from their registries.
+They run with the system's Python and fetch all libraries from their registries, in the versions of
+``constraints.txt``.
 """
 
 from __future__ import annotations
@@ -37,6 +38,8 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
 
 def use_the_python_of_the_system(shell: Shell) -> None:
     shell.do(f"unset PYTHONPATH PYTHONSAFEPATH KOTOBA_URL MAKEFLAGS; PATH={SYSTEM_PATH}")
+    # Newer releases of pip apply only the second variable to build requirements.
+    shell.do("export PIP_CONSTRAINT=$PWD/constraints.txt PIP_BUILD_CONSTRAINT=$PWD/constraints.txt")
     if shell.run("python3 -c 'import ensurepip, tomllib'"):
         missing("system-python")
 
