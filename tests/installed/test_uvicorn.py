@@ -43,7 +43,8 @@ def ends_of_the_range() -> list[str]:
     allowed = allowed_versions()
     (oldest,) = (bound.version for bound in allowed if bound.operator == ">=")
     ends = [f"=={oldest}", str(allowed) if IS_FRESH else f"=={NEWEST}"]
-    return [f"uvicorn{end}" for end in ends if end != f"=={importlib.metadata.version('uvicorn')}"]
+    installed = SpecifierSet(f"=={importlib.metadata.version('uvicorn')}")
+    return [f"uvicorn{end}" for end in ends if SpecifierSet(end) != installed]
 
 
 def python(*arguments: str, first_on_path: Path | None = None) -> str:

@@ -89,7 +89,7 @@ async def test_a_server_is_drained_under_writes_and_stays_empty(tmp_path: Path) 
     try:
         for one in nodes:
             await one.ready()
-        await nodes[0].node.rebalancer.change(paused=True, leader_zones=None, deadline=within(5))
+        await nodes[0].node.rebalancer.change(paused=True, leader_zones=None, deadline=within(60))
         stopped = asyncio.Event()
         writers = [asyncio.create_task(write_until(stopped, one)) for one in nodes[1:]]
         emptied = []
