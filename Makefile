@@ -174,7 +174,7 @@ manual: $(READY)
 	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'
 
 soak: $(TOOLS_READY)
-	KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process
+	KOTOBA_TEST_SEED=now KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process
 
 bench: $(READY)
 	@$(BIN)/python -m benchmarks
