@@ -49,7 +49,6 @@ class Versions:
         self._sources = sources
         self._engine = engine
         self._bytes_max = bytes_max
-        self._rpc = rpc
         rpc.serve(_RECORDS, self._serve)
 
     async def add_to(self, changes: Sequence[Change]) -> list[Change]:
