@@ -40,7 +40,7 @@ MODULES: Final[dict[str, str]] = {
     "app.gateway.hot_path": "kotoba_server.gateway.fast_path",
     "app.gateway.reading": "kotoba_server.gateway.entity_reads",
     "app.gateway.requests": "kotoba_server.gateway.parsing.requests",
-    "app.gateway.transactions": "kotoba_server.gateway.parsing.transactions",
+    "app.gateway.transactions": "kotoba_server.gateway.parsing.batch",
     "app.hot_path": "app.gateway.hot_path",
     "app.internal": "app.peers",
     "app.main": "app.gateway.main",

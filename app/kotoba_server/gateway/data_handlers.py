@@ -33,14 +33,14 @@ from kotoba_server.gateway.entity_reads import (
 )
 from kotoba_server.gateway.parsing.batch import (
     Batch,
-    keys_of,
     read_json_batch,
     read_ndjson_batch,
-    refuse_repeated_keys,
+    read_transaction,
 )
 from kotoba_server.gateway.parsing.bodies import JSON_ONLY, Bodies, model_of, pause_after
 from kotoba_server.gateway.parsing.cypher_requests import read_cypher_request
 from kotoba_server.gateway.parsing.edge_batch import read_edge_batch
+from kotoba_server.gateway.parsing.json_checks import keys_of, refuse_repeated_keys
 from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.parsing.requests import (
     ARROW,
@@ -55,7 +55,6 @@ from kotoba_server.gateway.parsing.requests import (
     session_of,
     while_connected,
 )
-from kotoba_server.gateway.parsing.transactions import read_transaction
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
     HttpResponse,
@@ -332,8 +331,7 @@ def _cached_parameters(query_string: bytes) -> WriteParameters:
 
 def _read_operation(body: bytes, entity_items_max: int) -> Operation | FindingOperation:
     model = model_of(OPERATION, body)
-    if keys_of(model) != body.count(b":"):
-        refuse_repeated_keys(body)
+    refuse_repeated_keys(body, keys_of(model))
     read = read_operation(model, entity_items_max)
     return read if isinstance(read, FindingOperation) else read.operation
 

@@ -1,27 +1,33 @@
-"""Batch request parser: turns a JSON or NDJSON body into independent operations.
+"""Batch and transaction parser: turns a JSON or NDJSON body into operations.
 
-An operation that is malformed, or that refers to the ``ref`` of a failed one, fails here. The
-others go to the database in one call, and their results are merged back in request order.
+In a batch, an operation that is malformed, or that refers to the ``ref`` of a failed one, fails
+here. The others go to the database in one call, and their results are merged back in request order.
+A transaction fails as a whole at its first error.
 """
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 import msgspec
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 from pydantic_core import from_json
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.errors import DependencyFailed, KotobaError, TooLarge
+from cluster_core.errors import DependencyFailed, InvalidRequest, KotobaError, TooLarge
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation
 from cluster_core.graph.requests.operations import BatchOperation as CoreBatchOperation
 from cluster_core.graph.requests.operations import OperationResult
 from cluster_core.graph.requests.validation import work_of
+from kotoba_server.gateway.parsing.json_checks import (
+    keys_of,
+    refuse_repeated_keys,
+    refuse_very_many_values,
+)
 from kotoba_server.gateway.problems import invalid, invalid_body
 from kotoba_server.gateway.schemas.operations import (
     BATCH,
@@ -33,14 +39,13 @@ from kotoba_server.gateway.schemas.operations import (
 __all__ = [
     "SHORT_BYTES",
     "Batch",
-    "keys_of",
+    "parse_in_runs",
     "read_json_batch",
     "read_ndjson_batch",
-    "refuse_repeated_keys",
-    "refuse_very_many_values",
-    "runs_of",
-    "work_in",
+    "read_transaction",
 ]
+
+T = TypeVar("T")
 
 VALUES_PER_OPERATION: Final = 10
 """Parsing this many values costs at most as much as one operation without values."""
@@ -50,14 +55,6 @@ BYTES_PER_OPERATION: Final = 4 << 10
 
 BYTES_PER_TURN: Final = 512 << 10
 """Whitespace scanned in one time slice, at 10 ns a byte."""
-
-VALUES_MAX: Final = 34_000
-"""JSON values in one request or operation, not counting the lists in an operation's properties. A
-query has up to 10,000 literals, and a bytes literal counts as three values."""
-
-CONTAINERS_MAX: Final = 64_000
-"""JSON objects and arrays in one operation; each costs 30 times as much as a number. This is enough
-to fill an entity with links (one object each) or with 32-byte hashes (two each)."""
 
 SHORT_BYTES: Final = 64 << 10
 """A body up to this size is parsed at once, in a few milliseconds."""
@@ -71,26 +68,6 @@ _TAIL: Final = re.compile(rb"\s*+\}\s*+")
 _BETWEEN: Final = re.compile(rb"\}[ \t\r\n]*+,[ \t\r\n]*+\{")
 _RAW: Final = msgspec.json.Decoder(msgspec.Raw)
 _TRAILING: Final = re.compile(r"trailing characters \(byte (\d+)\)")
-_MANY: Final = re.compile(
-    rb'(?:[^",\[{]*+(?:"[^"]*+"[^",\[{]*+){0,2}+[,\[{]){%d}+' % (VALUES_MAX + 1)
-)
-"""Matches too many commas and opening brackets outside strings, in text without escapes. Valid JSON
-has at most two strings (key and value) between them; the parser rejects anything else.
-"""
-_MANY_CONTAINERS: Final = re.compile(
-    rb'(?:[^"\[{]*+(?:"[^"]*+"[^"\[{]*+)*+[\[{]){%d}+' % (CONTAINERS_MAX + 1)
-)
-
-
-class _Properties(msgspec.Struct):
-    """The fields of an operation that may hold long lists, unparsed."""
-
-    properties: msgspec.Raw = msgspec.Raw()
-    on_create: msgspec.Raw = msgspec.Raw()
-
-
-_PROPERTIES: Final = msgspec.json.Decoder(_Properties)
-_NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 class Malformed(NamedTuple):
@@ -107,19 +84,24 @@ async def read_json_batch(
     body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice, *, what: str = "batch"
 ) -> Sequence[Line]:
     """Parse ``{"operations": […]}``. Each operation may have at most ``bytes_max``."""
+
+    def parse_run(text: bytes) -> Sequence[Line] | None:
+        time_slice.work += 2 * text.count(b"{")  # pydantic is slow on objects
+        return _all_at_once(text)
+
     if len(body) <= SHORT_BYTES:
         lines = _all_at_once(body)
-        if lines is not None:
-            _check_count(len(lines), operations_max, what)
-            return lines
-    elif (lines := await _in_runs(body, operations_max, bytes_max, time_slice)) is not None:
+    else:
+        lines = await parse_in_runs(body, parse_run, operations_max, bytes_max, time_slice)
+    if lines is not None:
+        _check_count(len(lines), operations_max, what)
         return lines
     await time_slice.yield_now()
     texts: list[bytes] = []
     for text in _texts(body, bytes_max):
         texts.append(text)
         _check_count(len(texts), operations_max, what)
-        await time_slice.spend(work_in(text))
+        await time_slice.spend(_work_in(text))
     return await _read_all(texts, _line, time_slice)
 
 
@@ -130,46 +112,42 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
     except ValidationError:
         return None
     request.refuse_unknown()
-    if 1 + sum(map(keys_of, request.operations)) != body.count(b":"):
-        refuse_repeated_keys(body)
+    refuse_repeated_keys(body, 1 + sum(map(keys_of, request.operations)))
     return request.operations
 
 
-async def _in_runs(
-    body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice
-) -> Sequence[Line] | None:
-    """Parse a long body as several short runs. Return None on an error or a long operation."""
-    lines: list[Line] = []
-    await time_slice.yield_now()
-    for text in runs_of(body, bytes_max):
-        if text is None:
-            return None
-        await time_slice.spend(work_in(text) + text.count(b"{") + text.count(b"}"))
-        try:
-            run = _all_at_once(text)
-        except KotobaError:
-            return None
-        if run is None or len(lines) + len(run) > operations_max:
-            return None
-        lines += run
-    return lines
+async def parse_in_runs(
+    body: bytes,
+    parse: Callable[[bytes], Sequence[T] | None],
+    operations_max: int,
+    bytes_max: int,
+    time_slice: TimeSlice,
+) -> list[T] | None:
+    """Cut a long body into short ones, and ``parse`` each. Return None if that fails for one, or if
+    an operation is long, or there are too many.
 
-
-def runs_of(body: bytes, bytes_max: int) -> Iterator[bytes | None]:
-    """Cut a long body into short bodies. None stands for the rest, from a long operation on.
-
-    The boundaries between operations are guessed. That is safe because a wrong cut leaves a string
-    or a bracket open, so the run is not valid JSON.
+    The boundaries between operations are guessed, at a tenth of the cost of a scan. That is safe
+    because a wrong cut leaves a string or a bracket open, so the run is not valid JSON.
     """
+    operations: list[T] = []
     head, position = b"", 0
+    await time_slice.yield_now()
     while position < len(body):
         cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
         end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
         if end - position > min(SHORT_BYTES, bytes_max):
-            yield None
-            return
-        yield head + body[position:end] + tail
+            return None
+        text = head + body[position:end] + tail
+        try:
+            run = parse(text)
+        except KotobaError:
+            return None
+        if run is None or len(operations) + len(run) > operations_max:
+            return None
+        operations += run
+        await time_slice.spend(_work_in(text) + len(run))
         head, position = b'{"operations":[', end if cut is None else cut.end() - 1
+    return operations
 
 
 def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
@@ -245,12 +223,12 @@ async def _read_all(
 ) -> Sequence[Line]:
     lines: list[Line] = []
     for text in texts:
-        await time_slice.spend(work_in(text))
+        await time_slice.spend(_work_in(text))
         lines.append(read(text))
     return lines
 
 
-def work_in(text: bytes) -> int:
+def _work_in(text: bytes) -> int:
     return 1 + len(text) // BYTES_PER_OPERATION + text.count(b",") // VALUES_PER_OPERATION
 
 
@@ -293,8 +271,7 @@ def _line(text: bytes) -> Line:
         if error.errors(include_url=False)[0]["type"] == "json_invalid":
             raise problem from None
         return Malformed(problem, _ref_of(text))
-    if keys_of(line) != text.count(b":"):
-        refuse_repeated_keys(text)
+    refuse_repeated_keys(text, keys_of(line))
     return line
 
 
@@ -310,80 +287,6 @@ def _check_count(count: int, operations_max: int, what: str = "batch") -> None:
     if count > operations_max:
         detail = f"The {what} has more than {operations_max} operations. Split it"
         raise TooLarge.beyond(f"{what}_operations_max", operations_max, detail)
-
-
-def refuse_very_many_values(text: bytes) -> None:
-    """Raise TooLarge if a request, or one operation of a batch, has too many JSON values.
-
-    pydantic takes up to 10 µs a value, so an unbounded body could block the event loop for seconds.
-    """
-    if not _has_many_values(text):
-        return
-    if _has_many_values(_without_property_lists(text)):
-        detail = f"An operation or query may have at most {VALUES_MAX} JSON values"
-        raise TooLarge(
-            f"{detail}. Split it, or send the data as Cypher parameters", limit=VALUES_MAX
-        )
-    if _MANY_CONTAINERS.match(_without_escapes(text)):
-        detail = f"An operation may have at most {CONTAINERS_MAX} JSON objects and arrays"
-        raise TooLarge(detail, limit=CONTAINERS_MAX)
-
-
-def _has_many_values(text: bytes) -> bool:
-    if len(text) <= VALUES_MAX or sum(map(text.count, (b",", b"[", b"{"))) <= VALUES_MAX:
-        return False
-    return _MANY.match(_without_escapes(text)) is not None
-
-
-def _without_escapes(text: bytes) -> bytes:
-    return text.replace(b"\\\\", b"").replace(b'\\"', b"")
-
-
-def _without_property_lists(text: bytes) -> bytes:
-    """Return an operation's JSON without its property values, which the entity limits bound."""
-    try:
-        operation = _PROPERTIES.decode(text)
-        for properties in filter(None, (operation.properties, operation.on_create)):
-            names = len(_NAMES.decode(properties))
-            text = text.replace(bytes(properties), b"," * names, 1)
-    except (ValueError, RecursionError):
-        pass
-    return text
-
-
-# Duplicate keys: pydantic would silently keep the last one.
-
-
-def keys_of(model: BaseModel) -> int:
-    """Count the keys in the JSON of ``model``, assuming that no property value is an object."""
-    count = len(model.__pydantic_fields_set__)
-    properties = getattr(model, "properties", None)
-    return count + len(properties) if properties else count
-
-
-def refuse_repeated_keys(body: bytes) -> None:
-    """Raise InvalidRequest if an object in ``body``, which is valid JSON, has a duplicate key.
-
-    This costs a second parse with a call for every object. Callers skip it if the number of colons
-    equals the number of keys they saw, which rules out a duplicate.
-    """
-    json.loads(body, object_pairs_hook=_unique_keys, parse_float=len)  # converting floats is slow
-
-
-def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    document = dict(pairs)
-    if len(document) != len(pairs):
-        raise invalid("body", f"the key {_first_repeated(pairs)!r} appears twice in one object")
-    return document
-
-
-def _first_repeated(pairs: list[tuple[str, Any]]) -> str:
-    seen: set[str] = set()
-    for name, _ in pairs:
-        if name in seen:
-            break
-        seen.add(name)
-    return name
 
 
 # References
@@ -449,3 +352,43 @@ class Batch:
         if name not in self._known:
             raise invalid(where, f"${name} names no earlier operation")
         return name
+
+
+# Transactions
+
+
+async def read_transaction(
+    body: bytes, limits: LimitConfig, bytes_max: int, time_slice: TimeSlice
+) -> Sequence[CoreBatchOperation | FindingOperation]:
+    """Parse ``{"operations": […]}``. Raises the first invalid operation's error, with its
+    ``index``.
+    """
+    operations_max = limits.transaction_operations_max
+    lines = await read_json_batch(body, operations_max, bytes_max, time_slice, what="transaction")
+    operations = []
+    for index, line in enumerate(lines):
+        await time_slice.spend(work_of(line))
+        try:
+            if isinstance(line, Malformed):
+                raise line.error
+            operations.append(_to_core(line, limits.entity_items_max))
+        except KotobaError as error:
+            raise _with_index(error, index) from None
+    return operations
+
+
+def _to_core(line: BatchOperation, entity_items_max: int) -> CoreBatchOperation | FindingOperation:
+    """Convert one operation. A reference like ``$a`` stays a name, which the database resolves."""
+    line.refuse_unknown()
+    return read_operation(line, entity_items_max, line.ref, lambda name, _: name)
+
+
+def _with_index(error: KotobaError, index: int) -> KotobaError:
+    """Add ``index`` to an operation's error, and make its paths relative to the request."""
+    error.extra["index"] = index
+    if isinstance(error, InvalidRequest):
+        error.extra["errors"] = [
+            {**mistake, "where": f"operations.{index}.{mistake['where']}"}
+            for mistake in error.extra.get("errors", ())
+        ]
+    return error

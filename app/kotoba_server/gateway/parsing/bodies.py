@@ -12,7 +12,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
-from kotoba_server.gateway.parsing.batch import refuse_repeated_keys, refuse_very_many_values
+from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, refuse_very_many_values
 from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
 from kotoba_server.gateway.parsing.requests import (
     JSON,

@@ -12,13 +12,13 @@ from starlette.types import Message, Receive, Scope
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import are_plain, are_simple, problem_of, value_from_json
-from kotoba_server.gateway.parsing.batch import refuse_repeated_keys
 from kotoba_server.gateway.parsing.bodies import (
     PARSED_AT_ONCE_BYTES_MAX,
     Bodies,
     model_of,
     request_of,
 )
+from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys
 from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
@@ -58,11 +58,11 @@ async def read_cypher_request(
 
 
 def _parsed(body: bytes) -> CypherRequest:
-    """Parse a request. It has no duplicate key if its keys and its statement explain all colons."""
+    """Parse a short request at once."""
     request = model_of(CYPHER_REQUEST, body)
-    colons = len(request.model_fields_set) + len(request.parameters or ())
-    if body.count(b":") != colons + request.statement.count(":") or _ESCAPED_COLON in body:
-        refuse_repeated_keys(body)
+    keys = len(request.model_fields_set) + len(request.parameters or ())
+    in_statement = 0 if _ESCAPED_COLON in body else request.statement.count(":")
+    refuse_repeated_keys(body, keys, body.count(b":") - in_statement)
     return request
 
 

@@ -12,10 +12,10 @@ import msgspec
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.errors import KotobaError
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge
-from kotoba_server.gateway.parsing.batch import SHORT_BYTES, refuse_repeated_keys, runs_of, work_in
+from kotoba_server.gateway.parsing.batch import SHORT_BYTES, parse_in_runs
+from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys
 from kotoba_server.gateway.schemas.values import properties_of
 
 __all__ = ["read_edge_batch"]
@@ -43,20 +43,14 @@ async def read_edge_batch(
     """Parse ``{"operations": […]}``, or return None unless it is a long batch of valid edges."""
     if len(body) <= SHORT_BYTES:
         return None
-    operations: list[BatchOperation] = []
-    await time_slice.yield_now()
-    for text in runs_of(body, bytes_max):
-        if text is None:
-            return None
+
+    def parse_run(text: bytes) -> list[BatchOperation] | None:
         try:
-            run = _read_run(text, limits.entity_items_max)
-        except (msgspec.DecodeError, ValueError, RecursionError, KotobaError):
+            return _read_run(text, limits.entity_items_max)
+        except (msgspec.DecodeError, ValueError, RecursionError):
             return None
-        operations += run
-        if len(operations) > limits.batch_operations_max:
-            return None
-        await time_slice.spend(work_in(text) + len(run))
-    return operations
+
+    return await parse_in_runs(body, parse_run, limits.batch_operations_max, bytes_max, time_slice)
 
 
 def _read_run(text: bytes, items_max: int) -> list[BatchOperation]:
@@ -73,6 +67,5 @@ def _read_run(text: bytes, items_max: int) -> list[BatchOperation]:
         source, target = parse_cid(edge.source_cid), parse_cid(edge.target_cid)
         creation = CreateEdge(edge.label, source, target, properties)
         operations.append(BatchOperation(creation, None, no_refs))
-    if key_count != text.count(b":"):
-        refuse_repeated_keys(text)
+    refuse_repeated_keys(text, key_count)
     return operations

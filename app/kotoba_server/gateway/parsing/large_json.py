@@ -18,7 +18,7 @@ import numpy as np
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
-from kotoba_server.gateway.parsing.batch import refuse_repeated_keys
+from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, without_escapes
 from kotoba_server.gateway.problems import invalid
 
 __all__ = ["parse_object"]
@@ -114,8 +114,7 @@ class _Parser:
         text = opening + window[:length] + _BRACKETS[opening]
         items = self._decode(text)
         size, keys = _measure(items)
-        if keys != colons:
-            refuse_repeated_keys(text)
+        refuse_repeated_keys(text, keys, colons)
         self._claim(size)
         self._at += length
         return items
@@ -138,7 +137,7 @@ class _Parser:
 
     async def _string_end(self) -> int:
         at = self._at + 1
-        while window := _without_escapes(self._body[at : at + WINDOW_BYTES]):
+        while window := without_escapes(self._body[at : at + WINDOW_BYTES]):
             if (quote := window.find(b'"')) >= 0:
                 return at + quote + 1
             at += len(window) + window.endswith(b"\\")
@@ -157,14 +156,9 @@ def _require_shallow(depth: int) -> None:
         raise invalid("body", f"is nested more than {_DEPTH_MAX} deep")
 
 
-def _without_escapes(text: bytes) -> bytes:
-    """Overwrite escaped quotes and backslashes, keeping all offsets."""
-    return text.replace(b"\\\\", b"__").replace(b'\\"', b"__") if b"\\" in text else text
-
-
 def _whole_items(window: bytes) -> tuple[int, int]:
     """Return the length of the whole items that ``window`` starts with, and the keys in them."""
-    text = _without_escapes(window)
+    text = without_escapes(window)
     places = np.flatnonzero(np.frombuffer(text.translate(_IS_STRUCTURAL), np.bool_))
     marks = np.frombuffer(text, np.uint8)[places]
     marks[np.logical_xor.accumulate(marks == ord('"'))] = 0  # these are inside strings

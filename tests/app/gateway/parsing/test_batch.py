@@ -24,16 +24,18 @@ from kotoba_server.gateway.parsing import batch
 from kotoba_server.gateway.parsing.batch import (
     BYTES_PER_TURN,
     SHORT_BYTES,
-    VALUES_MAX,
     Batch,
     Malformed,
     read_json_batch,
     read_ndjson_batch,
+    read_transaction,
+)
+from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE
+from kotoba_server.gateway.parsing.json_checks import (
+    VALUES_MAX,
     refuse_repeated_keys,
     refuse_very_many_values,
 )
-from kotoba_server.gateway.parsing.bodies import OPERATIONS_PER_SLICE
-from kotoba_server.gateway.parsing.transactions import read_transaction
 from kotoba_server.gateway.rendering.responses import batch_response
 from kotoba_server.gateway.schemas.operations import BatchCreateNode
 from kotoba_server.gateway.schemas.values import LIMITS
