@@ -50,15 +50,17 @@ class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     outer_id: str | None
-    """For a batch of ``IN TRANSACTIONS``: the transaction of its statement."""
+    """For a batch: the transaction of its statement."""
     server: str
     username: str
+    """The name of the API key."""
     protocol: str
     client_address: str
     connection_id: str
     metadata: dict[str, Any]
     state: Literal["running", "idle", "committing", "terminated"]
     details: str
+    """The progress of an index build that it waits for."""
     started_at: str
     elapsed_ms: int
     statement_id: str | None
@@ -67,10 +69,11 @@ class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
     statement_started_at: str | None
     statement_elapsed_ms: int | None
     scanned: int
+    """Stored entries read."""
     rows: int
-    """Rows streamed to the client, or input rows of the batches that have ended."""
+    """Rows streamed, or input rows of batches that ended."""
     changes: int
-    """Nodes and relationships created, changed or deleted."""
+    """Nodes and edges created, changed or deleted."""
     committed_batches: int
 
 

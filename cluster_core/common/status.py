@@ -1,4 +1,8 @@
-"""Status types: the results of ``GET /v1/status`` and the other administrative requests."""
+"""Status types: the results of ``GET /v1/status`` and the other administrative requests.
+
+The API schemas are derived from these structs, so most field docstrings appear in the OpenAPI
+document.
+"""
 
 from __future__ import annotations
 
@@ -45,11 +49,12 @@ __all__ = [
 class MemberStatus(msgspec.Struct, kw_only=True):
     node_id: NodeName
     address: str
-    state: str
-    """active, suspected or failed."""
+    state: str  # active, suspected or failed
+    """Liveness as seen by this server."""
     role: str = "voter"
     zone: str | None = None
     leads: int = 0
+    """Partitions that the server leads."""
     replicas: int = 0
 
 
@@ -60,34 +65,46 @@ class MembershipStatus(msgspec.Struct, kw_only=True):
     failed_nodes: int
     has_quorum: bool
     health_score: float
-    """Share of the members that are active, 0.0 to 1.0."""
+    """Share of the members that are active."""
     nodes: list[MemberStatus]
 
 
 class ListedMember(msgspec.Struct, kw_only=True):
     """A member's committed state, and its liveness as this server sees it."""
 
-    member_id: NodeId
-    """Never reused, unlike ``node_id``, which is free again once this member is lost."""
+    member_id: NodeId  # never reused, unlike node_id
+    """The permanent id of this server's store. If the name was used before, it has a suffix:
+    `node1#7`.
+    """
     node_id: NodeName
+    """The server's name."""
     address: str
     state: Literal["joining", "active", "draining", "lost", "removed"]
+    """`draining`: it is removed once its replicas have moved. `lost`: it was removed by force and
+    its replicas are being replaced. Both can be undone until it is `removed`.
+    """
     heard: Literal["active", "suspected", "failed"] | None
-    """Its liveness; None after removal, when it is no longer monitored."""
+    """Liveness as seen by this server. Null when it is `removed`."""
     silent_s: int
-    """Whole seconds since its last message."""
+    """Seconds since the last contact."""
     role: str
     zone: str | None
+    """A rack, room or availability zone. `region/zone` names both levels."""
     leads: int
+    """Partitions that the server leads."""
     replicas: int
-    """Includes replicas that are moving to or from it. A draining member is removed at 0."""
+    """Includes replicas that are moving to or from the server."""
     virtual_nodes: int = 100
+    """The server's weight. Its share of replicas is proportional to it."""
     given_up: bool = False
-    """Declared dead by an operator: its replicas are re-replicated until it is heard again."""
+    """The server is declared dead, so its replicas are re-replicated at once, until it responds
+    again. It remains a member.
+    """
 
 
 class MembersStatus(msgspec.Struct, kw_only=True):
     version: int
+    """Increases with every membership change."""
     members: list[ListedMember]
 
 
@@ -96,15 +113,19 @@ class PartitionsStatus(msgspec.Struct, kw_only=True):
     replication_factor: int
     without_leader: int
     under_replicated: int
+    """Partitions with fewer voters than the replication factor and the members allow, or with a
+    replica that this server does not know to be working.
+    """
     moving: int
+    """Partitions with a move under way or planned."""
     variance: float
     """Variance of the number of replicas per server."""
 
 
 class ReplicationStatus(msgspec.Struct, kw_only=True):
     is_healthy: bool
+    # For each follower of a group led here, the time since its slowest replica was caught up.
     replication_lag_ms: dict[NodeName, float]
-    """For each follower of a group led here, the time since its slowest replica was caught up."""
     total_queued_operations: int
     operations_processed: int
     operations_failed: int
@@ -120,7 +141,7 @@ class DamageStatus(msgspec.Struct, frozen=True):
     cause: str
     state: DamageState
     obstacle: str | None = None
-    """Why a repair is waiting, if that is known."""
+    """Why the repair is waiting, if known."""
 
     def describe(self) -> str:
         waiting = f"is waiting: {self.obstacle}" if self.obstacle else "is about to begin"
@@ -134,13 +155,13 @@ class DamageStatus(msgspec.Struct, frozen=True):
 
 
 class StorageStatus(msgspec.Struct, kw_only=True):
-    state: str
-    """ok, full or failed."""
+    state: str  # ok, full or failed
     disk_bytes: int
     disk_free_bytes: int
     scrubbed_bytes: int = 0
+    """Verified since the process started."""
     damage: list[DamageStatus] = []
-    """Damaged stores of all servers, including this one."""
+    """Covers all servers. A finished repair is listed for an hour."""
 
 
 class TaskStatus(msgspec.Struct, array_like=True, frozen=True):
@@ -170,10 +191,12 @@ class PinStatus(msgspec.Struct, kw_only=True):
     """A history pin: versions from ``timestamp`` on are kept, regardless of the retention."""
 
     name: str
+    """A backup job's pin is named `backup-<id>`."""
     timestamp: str
     age_s: int
+    """The age of `timestamp`."""
     ends_at: str
-    """The end of the lease, unless it is renewed."""
+    """The pin expires then unless it is renewed."""
 
 
 class BackupStatus(msgspec.Struct, kw_only=True):
@@ -191,7 +214,7 @@ class BackupStatus(msgspec.Struct, kw_only=True):
     rows: int
     bytes: int
     detail: str | None
-    """The reason why it is waiting or has failed."""
+    """Why the backup is waiting or has failed."""
 
 
 class BackupJobStatus(msgspec.Struct, kw_only=True):
@@ -204,10 +227,11 @@ class BackupJobStatus(msgspec.Struct, kw_only=True):
     share: float
     next_at: str | None
     upto: str | None
+    """The latest time that is backed up."""
     age_s: int | None
-    """The age of the newest timestamp saved to the target."""
+    """The age of `upto`."""
     doubt: str | None
-    """Set on a checksum mismatch between incremental backups and the next full backup."""
+    """Set if the incremental backups did not match the checksum of the next full backup."""
     backups: list[BackupStatus]
     """Recent backups, newest first."""
 
@@ -245,26 +269,39 @@ class FollowStatus(msgspec.Struct, kw_only=True):
     """The state of standby replication, as returned by ``GET /v1/follow``."""
 
     state: FollowState
+    """`open`, `following`, `stopped` and `fenced` are stable; the others are transient. `promoted`:
+    this cluster accepts writes, and the old primary, which is not fenced yet, may too.
+    """
     cluster: str | None
+    """The id of the other cluster."""
     source: str | None
     applied: str | None
+    """All of the primary's changes up to this time are applied."""
     lag_ms: int | None
+    """The age of `applied`, while this cluster is a standby."""
     source_seen: str | None
+    """The primary's clock at the last contact."""
     rows_copied: int
+    """Rows transferred by the initial copy."""
     fenced_at: str | None
+    """The old primary has accepted no write since this time."""
     unplanned: bool
+    """True after an unplanned promotion: writes after `applied` exist only on the old primary."""
     switch_refused: str | None
+    """Why the last switchover was refused."""
     problem: str | None
+    """The problem that blocks replication."""
 
 
 class UpgradeStatus(msgspec.Struct, kw_only=True):
     """The progress of a rolling upgrade."""
 
     cluster_version: int
+    """Releases that do not support this version are refused."""
     supported_version: int
     """The newest cluster version that this server supports."""
     waiting_for: list[NodeName]
-    """The members that hold the cluster version back: not upgraded yet, or not connected."""
+    """Members that hold the version back: not upgraded, or not connected."""
 
 
 class ClusterStatus(msgspec.Struct, kw_only=True):
@@ -278,10 +315,11 @@ class ClusterStatus(msgspec.Struct, kw_only=True):
     partitions: PartitionsStatus
     replication: ReplicationStatus
     storage: StorageStatus
-    mode: str = "open"
-    """open, restoring, following or fenced."""
+    mode: str = "open"  # or restoring, following or fenced
+    """Only an open cluster takes writes; see `GET /v1/restore`."""
     pins: list[PinStatus] = []
     follow: FollowStatus | None = None
+    """The standby state, as in `GET /v1/follow`."""
     upgrade: UpgradeStatus | None = None
 
 
@@ -305,12 +343,12 @@ class ReadyStatus(msgspec.Struct, kw_only=True):
 class ReplicaStatus(msgspec.Struct, kw_only=True):
     node_id: NodeName
     replica_id: int
-    role: str
-    """The role that the partition table assigns: voter, learner or leaving."""
+    role: str  # voter, learner or leaving, as the partition table assigns it
+    """`leaving`: the replica is being moved off this server."""
     match_index: int | None = None
     """Known at the leader only."""
     state: Literal["ok", "diverged"] = "ok"
-    """A diverged replica failed the consistency check. It serves nothing and is being rebuilt."""
+    """`diverged`: the replica differs from the others, serves no requests, and is being rebuilt."""
 
 
 class PartitionStatus(msgspec.Struct, kw_only=True):
@@ -321,7 +359,9 @@ class PartitionStatus(msgspec.Struct, kw_only=True):
     applied_index: int
     replicas: list[ReplicaStatus]
     preferred: list[NodeName]
+    """The servers that the hash ring prefers."""
     bytes: int | None = None
+    """The size on this server, if known."""
 
 
 class MoveStatus(msgspec.Struct, kw_only=True):
@@ -329,15 +369,15 @@ class MoveStatus(msgspec.Struct, kw_only=True):
 
     partition: int
     sources: list[NodeName]
-    """The servers that drop their replicas once the new ones have caught up."""
+    """Servers that drop their replicas once the new ones have caught up."""
     targets: list[NodeName]
-    """The servers whose new replicas have not caught up yet."""
-    step: Literal["waiting", "copying", "catching_up", "finishing"]
-    """The step of the slowest target: waiting for its turn, receiving a snapshot, replaying the
-    log, or waiting for the sources to be removed.
+    """Servers whose new replicas have not caught up yet."""
+    step: Literal["waiting", "copying", "catching_up", "finishing"]  # of the slowest target
+    """`waiting` for its turn, `copying` a snapshot, `catching_up` with later writes, or
+    `finishing`: removing the replicas at `sources`.
     """
     copied_bytes: int
-    """Bytes received of the snapshots in progress."""
+    """Snapshot bytes received so far."""
 
 
 class RebalancingStatus(msgspec.Struct, kw_only=True):
@@ -345,14 +385,15 @@ class RebalancingStatus(msgspec.Struct, kw_only=True):
 
     paused: bool
     leader_zones: list[str]
+    """Preferred zones for leaders. The first one that has a voter is used."""
     moving: list[MoveStatus]
     replicas_left: int
-    """Replicas still to be copied to reach the current target placement."""
+    """Replicas that remain to be copied under the current plan."""
     seconds_left: int | None
-    """Estimated from recent copies; None if there were too few."""
+    """An estimate from recent copies. Null if there were too few, or while `paused`."""
     stranded: int
-    """Partitions with a replica on a draining, lost or long-silent server that cannot be moved.
-    They need another server or a quorum.
+    """Partitions whose replica on a leaving, lost or long-unreachable server cannot be moved. They
+    need another server or a quorum.
     """
 
 
@@ -379,20 +420,30 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     """The current or last restore, as returned by ``GET /v1/restore``."""
 
     state: RestoreState
+    """`damaged` and `differs` wait for an operator, and `waiting` for `opens_at`. `done` and
+    `given_up` are final.
+    """
     target: str | None
     cluster: str | None
+    """The id of the cluster that made the backups."""
     initial: str | None
+    """The name of a bulk load."""
     as_of: str
+    """The point in time that is restored."""
     began_at: str
     done: int
     count: int
-    """``done`` and ``count`` are segments while loading, and partitions afterwards."""
+    """The total number of segments while loading, then of partitions."""
     rows: int
+    """Rows loaded from a backup."""
     nodes: int
+    """Nodes counted by the verification, which also counts `edges`."""
     edges: int
     opens_at: str | None
     api_keys: list[str]
+    """The restored API keys: id, name and role."""
     problem: str | None
+    """The problem that blocks or blocked it."""
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

@@ -20,21 +20,21 @@ class NodeLoad(msgspec.Struct, frozen=True, kw_only=True):
 
     node_id: NodeName
     virtual_nodes: int
-    """The server's weight. Its share is proportional to it where possible (``shares.py``)."""
+    """The server's weight. Its share of replicas is proportional to it."""
     replicas: int
     leads: int
+    """Partitions that the server leads."""
 
 
 class DistributionStats(msgspec.Struct, frozen=True, kw_only=True):
     """Statistics for the servers with a share, excluding witnesses, leaving and replaced ones."""
 
     nodes: list[NodeLoad]
+    """The servers that get a share, which excludes witnesses and leaving servers."""
     variance: float
-    """The mean squared deviation of replica counts from their shares. With equal weights, this is
-    the variance of the counts.
-    """
+    """The mean squared difference between a server's replica count and its share."""
     leads_variance: float
-    """The same for leader counts."""
+    """The same measure for leader counts."""
 
 
 def distribution(layout: Layout, leaders: Iterable[NodeId | None]) -> DistributionStats:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final
 
 from pydantic import Field
 
+from cluster_core.common import status
 from cluster_core.jobs.archive.targets import TARGET_BYTES_MAX
 from cluster_core.jobs.backup.jobs import EVERY_S_MAX
 from cluster_core.jobs.backup.pins import LEASE_S_MAX
 from cluster_core.jobs.backup.segment_reader import POSITION_BYTES_MAX
 from cluster_core.jobs.backup.throttle import SHARE_MIN
+from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.status import Pin
 from kotoba_server.gateway.schemas.values import (
@@ -78,42 +80,23 @@ BACKUP_EXAMPLES: Final[dict[str, Any]] = {
 }
 
 
+@derived_from(status.BackupStatus)
 class Backup(ResponseModel):
     """One backup. Its kind and time range are known once it is `copying`."""
 
-    number: int
-    state: Literal["queued", "starting", "copying", "done", "failed"]
-    kind: Literal["full", "increment"] | None
     after: TimestampText | None
     upto: TimestampText | None
     asked_at: InstantText
     ended_at: InstantText | None
-    partitions_done: int
-    partition_count: int
-    rows: int
-    bytes: int
-    detail: Annotated[str | None, Field(description="Why the backup is waiting or has failed.")]
 
 
+@derived_from(status.BackupJobStatus)
 class BackupJob(ResponseModel):
     """The backup schedule and recent backups of one target."""
 
     id: Annotated[str, Field(examples=["5f0c9a1e"])]
-    target: str
-    every_s: int | None
-    full_every_s: int | None
-    share: float
     next_at: InstantText | None
-    upto: Annotated[TimestampText | None, Field(description="The latest time that is backed up.")]
-    age_s: Annotated[int | None, Field(description="The age of `upto`.")]
-    doubt: Annotated[
-        str | None,
-        Field(
-            description="Set if the incremental backups did not match the checksum of the next "
-            "full backup."
-        ),
-    ]
-    backups: Annotated[list[Backup], Field(description="Recent backups, newest first.")]
+    upto: TimestampText | None
 
 
 class BackupJobsAnswer(ResponseModel):

@@ -6,39 +6,19 @@ from typing import Annotated
 
 from pydantic import Field
 
+from cluster_core.topology.placement import distribution
+from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.values import ResponseModel
 
 __all__ = ["Distribution"]
 
 
+@derived_from(distribution.NodeLoad)
 class NodeLoad(ResponseModel):
     node_id: Annotated[str, Field(examples=["node1"])]
-    virtual_nodes: Annotated[
-        int,
-        Field(
-            description="The server's weight. Its share of replicas is proportional to it.",
-            examples=[100],
-        ),
-    ]
-    replicas: int
-    leads: Annotated[int, Field(description="Partitions that the server leads.")]
+    virtual_nodes: Annotated[int, Field(examples=[100])]
 
 
+@derived_from(distribution.DistributionStats)
 class Distribution(ResponseModel):
     """The balance of replicas and leaders across servers."""
-
-    nodes: Annotated[
-        list[NodeLoad],
-        Field(
-            description="The servers that get a share, which excludes witnesses and leaving "
-            "servers."
-        ),
-    ]
-    variance: Annotated[
-        float,
-        Field(
-            description="The mean squared difference between a server's replica count and its "
-            "share."
-        ),
-    ]
-    leads_variance: Annotated[float, Field(description="The same measure for leader counts.")]

@@ -6,7 +6,9 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field
 
+from cluster_core.common import status
 from cluster_core.common.types import VIRTUAL_NODES_MAX, ZONE_PATTERN
+from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.status import HeardState, MemberRole
 from kotoba_server.gateway.schemas.values import RequestModel, ResponseModel
@@ -30,46 +32,20 @@ _GIVEN_UP: Final = (
 )
 
 
+@derived_from(status.ListedMember)
 class ListedMember(ResponseModel):
     """A cluster member, with its membership state and its liveness."""
 
-    member_id: Annotated[
-        str,
-        Field(
-            description="The permanent id of this server's store. If the name was used before, it "
-            "has a suffix: `node1#7`.",
-            examples=["node1"],
-        ),
-    ]
-    node_id: Annotated[str, Field(description="The server's name.", examples=["node1"])]
+    member_id: Annotated[str, Field(examples=["node1"])]
+    node_id: Annotated[str, Field(examples=["node1"])]
     address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
-    state: Annotated[
-        Literal["joining", "active", "draining", "lost", "removed"],
-        Field(
-            description="`draining`: it is removed once its replicas have moved. `lost`: it was "
-            "removed by force and its replicas are being replaced. Both can be undone "
-            "until it is `removed`."
-        ),
-    ]
-    heard: Annotated[
-        HeardState | None,
-        Field(description="Liveness as seen by this server. Null when it is `removed`."),
-    ]
-    silent_s: Annotated[int, Field(description="Seconds since the last contact.")]
+    heard: HeardState | None
     role: MemberRole
-    zone: Annotated[str | None, Field(description=_ZONE)]
-    leads: Annotated[int, Field(description="Partitions that the server leads.")]
-    replicas: Annotated[
-        int,
-        Field(description="Includes replicas that are moving to or from the server."),
-    ]
-    virtual_nodes: Annotated[int, Field(description=_VIRTUAL_NODES, examples=[100])]
-    given_up: Annotated[bool, Field(description=_GIVEN_UP)]
+    virtual_nodes: Annotated[int, Field(examples=[100])]
 
 
-class MembersAnswer(ResponseModel):
-    version: Annotated[int, Field(description="Increases with every membership change.")]
-    members: list[ListedMember]
+@derived_from(status.MembersStatus)
+class MembersAnswer(ResponseModel): ...
 
 
 class MembersParameters(NoParameters):
@@ -115,53 +91,14 @@ CHANGES: Final[dict[str, Any]] = {
 }
 
 
+@derived_from(status.MoveStatus)
 class Move(ResponseModel):
     """A partition whose replicas are being moved."""
 
-    partition: int
-    sources: Annotated[
-        list[str],
-        Field(description="Servers that drop their replicas once the new ones have caught up."),
-    ]
-    targets: Annotated[
-        list[str], Field(description="Servers whose new replicas have not caught up yet.")
-    ]
-    step: Annotated[
-        Literal["waiting", "copying", "catching_up", "finishing"],
-        Field(
-            description="`waiting` for its turn, `copying` a snapshot, `catching_up` with later "
-            "writes, or `finishing`: removing the replicas at `sources`."
-        ),
-    ]
-    copied_bytes: Annotated[int, Field(description="Snapshot bytes received so far.")]
 
-
+@derived_from(status.RebalancingStatus)
 class Rebalancing(ResponseModel):
     """The progress of rebalancing."""
-
-    paused: bool
-    leader_zones: Annotated[
-        list[str],
-        Field(description="Preferred zones for leaders. The first one that has a voter is used."),
-    ]
-    moving: list[Move]
-    replicas_left: Annotated[
-        int, Field(description="Replicas that remain to be copied under the current plan.")
-    ]
-    seconds_left: Annotated[
-        int | None,
-        Field(
-            description="An estimate from recent copies. Null if there were too few, or while "
-            "`paused`."
-        ),
-    ]
-    stranded: Annotated[
-        int,
-        Field(
-            description="Partitions whose replica on a leaving, lost or long-unreachable server "
-            "cannot be moved. They need another server or a quorum."
-        ),
-    ]
 
 
 class RebalancingChange(RequestModel):

@@ -6,7 +6,9 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from cluster_core.common.status import Obstacle, RestoreState
+from cluster_core.common import status
+from cluster_core.common.status import Obstacle
+from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.values import (
     InstantText,
     PastTimeText,
@@ -90,35 +92,13 @@ class LoadedPage(ResponseModel):
     rows: int
 
 
+@derived_from(status.RestoreStatus)
 class Restore(ResponseModel):
     """The current or most recent restore or bulk load."""
 
-    state: Annotated[
-        RestoreState,
-        Field(
-            description="`damaged` and `differs` wait for an operator, and `waiting` for "
-            "`opens_at`. `done` and `given_up` are final."
-        ),
-    ]
-    target: str | None
-    cluster: Annotated[
-        str | None, Field(description="The id of the cluster that made the backups.")
-    ]
-    initial: Annotated[str | None, Field(description="The name of a bulk load.")]
-    as_of: Annotated[TimestampText, Field(description="The point in time that is restored.")]
+    as_of: TimestampText
     began_at: InstantText
-    done: int
-    count: Annotated[
-        int, Field(description="The total number of segments while loading, then of partitions.")
-    ]
-    rows: Annotated[int, Field(description="Rows loaded from a backup.")]
-    nodes: Annotated[
-        int, Field(description="Nodes counted by the verification, which also counts `edges`.")
-    ]
-    edges: int
     opens_at: InstantText | None
-    api_keys: Annotated[list[str], Field(description="The restored API keys: id, name and role.")]
-    problem: Annotated[str | None, Field(description="The problem that blocks or blocked it.")]
 
 
 EXAMPLES: Final[dict[str, Any]] = {
