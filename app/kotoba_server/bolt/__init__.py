@@ -6,7 +6,7 @@
                                                          │
     bytes ◄── connection ◄─────────────────────────── handler      calls the database
 
-``values``, ``summaries``, ``notifications`` and ``failures`` translate results and errors into
-Bolt's terms. For a driver in a browser, ``websocket`` stands between the socket and the connection.
+``values``, ``summaries`` and ``failures`` translate results and errors into Bolt's terms.
+For a driver in a browser, ``websocket`` stands between the socket and the connection.
 The protocol is specified at https://neo4j.com/docs/bolt/current/.
 """

@@ -21,26 +21,27 @@ from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
-from kotoba_server.bolt.legacy_values import (
-    legacy_revive,
-    legacy_structure_of,
-    patched_structure_of,
-)
 from kotoba_server.bolt.messages import Greeting, Options, Request
-from kotoba_server.bolt.notifications import NotificationFilter
 from kotoba_server.bolt.packstream import Structure, unpack, writer
 from kotoba_server.bolt.results import OpenResult, scalar_records
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
     DATABASE,
     SYSTEM_DATABASE,
+    NotificationFilter,
     bookmark_of,
     greeting,
     routing_table,
     session_in,
     summary_of,
 )
-from kotoba_server.bolt.values import revive, structure_of
+from kotoba_server.bolt.values import (
+    legacy_revive,
+    legacy_structure_of,
+    patched_structure_of,
+    revive,
+    structure_of,
+)
 from kotoba_server.gateway.access import READ, client_of
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -11,18 +11,19 @@ from cluster_core.common.activity import DATABASE
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.release import VERSION
 from cluster_core.common.types import Timestamp
+from cluster_core.cypher.notifications import Notification, gql_status_of
 from cluster_core.errors import InvalidRequest
 from kotoba_server.bolt.failures import BadBookmark
 from kotoba_server.bolt.framing import Version
-from kotoba_server.bolt.notifications import notification_metadata
+from kotoba_server.bolt.messages import NotificationOptions
 
 if TYPE_CHECKING:
-    from cluster_core.cypher.notifications import Notification
     from cluster_core.cypher.statements import CypherResult, PlanStep
 
 __all__ = [
     "DATABASE",
     "SYSTEM_DATABASE",
+    "NotificationFilter",
     "bookmark_of",
     "greeting",
     "routing_table",
@@ -94,7 +95,7 @@ def summary_of(
         summary["stats"] = {**counters, "contains-updates": True}
     if result.plan is not None:
         summary["plan" if result.plan.rows is None else "profile"] = _operator(result.plan)
-    return summary | notification_metadata(_outcome(result), notifications, version)
+    return summary | _notification_metadata(_outcome(result), notifications, version)
 
 
 def _outcome(result: CypherResult) -> tuple[str, str]:
@@ -120,3 +121,72 @@ def _operator(step: PlanStep) -> dict[str, Any]:
         return operator
     time_ns = round((step.time_ms or 0) * 1e6)
     return {**operator, "rows": step.rows, "dbHits": step.scanned or 0, "time": time_ns}
+
+
+# Notifications: a client's filter, and the form of each protocol version.
+
+
+_WITH_STATUSES: Final = Version(5, 6)
+_PRECEDENCE: Final = ("02", "01", "00", "03")
+"""GQL's order of status classes: no data, warning, success, information."""
+
+
+class NotificationFilter(NamedTuple):
+    """The notifications that a client wants."""
+
+    minimum_severity: str = "INFORMATION"
+    disabled: frozenset[str] = frozenset()
+
+    def overridden(self, options: NotificationOptions) -> NotificationFilter:
+        """Apply the options of a connection or transaction. Absent ones change nothing."""
+        severity = options.notifications_minimum_severity
+        disabled = options.notifications_disabled_classifications
+        if disabled is None:
+            disabled = options.notifications_disabled_categories
+        if severity is None and disabled is None:
+            return self
+        return NotificationFilter(
+            severity or self.minimum_severity,
+            self.disabled if disabled is None else frozenset(disabled),
+        )
+
+    @property
+    def is_off(self) -> bool:
+        return self.minimum_severity == "OFF"
+
+    def select(self, notifications: Sequence[Notification]) -> list[Notification]:
+        return [
+            notification
+            for notification in notifications
+            if self.minimum_severity in ("INFORMATION", notification.severity)
+            and notification.category not in self.disabled
+        ]
+
+
+def _notification_metadata(
+    outcome: tuple[str, str], notifications: Sequence[Notification], version: Version
+) -> dict[str, Any]:
+    """Build that part of a summary. ``outcome`` is the GQL status of the statement itself."""
+    if version < _WITH_STATUSES:
+        return {"notifications": msgspec.to_builtins(notifications)} if notifications else {}
+    statuses = [{"gql_status": outcome[0], "status_description": outcome[1]}]
+    if notifications:
+        statuses += map(_status, notifications)
+        statuses.sort(key=lambda status: _PRECEDENCE.index(status["gql_status"][:2]))
+    return {"statuses": statuses}
+
+
+def _status(notification: Notification) -> dict[str, Any]:
+    status, description = gql_status_of(notification)
+    return {
+        "gql_status": status,
+        "status_description": description,
+        "neo4j_code": notification.code,
+        "title": notification.title,
+        "description": notification.description,
+        "diagnostic_record": {
+            "_severity": notification.severity,
+            "_classification": notification.category,
+            "_position": msgspec.structs.asdict(notification.position),
+        },
+    }

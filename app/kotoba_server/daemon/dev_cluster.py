@@ -31,7 +31,6 @@ import cluster_core
 from cluster_core.common.data_format import check_folder
 from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, KotobaError, Request, Unreachable
-from kotoba_server.daemon.settling import why_unsettled
 from kotoba_server.private_files import close_to_others
 from kotoba_server.settings import child_environment, option_of
 from kotoba_server.settings.memory import default_column_cache_bytes
@@ -467,3 +466,24 @@ def _lasting_secret(folder: Path) -> str:
         path.touch(mode=0o600)
         path.write_text(secrets.token_urlsafe(32))
     return path.read_text()
+
+
+def why_unsettled(server: Client) -> str | None:
+    """Return what is not settled in the view of one server, or None. Raises KotobaError.
+
+    Settled is more than ready. A ready server may lack a meta leader and a tenth of the partition
+    leaders, and its replicas may be behind. In a settled cluster nothing changes by itself: it is
+    healthy, no replica moves, and every partition is led by its preferred server, so the leader
+    balancer has nothing left to transfer.
+    """
+    if reasons := server.request("GET", "/v1/health")["reasons"]:
+        return "; ".join(reasons)
+    status = server.status()
+    if status.partitions.moving:
+        return f"{status.partitions.moving} partitions are moving"
+    for partition in server.request("GET", "/v1/partitions")["partitions"]:
+        holders = partition["preferred"]
+        # A server without a replica may not learn of a new leader until it sends a request there.
+        if status.node_id in holders and partition["leader"] != holders[0]:
+            return f"partition {partition['partition']} is not led by {holders[0]} yet"
+    return None
