@@ -75,7 +75,11 @@ def archives_corrupt_blocks(patch: pytest.MonkeyPatch) -> None:
 
 def skips_second_replica_checksum(patch: pytest.MonkeyPatch) -> None:
     """No second replica computes a segment's checksum."""
-    patch.setattr(BackupCopier, "_by", lambda self, reader, _, step: self._ask(reader, step))
+
+    async def unchecked(self: BackupCopier, reader: str, checker: str, step: Any) -> Any:
+        return await self._ask(reader, step)
+
+    patch.setattr(BackupCopier, "_by", unchecked)
 
 
 def resumes_without_written_segments(patch: pytest.MonkeyPatch) -> None:

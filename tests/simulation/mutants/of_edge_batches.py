@@ -66,7 +66,11 @@ def assigns_other_cids_in_bundles(patch: pytest.MonkeyPatch) -> None:
 
 def counts_unapplied_bundle_prepares(patch: pytest.MonkeyPatch) -> None:
     """A bundle's prepare counts as soon as it is proposed."""
-    patch.setattr(TwoPhaseCommit, "_until_prepared", lambda self, bundle: asyncio.sleep(0))
+
+    async def hasty(self: TwoPhaseCommit, bundle: Transaction) -> None:
+        await asyncio.sleep(0)
+
+    patch.setattr(TwoPhaseCommit, "_until_prepared", hasty)
 
 
 def spends_whole_deadline_on_a_bundle(patch: pytest.MonkeyPatch) -> None:

@@ -77,17 +77,21 @@ def recovers_segments_of_live_coordinators(patch: pytest.MonkeyPatch) -> None:
 def releases_hubs_before_their_edges(patch: pytest.MonkeyPatch) -> None:
     """The segments that lock a hub's edges are resolved together with the write sets."""
     resolve = Participant._resolve_segments
-    patch.setattr(
-        Participant, "_resolve_segments", lambda *given, holding: resolve(*given, holding=False)
-    )
+
+    async def all_at_once(*args: Any, holding: bool) -> None:
+        await resolve(*args, holding=False)
+
+    patch.setattr(Participant, "_resolve_segments", all_at_once)
 
 
 def detaches_only_one_hub(patch: pytest.MonkeyPatch) -> None:
     """Only the edges of a transaction's first hub are deleted."""
     delete = EdgeDeletion.delete_edges
 
-    def first(self: EdgeDeletion, home: int, transaction: bytes, hubs: bytes, commit: int) -> Any:
-        return delete(self, home, transaction, hubs[:ID_BYTES], commit)
+    async def first(
+        self: EdgeDeletion, home: int, transaction: bytes, hubs: bytes, commit: int
+    ) -> Any:
+        return await delete(self, home, transaction, hubs[:ID_BYTES], commit)
 
     patch.setattr(EdgeDeletion, "delete_edges", first)
 

@@ -214,14 +214,14 @@ def restarts_empty_after_removal(patch: pytest.MonkeyPatch) -> None:
     """A removed server starts over as if its data folder were empty."""
     load = Identity.load
 
-    async def mutated(engine: Engine, name: NodeName, random: Random) -> Identity:
+    async def mutated(_: type, engine: Engine, name: NodeName, random: Random) -> Identity:
         identity = await load(engine, name, random)
         if identity.own is not None and identity.own.state == "removed":
             identity.store_id = random.randbytes(16).hex()
             identity.proposed = identity.initial_cluster = identity.known = None
         return identity
 
-    patch.setattr(Identity, "load", mutated)
+    patch.setattr(Identity, "load", classmethod(mutated))
 
 
 MUTANTS = [

@@ -49,8 +49,10 @@ def forgets_its_proposal(patch: pytest.MonkeyPatch) -> None:
         peers: Sequence[str],
         config: ClusterConfig,
         proposed: InitialCluster | None,
+        *args: Any,
+        **kwargs: Any,
     ) -> None:
-        begin(self, own, peers, config, None)
+        begin(self, own, peers, config, None, *args, **kwargs)
 
     patch.setattr(Bootstrap, "__init__", mutated)
 
@@ -68,10 +70,10 @@ def reuses_store_id(patch: pytest.MonkeyPatch) -> None:
     """A new disk gets the previous disk's store id."""
     load = Identity.load
 
-    async def named(engine: Engine, node_id: NodeId, _: Random) -> Identity:
+    async def named(_: type, engine: Engine, node_id: NodeId, source: Random) -> Identity:
         return await load(engine, node_id, random.Random(node_id))
 
-    patch.setattr(Identity, "load", named)
+    patch.setattr(Identity, "load", classmethod(named))
 
 
 class _Unsynced:
@@ -91,12 +93,12 @@ def reports_unsynced_store_id(patch: pytest.MonkeyPatch) -> None:
     """An empty server reports its store id before the id is durable."""
     load = Identity.load
 
-    async def hasty(engine: Engine, node_id: NodeId, source: Random) -> Identity:
+    async def hasty(_: type, engine: Engine, node_id: NodeId, source: Random) -> Identity:
         identity = await load(_Unsynced(engine), node_id, source)
         identity._engine = engine
         return identity
 
-    patch.setattr(Identity, "load", hasty)
+    patch.setattr(Identity, "load", classmethod(hasty))
 
 
 def keeps_the_lease_of_a_lost_leader(patch: pytest.MonkeyPatch) -> None:

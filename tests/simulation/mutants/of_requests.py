@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from inspect import signature
 from itertools import count
 from typing import Any
 
@@ -63,7 +64,7 @@ def forgets_the_nonce_of_a_redirect(patch: pytest.MonkeyPatch) -> None:
     """The target of a redirect draws a new nonce."""
     item = Writes._item
 
-    def mutated(self: Writes, operation: Operation, _: object = None) -> Item | None:
+    def mutated(self: Writes, operation: Operation, nonce: bytes | None = None) -> Item | None:
         return item(self, operation)
 
     patch.setattr(Writes, "_item", mutated)
@@ -103,9 +104,17 @@ def gives_each_attempt_a_new_cid(patch: pytest.MonkeyPatch) -> None:
     tries = count()
 
     def place(
-        operation: CreateNode | CreateEdge, principal: str, key: str, index: int, partitions: int
+        operation: CreateNode | CreateEdge,
+        principal: str,
+        key: str,
+        index: int,
+        partitions: int,
+        *,
+        partition: int | None = None,
     ) -> Creation:
-        home = keyed_partition(principal, key, index, partitions)
+        home = (
+            keyed_partition(principal, key, index, partitions) if partition is None else partition
+        )
         return place_creation(
             operation, principal, changed_key(key), index, partitions, partition=home
         )
@@ -124,7 +133,12 @@ def places_creations_by_their_body(patch: pytest.MonkeyPatch) -> None:
     """A vertex's partition depends on its content as well as its idempotency key."""
 
     def place(
-        operation: CreateNode | CreateEdge, principal: str, key: str, index: int, partitions: int
+        operation: CreateNode | CreateEdge,
+        principal: str,
+        key: str,
+        index: int,
+        partitions: int,
+        **_: Any,
     ) -> Creation:
         return create(operation, entity_nonce(principal, key, index, 0), partitions)
 
@@ -229,10 +243,13 @@ def fingerprints_resolved_keys(patch: pytest.MonkeyPatch) -> None:
     assemble = Assembler.assemble
 
     async def resolved(
-        self: Assembler, operations: Sequence[BatchOperation], *rest: Any
+        self: Assembler, operations: Sequence[BatchOperation], *rest: Any, **named: Any
     ) -> tuple[TransactionItem, list[int]]:
-        print_ = transaction_fingerprint(map(fingerprint_with_refs, operations))
-        return await assemble(self, operations, *(*rest[:-1], print_))
+        call = signature(assemble).bind(self, operations, *rest, **named)
+        call.arguments["fingerprint"] = transaction_fingerprint(
+            map(fingerprint_with_refs, operations)
+        )
+        return await assemble(*call.args, **call.kwargs)
 
     patch.setattr(Assembler, "assemble", resolved)
 

@@ -100,9 +100,11 @@ def searches_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
 
 def reloads_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
     """An index that was dropped as invalid is loaded again from its saved copy."""
-    patch.setattr(
-        LocalIndex, "_loaded", lambda self, point: self._load(self._resources.saved, point)
-    )
+
+    async def reload(self: LocalIndex, point: Any) -> Any:
+        return await self._load(self._resources.saved, point)
+
+    patch.setattr(LocalIndex, "_loaded", reload)
 
 
 def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule) -> Mutant:

@@ -13,8 +13,8 @@ __all__ = ["MUTANTS"]
 def _trust_closed_snapshots(patch):
     stands = Reads.stands
 
-    def trusting(self, snapshot, deadline):
-        return stands(self, snapshot._replace(is_speculative=False), deadline)
+    async def trusting(self, snapshot, deadline):
+        return await stands(self, snapshot._replace(is_speculative=False), deadline)
 
     patch.setattr(Reads, "stands", trusting)
 
@@ -47,7 +47,9 @@ def commits_speculation_unvalidated(patch):
     patch.setattr(
         ReadTracker,
         "read_set",
-        lambda self, *given: [] if reads[self].is_speculative else read_set(self, *given),
+        lambda self, *args, **kwargs: (
+            [] if reads[self].is_speculative else read_set(self, *args, **kwargs)
+        ),
     )
 
 

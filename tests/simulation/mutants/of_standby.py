@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from cluster_core.graph.indexes.derived import Pair
 from cluster_core.jobs.standby import driver, partitions, primary, restart_fence
+from cluster_core.jobs.standby import standby as standby_job
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.primary import Primary
 from cluster_core.jobs.standby.protocol import StandbyRequest
@@ -145,7 +146,7 @@ def waits_forever_for_a_standby(patch: pytest.MonkeyPatch) -> None:
 
 def promotes_before_initial_copy(patch: pytest.MonkeyPatch) -> None:
     """A standby can be promoted before its initial copy is complete."""
-    patch.setattr("cluster_core.jobs.standby.standby._require_copy", lambda *_: None)
+    patch.setattr(standby_job, "_require_copy", lambda *_: None)
 
 
 def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:

@@ -60,13 +60,13 @@ __all__ = ["MUTANTS"]
 AREA = "Statements"
 
 
-def _nothing(*_: object) -> None:
+def _nothing(*_: object, **__: object) -> None:
     return None
 
 
 def commits_without_read_set(patch: pytest.MonkeyPatch) -> None:
     """A statement commits without a read set."""
-    patch.setattr(ReadTracker, "read_set", lambda *_: [])
+    patch.setattr(ReadTracker, "read_set", lambda *_, **__: [])
 
 
 def skips_entity_validation(patch: pytest.MonkeyPatch) -> None:
@@ -184,17 +184,17 @@ def logs_no_read_set(patch: pytest.MonkeyPatch) -> None:
 
 def commits_replays_with_other_results(patch: pytest.MonkeyPatch) -> None:
     """A replayed transaction commits even if its statements return different results."""
-    patch.setattr(transactions, "encode_observed", lambda _: b"")
+    patch.setattr(transactions, "encode_observed", lambda result, read_at=0: b"")
 
 
 def misplaces_idempotency_record(patch: pytest.MonkeyPatch) -> None:
     """A statement's idempotency record is stored in the partition of its first operation."""
     commit = RetryLoop.commit
 
-    def elsewhere(self: RetryLoop, store: Any, item: Any, keyed: Any = None) -> Any:
+    async def elsewhere(self: RetryLoop, store: Any, item: Any, keyed: Any = None) -> Any:
         if keyed is not None and item is not None:
             keyed = msgspec.structs.replace(keyed, partition=item.partition)
-        return commit(self, store, item, keyed)
+        return await commit(self, store, item, keyed)
 
     patch.setattr(RetryLoop, "commit", elsewhere)
 
@@ -203,8 +203,8 @@ def records_no_empty_statement(patch: pytest.MonkeyPatch) -> None:
     """A statement that changes nothing stores no idempotency record."""
     committed = retry.committed
 
-    def forgetful(tries: RetryLoop, keyed: Any, store: Any, result: Any, item: Any) -> Any:
-        return committed(tries, keyed if item else None, store, result, item)
+    async def forgetful(tries: RetryLoop, keyed: Any, store: Any, result: Any, item: Any) -> Any:
+        return await committed(tries, keyed if item else None, store, result, item)
 
     patch.setattr(statements, "committed", forgetful)
 
@@ -221,7 +221,11 @@ def reports_a_commit_as_terminated(patch: pytest.MonkeyPatch) -> None:
 
 def counts_batches_before_they_end(patch: pytest.MonkeyPatch) -> None:
     """A failed statement does not wait for its committing batches."""
-    patch.setattr(Batches, "_drain", lambda _: asyncio.sleep(0))
+
+    async def hasty(self: Batches) -> None:
+        await asyncio.sleep(0)
+
+    patch.setattr(Batches, "_drain", hasty)
 
 
 def repeats_a_batch_in_doubt(patch: pytest.MonkeyPatch) -> None:

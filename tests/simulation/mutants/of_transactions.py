@@ -15,7 +15,7 @@ from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.graph.evaluation import evaluate as evaluation
 from cluster_core.graph.evaluation.evaluate_transaction import locks_of_parts
 from cluster_core.graph.evaluation.parts import ChangeVertex, Lock, LockKind, Part, locks_of
-from cluster_core.replication.evaluation import Draft
+from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.locks import LockTable
 from cluster_core.replication.replica import Replica
@@ -147,7 +147,12 @@ def writes_no_abort_record(patch: pytest.MonkeyPatch) -> None:
     """A missing transaction record is not created as ABORTED, so a late staging succeeds."""
 
     async def forgetful(
-        self: Recovery, replica: Replica, transaction: bytes, begin: Timestamp, deadline: float
+        self: Recovery,
+        replica: Replica,
+        evaluation: Evaluation,
+        transaction: bytes,
+        begin: Timestamp,
+        deadline: float,
     ) -> Timestamp:
         return 0
 

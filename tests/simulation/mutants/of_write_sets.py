@@ -70,8 +70,8 @@ def forgets_writes_of_earlier_terms(patch: pytest.MonkeyPatch) -> None:
     """A new leader skips validation until its own first write."""
     begin = Evaluation.__init__
 
-    def forgetful(self: Evaluation, *arguments: Any) -> None:
-        begin(self, *arguments)
+    def forgetful(self: Evaluation, *args: Any, **kwargs: Any) -> None:
+        begin(self, *args, **kwargs)
         self._last_written = 0
 
     patch.setattr(Evaluation, "__init__", forgetful)
