@@ -218,8 +218,12 @@ async def ask_twice_to_join(world: World) -> None:
         for member in members:
             world.network.cut(member.address, newcomer.address)
 
-    await director.when(lambda: any(knows(one, newcomer.name) for one in members), lose_the_answer)
+    _, meta = leading(world, META_GROUP)
+    before = meta.raft.last_index
+    await director.when(lambda: meta.raft.last_index > before, lose_the_answer)
     await asyncio.sleep(6)
+    assert knows(members[0], newcomer.name), "the first request did not arrive"
+    assert newcomer.founded is None, "the response was not lost"
     world.network.heal_all()
     await world.until(lambda: serves(newcomer), PATIENCE_S, "it is let in")
     assert members[0].founded is not None
