@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import heapq
+import logging
 import traceback
 import weakref
 from collections import deque
@@ -21,6 +22,9 @@ from typing import Any, Final, NoReturn, TypeVar
 __all__ = ["Deadlock", "Process", "ProcessDied", "SimLoop"]
 
 T = TypeVar("T")
+
+_log = logging.getLogger(__name__)
+_log.addHandler(logging.NullHandler())
 
 _OWNER: ContextVar[Process | None] = ContextVar("simulated process", default=None)
 
@@ -248,6 +252,8 @@ def _note_failure(loop: SimLoop, context: dict[str, Any]) -> None:
     trace = "" if error is None else "".join(traceback.format_exception(error))
     where = "" if owner is None else f"{owner.name}: "
     loop.failures.append(f"{where}{context['message']} {source!r}\n{trace}")
+    # A run that fails for another reason first never reports ``failures``.
+    _log.warning("%s%s", where, context["message"], exc_info=error)
 
 
 def _owner_of(source: Any) -> Process | None:
