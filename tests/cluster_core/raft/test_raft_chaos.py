@@ -6,6 +6,7 @@ A failing seed is printed, and ``RAFT_CHAOS_FIRST=<seed> RAFT_CHAOS_SEEDS=1`` pl
 from __future__ import annotations
 
 import os
+import traceback
 from collections.abc import Callable
 from typing import Any
 
@@ -17,8 +18,9 @@ from cluster_core.raft.log import RaftLog
 from cluster_core.raft.membership import ConfigurationLog, changed, left, unfit
 from cluster_core.raft.messages import Append, Heartbeat, SnapshotOffer, Vote
 from cluster_core.raft.peers import Peers
-from tests.cluster_core.raft.chaos import Chaos
+from tests.cluster_core.raft.chaos import Chaos, Oracle
 from tests.cluster_core.raft.replicas import Outstanding, Replica, Snapshot, Write
+from tests.simulation.mutants.guards import guarded
 
 FIRST = int(os.environ.get("RAFT_CHAOS_FIRST", "0"))
 SEEDS = int(os.environ.get("RAFT_CHAOS_SEEDS", "80"))
@@ -340,59 +342,54 @@ def gives_up_when_it_is_removed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Raft, "_may_campaign", lambda self: self.configuration.is_voter(self.replica))
 
 
-MUTANTS: list[Callable[[pytest.MonkeyPatch], None]] = [
-    commits_entries_of_old_terms,
-    votes_twice,
-    ignores_logs,
-    counts_unsynced_entries,
-    answers_before_the_disk,
-    believes_the_entry_not_the_write,
-    serves_reads_unconfirmed,
-    serves_reads_before_its_term,
-    commits_by_heartbeat,
-    skips_the_consistency_check,
-    drops_the_tail_of_an_old_append,
-    acknowledges_its_whole_log,
-    takes_in_a_snapshot_that_goes_back,
-    takes_a_snapshot_in_two_steps,
-    appends_while_a_snapshot_is_taken_in,
-    truncates_under_a_snapshot_in_flight,
-    keeps_its_configuration_through_a_snapshot,
-    counts_a_learner,
-    ignores_the_old_half,
-    leaves_a_joint_configuration_too_early,
-    changes_two_voters_in_one_step,
-    takes_a_change_while_one_is_pending,
-    takes_a_change_before_its_term,
-    lets_a_configuration_count_when_it_is_applied,
-    keeps_a_configuration_that_was_replaced,
-    gives_up_when_it_is_removed,
+MUTANTS = [
+    (commits_entries_of_old_terms, Oracle.leader_completeness, 138),
+    (votes_twice, Oracle.one_vote_a_term, 3),
+    (ignores_logs, Oracle.leader_completeness, 8),
+    (counts_unsynced_entries, Oracle.committed_is_durable_on_a_majority, 0),
+    (answers_before_the_disk, Oracle.acknowledged_is_durable, 0),
+    (believes_the_entry_not_the_write, Oracle.durability, 107),
+    (serves_reads_unconfirmed, Oracle.on_ready, 344),
+    (serves_reads_before_its_term, Oracle.on_ready, 0),
+    (commits_by_heartbeat, Oracle.state_machine_safety, 0),
+    (skips_the_consistency_check, Oracle.log_matching, 3),
+    (drops_the_tail_of_an_old_append, Oracle.acknowledged_is_durable, 71),
+    (acknowledges_its_whole_log, Oracle.acknowledged_is_the_leader_s, 5),
+    (takes_in_a_snapshot_that_goes_back, Oracle.on_restore, 88),
+    # After a crash between the two steps, the log refuses to open.
+    (takes_a_snapshot_in_two_steps, RaftLog.__init__, 113),
+    (appends_while_a_snapshot_is_taken_in, Oracle.the_latest_configuration_counts, 1),
+    (truncates_under_a_snapshot_in_flight, Oracle.on_finished, 2),
+    (keeps_its_configuration_through_a_snapshot, Oracle.the_latest_configuration_counts, 1),
+    (counts_a_learner, Oracle.committed_is_durable_on_a_majority, 6),
+    (ignores_the_old_half, Oracle.committed_is_durable_on_a_majority, 1),
+    (leaves_a_joint_configuration_too_early, Oracle.one_change_at_a_time, 1),
+    (changes_two_voters_in_one_step, Oracle.one_change_at_a_time, 1),
+    (takes_a_change_while_one_is_pending, Oracle.one_change_at_a_time, 3),
+    (takes_a_change_before_its_term, Oracle.one_change_at_a_time, 3),
+    (lets_a_configuration_count_when_it_is_applied, Oracle.the_latest_configuration_counts, 1),
+    (keeps_a_configuration_that_was_replaced, Oracle.the_latest_configuration_counts, 36),
+    (gives_up_when_it_is_removed, Chaos.recover, 73),
 ]
+"""Each mutant, the checker whose assertion must fail, and the first seed to try. Some mutants show
+in one run of several hundred: Figure 8, for example, needs three leaders in the right order."""
+
+SEEDS_PER_MUTANT = 1_500
 
 
-FIRST_SEEDS: dict[Callable[[pytest.MonkeyPatch], None], int] = {
-    commits_entries_of_old_terms: 130,
-    believes_the_entry_not_the_write: 95,
-    serves_reads_unconfirmed: 340,
-    drops_the_tail_of_an_old_append: 70,
-    keeps_a_configuration_that_was_replaced: 20,
-    gives_up_when_it_is_removed: 60,
-    takes_in_a_snapshot_that_goes_back: 40,
-}
-"""Where to begin for what one run in some hundred shows: Figure 8 takes three leaders in the right
-order, a stale read needs two that do not know of each other, the others something very late."""
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
-def test_an_injected_bug_is_detected(
-    mutant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def run_until_noticed() -> None:
-        first = FIRST_SEEDS.get(mutant, 0)
-        for seed in range(first, first + 1_500):
-            Chaos(seed, unrest=unrest_of(seed)).run(STEPS)
-
-    mutant(monkeypatch)
-    with pytest.raises(AssertionError):
-        run_until_noticed()
+@pytest.mark.parametrize(
+    ("mutant", "checker", "first"), MUTANTS, ids=[mutant.__name__ for mutant, _, _ in MUTANTS]
+)
+def test_each_mutant_is_detected_by_its_checker(mutant, checker, first) -> None:
+    for seed in range(first, first + SEEDS_PER_MUTANT):
+        try:
+            with guarded(mutant):
+                Chaos(seed, unrest=unrest_of(seed)).run(STEPS)
+        except AssertionError as failure:
+            *_, (frame, _) = traceback.walk_tb(failure.__traceback__)
+            if frame.f_code is checker.__code__:
+                break
+            print(f"seed {seed} fails {frame.f_code.co_qualname}: {failure}")
+    else:
+        pytest.fail(f"{checker.__qualname__} fails in none of {SEEDS_PER_MUTANT} runs")
+    Chaos(seed, unrest=unrest_of(seed)).run(STEPS)  # the same run passes without the mutant
