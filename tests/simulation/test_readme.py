@@ -31,6 +31,4 @@ def test_the_readme_scenario_passes(page: dict[str, Any], seed: int) -> None:
 @pytest.mark.slow
 def test_the_readme_mutant_is_detected(page: dict[str, Any]) -> None:
     (mutant,) = page["MUTANTS"]
-    found = hunt(mutant)
-    assert found.sighting is not None
-    assert "an acknowledged write is lost" in found.sighting.says
+    assert "an acknowledged write is lost" in hunt(mutant).message

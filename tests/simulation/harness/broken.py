@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final
 
 import pytest
 
-__all__ = ["BROKEN_RUNS", "assert_found"]
+__all__ = ["BROKEN_RUNS"]
 
 BROKEN_RUNS: Final = [
     pytest.mark.simulation,
@@ -15,19 +14,3 @@ BROKEN_RUNS: Final = [
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
     pytest.mark.filterwarnings("ignore:coroutine .* was never awaited:RuntimeWarning"),
 ]
-
-
-WITHIN: Final = 5
-
-
-def assert_found(first: int, scenario: Callable[[int], object]) -> None:
-    """Assert that ``scenario`` fails for at least one of ``WITHIN`` seeds, starting at ``first``.
-
-    A single seed would be brittle, because any change in the messages sent changes its schedule.
-    """
-    for seed in range(first, first + WITHIN):
-        try:
-            scenario(seed)
-        except AssertionError:
-            return
-    pytest.fail(f"nothing noticed from seed {first} to {seed}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import time
 from typing import Final
 
 from tests.simulation.mutants import (
@@ -11,7 +12,9 @@ from tests.simulation.mutants import (
     of_column_cache,
     of_constraints,
     of_damage,
+    of_detach,
     of_disaster_recovery,
+    of_divergence,
     of_edge_batches,
     of_feed,
     of_index_builds,
@@ -25,6 +28,7 @@ from tests.simulation.mutants import (
     of_requests,
     of_restoring,
     of_search,
+    of_snapshots,
     of_speculation,
     of_standby,
     of_statements,
@@ -38,15 +42,17 @@ from tests.simulation.mutants import (
 )
 from tests.simulation.mutants.hunt import Mutant, hunt
 
-__all__ = ["CATALOGUE", "Outcome", "hunt_by_name"]
+__all__ = ["CATALOGUE", "hunt_by_name"]
 
 CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_raft.MUTANTS,
+    *of_snapshots.MUTANTS,
     *of_writing.MUTANTS,
     *of_requests.MUTANTS,
     *of_names.MUTANTS,
     *of_transactions.MUTANTS,
     *of_large_transactions.MUTANTS,
+    *of_detach.MUTANTS,
     *of_edge_batches.MUTANTS,
     *of_unique_keys.MUTANTS,
     *of_statements.MUTANTS,
@@ -66,24 +72,22 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_search.MUTANTS,
     *of_moves.MUTANTS,
     *of_disaster_recovery.MUTANTS,
+    *of_divergence.MUTANTS,
     *of_damage.MUTANTS,
     *of_restoring.MUTANTS,
     *of_standby.MUTANTS,
     *of_backups.MUTANTS,
 )
 
-Outcome = tuple[int, float, str, str]
-"""The result for one mutant: runs, seconds, the checker that detected it, and any problem."""
 
-
-def hunt_by_name(name: str) -> Outcome:
-    """Test the named mutant. Runs in a worker process."""
-    mutant = next(one for one in CATALOGUE if one.name == name)
+def hunt_by_name(name: str) -> tuple[bool, str]:
+    """Test a mutant in a worker process. Return whether it was detected, and a report."""
+    (mutant,) = (mutant for mutant in CATALOGUE if mutant.name == name)
     gc.freeze()  # the collection after each run skips the imported modules
+    started = time.process_time()
     try:
-        found = hunt(mutant)
+        failure = hunt(mutant)
     except Exception as error:
-        return 0, 0.0, "", f"the hunt itself failed: {error!r:.500}"
-    if found.sighting is None:
-        return found.runs, found.wall_s, "", "nothing noticed"
-    return found.runs, found.wall_s, found.sighting.by, ""
+        return False, f"{name}: {type(error).__name__}: {error}"
+    seconds = time.process_time() - started
+    return True, f"{name}: {failure.checker}, seed {failure.seed} ({seconds:.1f} s of CPU)"

@@ -1,14 +1,15 @@
 """Mutation testing framework for the simulator.
 
 A mutant patches the production code to break one safety rule. Simulated runs must detect it within
-a stated number of seeds, which shows that the simulator can fail. A mutant counts as detected only
-if the same run passes without it.
+a stated number of seeds, which shows that the simulator can fail. A run detects a mutant only if
+the checker that the mutant names fails, the mutant itself does not crash (``guards.py``), and the
+same run passes without it.
 """
 
 from __future__ import annotations
 
 import gc
-import time
+import re
 import traceback
 import warnings
 from collections.abc import Callable, Coroutine
@@ -19,25 +20,18 @@ from typing import Any, Final, Protocol
 import pytest
 
 from cluster_core.common.config import ClusterConfig
+from tests.simulation import runs
 from tests.simulation.harness.world import SIM_CONFIG, World, play
-from tests.simulation.runs import Plan, run
+from tests.simulation.mutants.guards import guarded
 
-__all__ = [
-    "ROOT",
-    "Everywhere",
-    "Found",
-    "Mutant",
-    "Scenario",
-    "Sighting",
-    "Whole",
-    "hunt",
-    "play_broken",
-]
+__all__ = ["Break", "Everywhere", "Failure", "Mutant", "Scenario", "Undetected", "Whole", "hunt"]
 
-ROOT: Final = Path(__file__).parents[3]
+UNSPECIFIC: Final = ("liveness", "background error", "exception")
+"""The checkers that almost any bug can fail: a wait in virtual time that expires, an entry in
+``World.failures`` or an assertion in production code, and an exception that no workload expects.
+"""
 
-LIVENESS: Final = ("world", "runs", "workload", "steps")
-"""Modules whose assertions check liveness."""
+_PRODUCTION: Final = Path(__file__).parents[3] / "cluster_core"
 
 Break = Callable[[pytest.MonkeyPatch], None]
 
@@ -52,10 +46,10 @@ class Scenario(Protocol):
 class Whole:
     """Scenario that runs the full randomized simulation (``runs.py``)."""
 
-    plan: Plan
+    plan: runs.Plan
 
     def __call__(self, seed: int) -> None:
-        run(seed, **asdict(self.plan))
+        runs.run(seed, **asdict(self.plan))
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,92 +66,120 @@ class Everywhere:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mutant:
-    """A patch that breaks one safety rule, and the scenario that must detect it.
-
-    ``broken`` applies the patch. ``rule`` states the rule, and ``area`` is its heading in
-    the output of ``--list``. One of the ``within`` seeds starting at ``first`` must detect the
-    mutant. A ``quick`` mutant is detected in seconds, so ``make test-slow`` includes it.
-    """
+    """A patch that breaks one safety rule, and the scenario and checker that must detect it."""
 
     broken: Break
+    """Applies the patch."""
     area: str
+    """The rule's heading in the output of ``--list``."""
     rule: str
     scenario: Scenario
+    checker: str
+    """The checker that must fail, as :func:`checker_of` names it."""
+    message: str = ""
+    """A regular expression that the failure must contain. Required for ``UNSPECIFIC`` checkers."""
     first: int = 0
     within: int = 40
+    """One of so many seeds, starting at ``first``, must detect the mutant."""
     quick: bool = True
+    """True if the CI gate tests it. With its control run, it takes about a CPU second at most."""
+
+    def __post_init__(self) -> None:
+        if self.checker in UNSPECIFIC and not self.message:
+            raise ValueError(f"{self.name} must state the message that {self.checker} reports")
 
     @property
     def name(self) -> str:
-        return getattr(self.broken, "__name__", "mutant")
+        return self.broken.__name__
+
+    def is_detected_by(self, failure: Failure) -> bool:
+        return failure.checker == self.checker and bool(re.search(self.message, failure.message))
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
-    """A run that detected a mutant. ``by`` names the checker that failed."""
+class Failure:
+    """A run that failed with a mutant applied."""
 
     seed: int
-    by: str
-    says: str
+    checker: str
+    message: str
+
+    def __str__(self) -> str:
+        return f"seed {self.seed} fails {self.checker!r}: {self.message:.200}"
 
 
-@dataclass(frozen=True, slots=True)
-class Found:
-    """The result of testing a mutant. ``sighting`` is None if no run detected it."""
-
-    mutant: Mutant
-    runs: int
-    wall_s: float
-    sighting: Sighting | None
+class Undetected(AssertionError):
+    """No run detected the mutant. The message lists the runs that failed otherwise."""
 
 
-def play_broken(mutant: Mutant, seed: int) -> Sighting | None:
-    """Run one seed with the mutant. Errors other than AssertionError mean a faulty mutant."""
-    with pytest.MonkeyPatch.context() as patch, warnings.catch_warnings():
-        # An aborted run leaves unawaited coroutines, which emit warnings.
+def hunt(mutant: Mutant) -> Failure:
+    """Return the first run that detects the mutant, after checking that it passes without it.
+
+    Raises Undetected or FaultyMutant.
+    """
+    others: list[Failure] = []
+    for seed in range(mutant.first, mutant.first + mutant.within):
+        failure = _play_broken(mutant, seed)
+        if failure is None:
+            continue
+        if mutant.is_detected_by(failure):
+            _play_control(mutant.scenario, seed)
+            return failure
+        others.append(failure)
+    summary = f"{mutant.checker!r} detects {mutant.name} in none of {mutant.within} runs"
+    raise Undetected("\n".join([summary, *map(str, others)]))
+
+
+def _play_broken(mutant: Mutant, seed: int) -> Failure | None:
+    with warnings.catch_warnings():
+        # An aborted run leaves unawaited coroutines, which emit warnings when they are collected.
         warnings.simplefilter("ignore")
-        mutant.broken(patch)
         try:
-            mutant.scenario(seed)
-        except AssertionError as failure:
-            return Sighting(seed, _checker(failure), str(failure))
+            with guarded(mutant.broken):
+                mutant.scenario(seed)
+        except AssertionError as error:
+            return Failure(seed, checker_of(error), str(_original(error)))
         finally:
             gc.collect()
     return None
 
 
-def hunt(mutant: Mutant, say: Callable[[str], None] = lambda _: None) -> Found:
-    """Run seeds until one detects the mutant, then check that this seed passes without it."""
-    started = time.perf_counter()
-    for seed in range(mutant.first, mutant.first + mutant.within):
-        sighting = play_broken(mutant, seed)
-        if sighting is not None:
-            mutant.scenario(seed)
-            runs = seed - mutant.first + 1
-            return Found(mutant, runs, time.perf_counter() - started, sighting)
-        say(f"{mutant.name}: not by seed {seed}")
-    return Found(mutant, mutant.within, time.perf_counter() - started, None)
+_passed_controls: list[tuple[Scenario, int]] = []
+"""The runs without a mutant that have passed in this process. Many mutants share a scenario."""
 
 
-def _checker(failure: AssertionError) -> str:
-    """Name the checker whose assertion failed."""
-    cause = failure.__cause__ or failure
-    said = str(cause)
-    if " logs: " in said:
-        return "an error in a server's log"
-    if said.startswith("violation at key"):
+def _play_control(scenario: Scenario, seed: int) -> None:
+    if (scenario, seed) not in _passed_controls:
+        scenario(seed)
+        _passed_controls.append((scenario, seed))
+
+
+def checker_of(error: AssertionError) -> str:
+    """Name the checker that raised ``error``.
+
+    An invariant, a history checker or a client has the name of its module, with spaces. The others
+    are ``schedule``, for the assertions of a schedule, and those in ``UNSPECIFIC``.
+    """
+    cause = _original(error)
+    message = str(cause)
+    if not isinstance(cause, AssertionError):
+        return "exception"
+    if message.startswith("violation at key"):
         return "linearizability"
-    if "\nand a scan:\n" in said:
+    if "\nand a scan:\n" in message:
         return "index against scan"
-    places = [Path(frame.filename) for frame in traceback.extract_tb(cause.__traceback__)]
-    ours = [path.relative_to(ROOT) for path in places if path.is_relative_to(ROOT)]
-    ours = [path for path in ours if path.parts[0] in ("tests", "cluster_core")]
-    if not ours:
-        return type(cause).__name__
-    last = ours[-1]
-    if last.parts[0] == "cluster_core":
-        return f"an assertion in {last.name}"
-    if last.stem not in LIVENESS and last.parent.name == "schedules":
-        return "its schedule"
-    words = last.stem.removeprefix("test_").replace("_", " ")
-    return "liveness" if last.stem in LIVENESS else words
+    frame = traceback.extract_tb(cause.__traceback__)[-1]
+    path = Path(frame.filename)
+    if "world.failures" in (frame.line or "") or path.is_relative_to(_PRODUCTION):
+        return "background error"
+    if path.stem in ("world", "runs"):
+        return "liveness"
+    if path.parent.name in ("schedules", "scenarios"):
+        return "schedule"
+    return path.stem.replace("_", " ")
+
+
+def _original(error: AssertionError) -> BaseException:
+    """Undo the wrapping with which ``runs.run`` adds the seed and the trace to a failure."""
+    is_wrapper = traceback.extract_tb(error.__traceback__)[-1].filename == runs.__file__
+    return error.__cause__ if is_wrapper and error.__cause__ else error

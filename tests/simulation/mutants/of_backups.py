@@ -148,9 +148,11 @@ def _mutant(
     rule: str,
     live: Callable[[World], Coroutine[Any, Any, None]],
     config: ClusterConfig = backups.FORGETS_SOON,
+    **fields: Any,
 ) -> Mutant:
     scenario = Everywhere(live, config)
-    return Mutant(broken=broken, area="Backups", rule=rule, scenario=scenario, within=3)
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(broken=broken, area="Backups", rule=rule, scenario=scenario, **fields)
 
 
 MUTANTS: Final = [
@@ -163,32 +165,43 @@ MUTANTS: Final = [
         pins_only_while_it_copies,
         "a pin advances only past finished backups",
         backups.history_would_be_collected,
+        quick=False,
     ),
     _mutant(
         skips_gc_recheck_after_segment,
         "the GC threshold is checked after each segment",
         backups.a_pin_is_taken_away,
+        checker="backups",
     ),
-    _mutant(keeps_pins_for_ever, "a pin without progress expires", backups.a_pin_is_forgotten),
+    _mutant(
+        keeps_pins_for_ever,
+        "a pin without progress expires",
+        backups.a_pin_is_forgotten,
+        quick=False,
+    ),
     _mutant(
         backs_up_unclosed_timestamps,
         "a segment is read once the backup's time is closed and applied",
         backups.a_transaction_is_undecided,
+        checker="backups",
     ),
     _mutant(
         archives_corrupt_blocks,
         "every block is hashed before it is archived",
         backups.a_copy_has_rotted,
+        checker="backups",
     ),
     _mutant(
         skips_second_replica_checksum,
         "a second replica computes each segment's checksum",
         backups.a_copy_has_lost_rows,
+        checker="backups",
     ),
     _mutant(
         resumes_without_written_segments,
         "a partition's position and segments are recorded in one entry",
         backups.a_leader_dies_half_way,
+        checker="backups",
     ),
     _mutant(
         skips_job_file_check,
@@ -199,6 +212,7 @@ MUTANTS: Final = [
         skips_final_segment_check,
         "backup.json is written only after all segments are found",
         backups.a_target_loses_its_pages,
+        checker="backups",
     ),
     _mutant(
         extends_a_missing_base,
@@ -231,5 +245,6 @@ MUTANTS: Final = [
         "a committed deletion continues into the disk reserve",
         backups.the_disks_fill_under_a_detach,
         backups.KEEPS_HISTORY,
+        quick=False,
     ),
 ]

@@ -74,6 +74,7 @@ MUTANTS = [
         area=AREA,
         rule="a write invalidates the cached vertex",
         scenario=CHANGES,
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -81,6 +82,7 @@ MUTANTS = [
         area=AREA,
         rule="a resolved intent invalidates the cache too",
         scenario=CHANGES,
+        checker="cache coherence",
         within=3,
     ),
     Mutant(
@@ -88,6 +90,7 @@ MUTANTS = [
         area=AREA,
         rule="an edge write invalidates both adjacency lists",
         scenario=CHANGES,
+        checker="cache coherence",
         within=3,
     ),
     Mutant(
@@ -95,6 +98,7 @@ MUTANTS = [
         area=AREA,
         rule="a write of a unique key invalidates its cached owner",
         scenario=Everywhere(commit_after_a_key_changes_hands),
+        checker="cache coherence",
         within=3,
     ),
     Mutant(
@@ -102,6 +106,7 @@ MUTANTS = [
         area=AREA,
         rule="a cached entry serves no read below its newest version",
         scenario=CHANGES,
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -109,6 +114,7 @@ MUTANTS = [
         area=AREA,
         rule="the deletion of an edge counts as a version of its list",
         scenario=CHANGES,
+        checker="cache coherence",
         within=3,
     ),
     Mutant(
@@ -116,6 +122,7 @@ MUTANTS = [
         area=AREA,
         rule="a new replica inherits no cached entries",
         scenario=Everywhere(replace_what_was_read),
+        checker="cache coherence",
         within=3,
     ),
 ]

@@ -194,9 +194,12 @@ def caches_no_deleted_edges(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Generation, "change_edge", lambda self, it: it.is_deletion or change(self, it))
 
 
-def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule, nodes: int = 3) -> Mutant:
+def _seen_by(
+    broken: Break, rule: str, schedule: schedules.Schedule, nodes: int = 3, **fields: Any
+) -> Mutant:
     scenario = partial(schedules.play_cached, schedule, nodes=nodes)
-    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=2)
+    fields = {"checker": "schedule", "within": 2} | fields
+    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, **fields)
 
 
 MUTANTS = [
@@ -298,6 +301,8 @@ MUTANTS = [
         scenario=Whole(
             Plan(seconds=1, clients=3, bank_clients=0, cached_readers=1, only=("pause",))
         ),
+        checker="column coherence",
         within=3,
+        quick=False,
     ),
 ]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
@@ -22,7 +22,7 @@ from cluster_core.graph.evaluation.parts import LacksKey, Lock, Part
 from cluster_core.graph.indexes.constraints import Constraints, constraints_by_label
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.replication import evaluation
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules import constraints
 
 __all__ = ["MUTANTS"]
@@ -101,35 +101,85 @@ def statements_displace_live_edges(patch: pytest.MonkeyPatch) -> None:
 
 _EVERY_PATH: Final = constraints.violate_on_every_path
 
-MUTANTS: Final = [
-    Mutant(broken=broken, area="Constraints", rule=rule, scenario=Everywhere(schedule), within=3)
-    for broken, rule, schedule in (
-        (checks_no_operation, "an operation satisfies the constraints", _EVERY_PATH),
-        (checks_no_transaction, "a transaction satisfies the constraints", _EVERY_PATH),
-        (checks_no_write_set, "a write set satisfies the constraints", _EVERY_PATH),
-        (bundles_constrained_edges, "a bundle satisfies the constraints", _EVERY_PATH),
-        (
-            enforces_only_ready_constraints,
-            "a constraint is enforced from the start of its validation",
-            constraints.violate_behind_the_validation,
-        ),
-        (
-            validates_nothing,
-            "a constraint is ready only if existing entities satisfy it",
-            constraints.create_over_a_violation,
-        ),
-        (
-            validates_before_earlier_intents,
-            "the validation waits for earlier intents",
-            constraints.create_over_an_intent,
-        ),
-        (writes_edges_without_their_keys, "an edge changes only with its keys", _EVERY_PATH),
-        (displaces_live_edges, "an operation displaces only a stale owner", _EVERY_PATH),
-        (
-            displaces_locked_edges,
-            "an owner is found stale under its lock",
-            constraints.claim_the_keys_of_an_intent,
-        ),
-        (statements_displace_live_edges, "a write set displaces only a stale owner", _EVERY_PATH),
+
+def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(
+        broken=broken, area="Constraints", rule=rule, scenario=Everywhere(schedule), **fields
     )
+
+
+MUTANTS = [
+    _seen_by(
+        checks_no_operation,
+        "an operation satisfies the constraints",
+        _EVERY_PATH,
+        checker="constraint satisfaction",
+        quick=False,
+    ),
+    _seen_by(
+        checks_no_transaction,
+        "a transaction satisfies the constraints",
+        _EVERY_PATH,
+        checker="constraint satisfaction",
+        quick=False,
+    ),
+    _seen_by(
+        checks_no_write_set,
+        "a write set satisfies the constraints",
+        _EVERY_PATH,
+        checker="constraint satisfaction",
+        quick=False,
+    ),
+    _seen_by(
+        bundles_constrained_edges,
+        "a bundle satisfies the constraints",
+        _EVERY_PATH,
+        checker="constraint satisfaction",
+        quick=False,
+    ),
+    _seen_by(
+        enforces_only_ready_constraints,
+        "a constraint is enforced from the start of its validation",
+        constraints.violate_behind_the_validation,
+        checker="constraint satisfaction",
+    ),
+    _seen_by(
+        validates_nothing,
+        "a constraint is ready only if existing entities satisfy it",
+        constraints.create_over_a_violation,
+        checker="constraint satisfaction",
+    ),
+    _seen_by(
+        validates_before_earlier_intents,
+        "the validation waits for earlier intents",
+        constraints.create_over_an_intent,
+        checker="constraint satisfaction",
+    ),
+    _seen_by(
+        writes_edges_without_their_keys,
+        "an edge changes only with its keys",
+        _EVERY_PATH,
+        checker="constraint satisfaction",
+    ),
+    _seen_by(
+        displaces_live_edges,
+        "an operation displaces only a stale owner",
+        _EVERY_PATH,
+        checker="constraint satisfaction",
+        quick=False,
+    ),
+    _seen_by(
+        displaces_locked_edges,
+        "an owner is found stale under its lock",
+        constraints.claim_the_keys_of_an_intent,
+        checker="constraint satisfaction",
+    ),
+    _seen_by(
+        statements_displace_live_edges,
+        "a write set displaces only a stale owner",
+        _EVERY_PATH,
+        checker="constraint satisfaction",
+        quick=False,
+    ),
 ]

@@ -71,6 +71,7 @@ MUTANTS = [
         area="Damaged stores",
         rule="a damaged store is kept until a healthy majority has agreed to replace it",
         scenario=Everywhere(lose_the_log_of_a_majority_member),
+        checker="schedule",
         within=2,
     ),
     Mutant(
@@ -78,6 +79,7 @@ MUTANTS = [
         area="Damaged stores",
         rule="a server that may have lost acknowledged state never votes as the same member",
         scenario=Everywhere(lose_the_log_of_a_majority_member),
+        checker="clock monotonicity",
         within=2,
     ),
     Mutant(
@@ -85,13 +87,16 @@ MUTANTS = [
         area="Damaged stores",
         rule="every partition of a damaged store has a quorum without it before it is given up",
         scenario=Everywhere(damage_the_last_two_copies, nodes=5),
+        checker="schedule",
         within=2,
+        quick=False,
     ),
     Mutant(
         broken=replaces_by_name,
         area="Damaged stores",
         rule="a report of damage names a store, and never affects its successor",
         scenario=Everywhere(start_the_damaged_store_again),
+        checker="schedule",
         within=2,
     ),
     Mutant(
@@ -99,6 +104,7 @@ MUTANTS = [
         area="Damaged stores",
         rule="the store that replaces a damaged one never creates a cluster",
         scenario=Everywhere(damage_the_server_that_began_alone),
+        checker="schedule",
         within=2,
     ),
 ]

@@ -30,7 +30,10 @@ __all__ = ["MUTANTS"]
 
 
 def keeps_the_cluster_id(patch: pytest.MonkeyPatch) -> None:
-    """The survivors keep the old cluster id, so abandoned servers can connect to them."""
+    """The survivors keep the old cluster id, so abandoned servers can connect to them.
+
+    With the two clusters mixed, a new server cannot join.
+    """
     patch.setattr(planning, "_cluster_id", lambda old, *_: old.cluster_id)
 
 
@@ -83,13 +86,16 @@ MUTANTS = [
         area="Recovery",
         rule="a partition commits segments only if it has them all",
         scenario=Everywhere(lose_the_last_segments, SEGMENTED),
+        checker="schedule",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=forgets_the_outcome_of_a_share,
         area="Recovery",
         rule="a partition resolves all segments as it resolved the first",
         scenario=Everywhere(lose_the_last_resolutions, SEGMENTED),
+        checker="segment atomicity",
         within=3,
     ),
     Mutant(
@@ -97,6 +103,9 @@ MUTANTS = [
         area="Recovery",
         rule="a recovery creates a new cluster that old servers cannot join",
         scenario=Everywhere(lose_a_majority),
+        checker="liveness",
+        message=r"node\d ready",
+        first=1,
         within=3,
         quick=False,
     ),
@@ -105,14 +114,15 @@ MUTANTS = [
         area="Recovery",
         rule="new replica ids exceed all that any survivor has seen",
         scenario=Everywhere(lose_a_partition, config=TWO_PARTITIONS, nodes=5),
+        checker="voters remember",
         within=3,
-        quick=False,
     ),
     Mutant(
         broken=keeps_stale_placement_tables,
         area="Recovery",
         rule="placement is rebuilt from the survivors' replicas",
         scenario=Everywhere(lose_a_majority),
+        checker="voters remember",
         within=3,
         quick=False,
     ),
@@ -121,6 +131,7 @@ MUTANTS = [
         area="Recovery",
         rule="an edge with one lost half is restored or deleted",
         scenario=Everywhere(lose_a_majority, nodes=5),
+        checker="transaction atomicity",
         first=1,
         within=12,
         quick=False,

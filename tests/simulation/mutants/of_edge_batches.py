@@ -95,6 +95,7 @@ MUTANTS = [
         area=AREA,
         rule="a bundle is prepared entirely or not at all",
         scenario=Everywhere(bundle_what_fails),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -102,13 +103,16 @@ MUTANTS = [
         area=AREA,
         rule="an edge that meets a lock leaves its bundle",
         scenario=WEAVING,
+        checker="edge batches",
         within=10,
+        quick=False,
     ),
     Mutant(
         broken=bundles_colliding_ids,
         area=AREA,
         rule="no two edges of a bundle have one id",
         scenario=Everywhere(bundle_namesakes),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -116,13 +120,16 @@ MUTANTS = [
         area=AREA,
         rule="a bundle has no two merges of the same edge",
         scenario=WEAVING,
+        checker="edge batches",
         within=10,
+        quick=False,
     ),
     Mutant(
         broken=assigns_other_cids_in_bundles,
         area=AREA,
         rule="an edge has the same nonce in a bundle and alone",
         scenario=WEAVING,
+        checker="edge batches",
         within=10,
     ),
     Mutant(
@@ -130,6 +137,7 @@ MUTANTS = [
         area=AREA,
         rule="a bundle is staged when its prepares are applied",
         scenario=Everywhere(lose_a_participant),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -137,6 +145,8 @@ MUTANTS = [
         area=AREA,
         rule="a bundle leaves time to retry its edges individually",
         scenario=Everywhere(lose_a_participant),
+        checker="schedule",
+        first=1,
         within=3,
     ),
     Mutant(
@@ -144,6 +154,7 @@ MUTANTS = [
         area=AREA,
         rule="edges of an undecided bundle have an unknown outcome",
         scenario=Everywhere(stage_and_hear_nothing),
+        checker="schedule",
         within=3,
     ),
 ]

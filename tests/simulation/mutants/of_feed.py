@@ -104,6 +104,7 @@ MUTANTS = [
         area=AREA,
         rule="a feed publishes up to the lowest closed timestamp",
         scenario=FEED,
+        checker="feed reader",
         first=700,
         quick=False,
     ),
@@ -112,6 +113,7 @@ MUTANTS = [
         area=AREA,
         rule="a feed delivers each change once",
         scenario=Everywhere(catch_up_piece_by_piece),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -119,6 +121,7 @@ MUTANTS = [
         area=AREA,
         rule="a feed never splits a timestamp",
         scenario=Everywhere(catch_up_piece_by_piece),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -126,6 +129,7 @@ MUTANTS = [
         area=AREA,
         rule="a resolved timestamp follows all changes up to it",
         scenario=Everywhere(catch_up_piece_by_piece),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -133,6 +137,7 @@ MUTANTS = [
         area=AREA,
         rule="a subscriber catches up before it joins the live feed",
         scenario=Everywhere(catch_up_piece_by_piece),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -140,6 +145,7 @@ MUTANTS = [
         area=AREA,
         rule="resuming below the GC threshold is refused",
         scenario=Everywhere(resume_below_the_horizon, FORGETFUL),
+        checker="schedule",
         within=3,
     ),
 ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
@@ -12,7 +13,7 @@ from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.graph.evaluation import key_ownership
 from cluster_core.graph.evaluation.parts import ChangeKey, Outcome, View
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant, Scenario
 from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules import index_builds
 
@@ -75,39 +76,53 @@ def lifts_constraints_between_backfills(patch: pytest.MonkeyPatch) -> None:
 
 _COLLECTED = Everywhere(index_builds.claim_after_garbage_collection, config=FORGETFUL)
 
+
+def _seen_by(broken: Break, rule: str, scenario: Scenario, **fields: Any) -> Mutant:
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(broken=broken, area="Indexes", rule=rule, scenario=scenario, **fields)
+
+
 MUTANTS = [
-    Mutant(broken=broken, area="Indexes", rule=rule, scenario=scenario, within=3)
-    for broken, rule, scenario in (
-        (
-            releases_unowned_keys_silently,
-            "giving up an unowned key leaves a tombstone",
-            Everywhere(index_builds.claim_released_keys),
-        ),
-        (
-            claims_locked_keys,
-            "a locked key is contested",
-            Everywhere(index_builds.claim_locked_keys),
-        ),
-        (
-            claims_below_the_gc_threshold,
-            "a claim older than the GC threshold is contested",
-            _COLLECTED,
-        ),
-        (forgets_contested_claims, "a transaction decides each contested claim", _COLLECTED),
-        (
-            claims_keys_of_dropped_indexes,
-            "a dropped index takes no claims",
-            Everywhere(index_builds.claim_after_a_drop),
-        ),
-        (
-            lifts_constraints_between_backfills,
-            "lifting a constraint does not wait for a backfill",
-            Everywhere(index_builds.drop_beside_a_backfill),
-        ),
-        (
-            overlooks_intents_on_unused_labels,
-            "a label is unused only if no write is in progress",
-            Everywhere(index_builds.declare_over_an_intent),
-        ),
-    )
+    _seen_by(
+        releases_unowned_keys_silently,
+        "giving up an unowned key leaves a tombstone",
+        Everywhere(index_builds.claim_released_keys),
+        checker="unique ownership",
+    ),
+    _seen_by(
+        claims_locked_keys,
+        "a locked key is contested",
+        Everywhere(index_builds.claim_locked_keys),
+        checker="unique ownership",
+    ),
+    _seen_by(
+        claims_below_the_gc_threshold,
+        "a claim older than the GC threshold is contested",
+        _COLLECTED,
+        checker="unique ownership",
+    ),
+    _seen_by(
+        forgets_contested_claims,
+        "a transaction decides each contested claim",
+        _COLLECTED,
+        checker="unique ownership",
+    ),
+    _seen_by(
+        claims_keys_of_dropped_indexes,
+        "a dropped index takes no claims",
+        Everywhere(index_builds.claim_after_a_drop),
+        checker="unique ownership",
+    ),
+    _seen_by(
+        lifts_constraints_between_backfills,
+        "lifting a constraint does not wait for a backfill",
+        Everywhere(index_builds.drop_beside_a_backfill),
+        quick=False,
+    ),
+    _seen_by(
+        overlooks_intents_on_unused_labels,
+        "a label is unused only if no write is in progress",
+        Everywhere(index_builds.declare_over_an_intent),
+        checker="unique ownership",
+    ),
 ]

@@ -15,7 +15,7 @@ from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.participant import Participant
 from cluster_core.txn.recovery import Recovery
 from cluster_core.txn.segmented_prepare import SegmentedPrepare
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules.large_transactions import (
     SEGMENTED,
     commit_after_a_new_edge,
@@ -96,26 +96,52 @@ def detaches_only_one_hub(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(EdgeDeletion, "delete_edges", first)
 
 
-MUTANTS = [
-    Mutant(
+def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(
         broken=broken,
         area="Large transactions",
         rule=rule,
         scenario=Everywhere(schedule, SEGMENTED),
-        within=48 if schedule is crash_at_each_step else 3,
-        quick=schedule is not crash_at_each_step,
+        **fields,
     )
-    for broken, rule, schedule in (
-        (counts_unanswered_segments, "a commit needs every segment applied", crash_at_each_step),
-        (leaves_segments_unresolved, "a record outlives all its segments", prepare_slowly),
-        (skips_validation_of_locked_lists, "locked lists are validated", commit_after_a_new_edge),
-        (ignores_read_sets_of_segments, "a segment's read set blocks writers", prepare_slowly),
-        (recovers_segments_of_live_coordinators, "a slow coordinator may finish", prepare_slowly),
-        (
-            releases_hubs_before_their_edges,
-            "a hub stays locked until its edges are deleted",
-            finish_without_the_coordinator,
-        ),
-        (detaches_only_one_hub, "all hubs lose their edges", finish_without_the_coordinator),
-    )
+
+
+MUTANTS = [
+    _seen_by(
+        counts_unanswered_segments,
+        "a commit needs every segment applied",
+        crash_at_each_step,
+        checker="column coherence",
+        first=6,
+        within=48,
+    ),
+    _seen_by(
+        leaves_segments_unresolved,
+        "a record outlives all its segments",
+        prepare_slowly,
+        checker="segment atomicity",
+    ),
+    _seen_by(
+        skips_validation_of_locked_lists,
+        "locked lists are validated",
+        commit_after_a_new_edge,
+        checker="transaction atomicity",
+    ),
+    _seen_by(
+        ignores_read_sets_of_segments,
+        "a segment's read set blocks writers",
+        prepare_slowly,
+        quick=False,
+    ),
+    _seen_by(
+        recovers_segments_of_live_coordinators, "a slow coordinator may finish", prepare_slowly
+    ),
+    _seen_by(
+        releases_hubs_before_their_edges,
+        "a hub stays locked until its edges are deleted",
+        finish_without_the_coordinator,
+        checker="transaction atomicity",
+    ),
+    _seen_by(detaches_only_one_hub, "all hubs lose their edges", finish_without_the_coordinator),
 ]

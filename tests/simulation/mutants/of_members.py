@@ -86,7 +86,7 @@ def joins_half_upgraded(patch: pytest.MonkeyPatch) -> None:
 
 def admits_twice(patch: pytest.MonkeyPatch) -> None:
     """A server that repeats its join request is admitted as a second member."""
-    patch.setattr(MemberList, "of_store", lambda self, store_id: None)
+    patch.setattr(MemberList, "admit", lambda self, profile, heard: self._with_new(profile))
 
 
 def joins_after_proposing(patch: pytest.MonkeyPatch) -> None:
@@ -230,6 +230,7 @@ MUTANTS = [
         area="Membership",
         rule="a member is one store, and replica ids are never reused",
         scenario=Everywhere(replace_a_disk),
+        checker="clock monotonicity",
         within=3,
     ),
     Mutant(
@@ -237,6 +238,7 @@ MUTANTS = [
         area="Membership",
         rule="the initial placement is computed once and stored",
         scenario=Everywhere(join_and_rest),
+        checker="settled placement",
         within=3,
     ),
     Mutant(
@@ -244,6 +246,7 @@ MUTANTS = [
         area="Membership",
         rule="a server with too old a protocol does not join",
         scenario=meet_a_later_version,
+        checker="forming schedules",
         within=1,
     ),
     Mutant(
@@ -251,6 +254,7 @@ MUTANTS = [
         area="Membership",
         rule="a store that asks twice to join is one member",
         scenario=Everywhere(ask_twice_to_join),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -258,7 +262,8 @@ MUTANTS = [
         area="Membership",
         rule="a server that has proposed a cluster joins no other",
         scenario=form_at_random,
-        first=230,
+        checker="forming schedules",
+        first=235,
         within=20,
     ),
     Mutant(
@@ -266,6 +271,7 @@ MUTANTS = [
         area="Membership",
         rule="an empty server without peers waits to be found first",
         scenario=Everywhere(lose_the_disk_of_the_first, nodes=1),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -273,6 +279,7 @@ MUTANTS = [
         area="Membership",
         rule="a server with a skewed clock does not become a member",
         scenario=Everywhere(join_an_hour_ahead, nodes=1),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -280,6 +287,7 @@ MUTANTS = [
         area="Membership",
         rule="clock skew is judged by a majority of the current members",
         scenario=Everywhere(restart_the_first_an_hour_ahead, nodes=1),
+        checker="clock bounds",
         within=3,
     ),
     Mutant(
@@ -287,13 +295,17 @@ MUTANTS = [
         area="Membership",
         rule="every partition survives the loss of one zone of three",
         scenario=Everywhere(lose_the_largest_region, nodes=6),
+        checker="liveness",
+        message="every partition has a leader again",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=promotes_one_by_one,
         area="Membership",
         rule="voters go from one to three, never through two",
         scenario=Everywhere(lose_the_second_node, nodes=1),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -301,20 +313,27 @@ MUTANTS = [
         area="Membership",
         rule="a lagging server accepts meta replicas that it does not know",
         scenario=Everywhere(sleep_while_all_voters_leave, nodes=1),
+        checker="liveness",
+        message="it has heard",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=exchanges_no_addresses,
         area="Membership",
         rule="servers exchange their addresses",
         scenario=Everywhere(move_everybody),
+        checker="liveness",
+        message=r"node\d ready",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=publishes_uncommitted_membership,
         area="Membership",
         rule="only an applied member list is published",
         scenario=Everywhere(change_the_list_in_vain),
+        checker="member lists",
         within=3,
     ),
     Mutant(
@@ -322,6 +341,7 @@ MUTANTS = [
         area="Membership",
         rule="concurrent drains are checked together",
         scenario=Everywhere(drain_two_of_four, nodes=4),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -329,13 +349,17 @@ MUTANTS = [
         area="Membership",
         rule="a server declared lost votes until it is removed",
         scenario=Everywhere(force_out_whom_a_partition_needs, nodes=5),
+        checker="liveness",
+        message=r"node\d is removed",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=restarts_empty_after_removal,
         area="Membership",
         rule="a removed server keeps its folder and serves nothing",
         scenario=Everywhere(start_whom_nobody_counts, nodes=4),
+        checker="schedule",
         within=3,
     ),
 ]

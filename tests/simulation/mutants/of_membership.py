@@ -144,6 +144,8 @@ MUTANTS = [
         area="Bootstrap",
         rule="bootstrap needs the durable proposals of all members",
         scenario=form_at_random,
+        checker="forming schedules",
+        first=8,
         within=400,
     ),
     Mutant(
@@ -151,6 +153,8 @@ MUTANTS = [
         area="Bootstrap",
         rule="a store proposes one cluster in its life",
         scenario=form_at_random,
+        checker="forming schedules",
+        first=1,
         within=400,
     ),
     Mutant(
@@ -158,6 +162,8 @@ MUTANTS = [
         area="Bootstrap",
         rule="a server with an empty disk is refused under its old name",
         scenario=form_at_random,
+        checker="forming schedules",
+        first=1,
         within=400,
     ),
     Mutant(
@@ -165,6 +171,7 @@ MUTANTS = [
         area="Bootstrap",
         rule="a wiped disk is a new store",
         scenario=Everywhere(come_back_with_a_new_disk),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -172,6 +179,8 @@ MUTANTS = [
         area="Bootstrap",
         rule="a store id is durable before it is reported",
         scenario=Everywhere(crash_while_others_agree),
+        checker="liveness",
+        message=r"node\d ready",
         within=3,
     ),
     Mutant(
@@ -179,6 +188,7 @@ MUTANTS = [
         area="Bootstrap",
         rule="the handshake checks the store id",
         scenario=Everywhere(pose_as_a_node),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -186,13 +196,18 @@ MUTANTS = [
         area="Raft",
         rule="a broken stream ends the lease of the leader",
         scenario=fail_over,
+        checker="liveness",
+        message="new leaders",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=declares_death_without_witnesses,
         area="Membership",
         rule="a server is dead only if a majority cannot reach it",
         scenario=Everywhere(be_deaf_to_a_node, nodes=5, config=HASTY),
+        checker="schedule",
         within=3,
+        quick=False,
     ),
 ]

@@ -138,6 +138,8 @@ MUTANTS = [
         area=AREA,
         rule="a creation takes no id that another entity has",
         scenario=CROWDED,
+        checker="bank",
+        first=1,
         quick=False,
     ),
     Mutant(
@@ -145,13 +147,16 @@ MUTANTS = [
         area=AREA,
         rule="locks are taken on ids, as storage keys are",
         scenario=Everywhere(create_under_taken_names),
+        checker="schedule",
         within=10,
+        quick=False,
     ),
     Mutant(
         broken=treats_locks_as_collisions,
         area=AREA,
         rule="a creation whose id is locked waits for the outcome",
         scenario=Everywhere(create_under_taken_names),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -159,6 +164,7 @@ MUTANTS = [
         area=AREA,
         rule="the CID after a collision derives from the colliding one",
         scenario=Everywhere(create_under_taken_names),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -166,6 +172,7 @@ MUTANTS = [
         area=AREA,
         rule="a client's CID is compared in full",
         scenario=Everywhere(name_what_never_was),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -173,6 +180,7 @@ MUTANTS = [
         area=AREA,
         rule="a tombstone belongs to the entity that it deleted",
         scenario=Everywhere(create_again_with_its_nonce),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -180,6 +188,7 @@ MUTANTS = [
         area=AREA,
         rule="a commit finds its intent in the same batch, too",
         scenario=Whole(Plan(seconds=6)),
+        checker="bank",
         quick=False,
     ),
     Mutant(
@@ -187,5 +196,7 @@ MUTANTS = [
         area=AREA,
         rule="intents are resolved before a command replaces them",
         scenario=Whole(Plan(seconds=4, clients=0, bank_clients=0, detach_clients=4)),
+        checker="feed reader",
+        quick=False,
     ),
 ]

@@ -51,7 +51,7 @@ def responds_before_sync(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_its_vote(patch: pytest.MonkeyPatch) -> None:
-    """Term and vote are not written."""
+    """Term and vote are not written. A restarted server finds them behind its log, and stops."""
 
     def forget(store: LogStore, batch: MemoryBatch, hard_state: HardState) -> None:
         pass
@@ -87,7 +87,10 @@ def ignores_sync_failure(patch: pytest.MonkeyPatch) -> None:
 
 
 def drops_a_log_entry(patch: pytest.MonkeyPatch) -> None:
-    """The first of several entries of a flush is not written."""
+    """The first of several entries of a flush is not written.
+
+    The log store's own assertion stops the server, which then never gets ready.
+    """
     append = LogStore.append
 
     def holey(store: LogStore, batch: MemoryBatch, entries: tuple[Entry, ...]) -> None:
@@ -155,6 +158,7 @@ MUTANTS = [
         area="Raft",
         rule="only entries of the leader's own term are committed by counting",
         scenario=Everywhere(figure_eight, EACH_ALONE),
+        checker="state machine safety",
         within=3,
     ),
     Mutant(
@@ -162,37 +166,51 @@ MUTANTS = [
         area="Raft",
         rule="votes and acknowledgements are sent only when durable",
         scenario=Whole(Plan(seconds=8, only=("crash_all",), pace=1.0)),
+        checker="leader completeness",
         first=1,
+        quick=False,
     ),
     Mutant(
         broken=forgets_its_vote,
         area="Raft",
         rule="term and vote survive a crash",
         scenario=Whole(Plan(seconds=6, only=("crash",), pace=0.5)),
+        checker="liveness",
+        message=r"node\d ready",
+        quick=False,
     ),
     Mutant(
         broken=skips_read_index_confirmation,
         area="Raft",
         rule="a read waits for a quorum to confirm the leader (ReadIndex)",
         scenario=Whole(Plan(seconds=10, only=("pause",), pace=1.0)),
+        checker="closed timestamps",
+        first=1,
+        quick=False,
     ),
     Mutant(
         broken=ignores_sync_failure,
         area="Raft",
         rule="after the first failed sync nothing is reported as persisted again",
         scenario=Whole(Plan(seconds=10, only=("break_disk",), pace=0.5)),
+        checker="clock monotonicity",
+        quick=False,
     ),
     Mutant(
         broken=drops_a_log_entry,
         area="Raft",
         rule="the log has no gaps",
         scenario=Whole(Plan(seconds=4)),
+        checker="liveness",
+        message=r"node\d ready",
+        quick=False,
     ),
     Mutant(
         broken=counts_unsynced_entries,
         area="Raft",
         rule="a leader's own entry counts when it is durable",
         scenario=Everywhere(elect_without_a_witness),
+        checker="state machine safety",
         first=2,
         within=3,
     ),
@@ -201,6 +219,7 @@ MUTANTS = [
         area="Raft",
         rule="a group quiesces only when its whole log is committed",
         scenario=Everywhere(rest_on_what_one_disk_has, IDLE),
+        checker="closed timestamps",
         within=3,
     ),
     Mutant(
@@ -208,6 +227,8 @@ MUTANTS = [
         area="Raft",
         rule="an active leader needs Raft responses to stay in office",
         scenario=Everywhere(write_what_nobody_hears, IDLE),
+        checker="liveness",
+        message="another leader",
         within=3,
     ),
     Mutant(
@@ -215,6 +236,8 @@ MUTANTS = [
         area="Raft",
         rule="a quiescent replica wakes when its group changes",
         scenario=Everywhere(give_up_a_leadership_at_rest, IDLE),
+        checker="liveness",
+        message="another leader",
         within=3,
     ),
 ]

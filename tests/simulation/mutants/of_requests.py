@@ -260,6 +260,7 @@ MUTANTS = [
         area=AREA,
         rule="a creation keeps its nonce over redirects and retries",
         scenario=Everywhere(create_again_with_its_nonce),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -267,6 +268,7 @@ MUTANTS = [
         area=AREA,
         rule="a creation whose CID was ever used writes nothing",
         scenario=Everywhere(create_again_with_its_nonce),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -274,6 +276,7 @@ MUTANTS = [
         area=AREA,
         rule="the source's partition decides whether an edge is new",
         scenario=Everywhere(create_again_where_one_end_forgot, SHORT_OF_MEMORY),
+        checker="transaction atomicity",
         within=3,
     ),
     Mutant(
@@ -281,6 +284,7 @@ MUTANTS = [
         area=AREA,
         rule="recreating an edge writes neither half",
         scenario=Everywhere(create_again_where_one_end_forgot, SHORT_OF_MEMORY),
+        checker="transaction atomicity",
         within=3,
     ),
     Mutant(
@@ -288,6 +292,7 @@ MUTANTS = [
         area=AREA,
         rule="a CID is found as long as any version with it is kept",
         scenario=Everywhere(live_again, SHORT_OF_MEMORY),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -295,6 +300,7 @@ MUTANTS = [
         area=AREA,
         rule="the CID of a creation follows from its idempotency key",
         scenario=Everywhere(create_again_at_other_leaders),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -302,6 +308,7 @@ MUTANTS = [
         area=AREA,
         rule="the partition of a creation follows from its key alone",
         scenario=Everywhere(create_again_with_another_body),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -309,6 +316,7 @@ MUTANTS = [
         area=AREA,
         rule="an idempotency key stands for one request",
         scenario=Everywhere(create_again_with_another_body),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -316,6 +324,7 @@ MUTANTS = [
         area=AREA,
         rule="a rejection under an idempotency key is final",
         scenario=Everywhere(refuse_though_a_try_is_held_up),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -323,6 +332,7 @@ MUTANTS = [
         area=AREA,
         rule="a request's fingerprint uses the request as sent",
         scenario=Everywhere(write_again_by_a_key_that_has_passed_on),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -330,6 +340,7 @@ MUTANTS = [
         area=AREA,
         rule="idempotency records are deleted through the log",
         scenario=Everywhere(forget_old_keys, SHORT_OF_MEMORY),
+        checker="replica equality",
         within=3,
     ),
     Mutant(
@@ -337,6 +348,7 @@ MUTANTS = [
         area=AREA,
         rule="each change of a batch has its own stored response",
         scenario=Everywhere(write_a_batch_again),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -344,6 +356,8 @@ MUTANTS = [
         area=AREA,
         rule="a batch's record expires with its last response",
         scenario=Everywhere(forget_old_batches, SHORT_OF_MEMORY),
+        checker="liveness",
+        message="all is forgotten",
         within=3,
     ),
     Mutant(
@@ -351,12 +365,15 @@ MUTANTS = [
         area=AREA,
         rule="the CID of an edge is looked for in all partitions",
         scenario=Whole(Plan(seconds=1, bank_clients=0, chaos=False)),
+        checker="past",
+        quick=False,
     ),
     Mutant(
         broken=routes_edges_by_their_cid,
         area=AREA,
         rule="a write of an edge goes to the partition of its source",
         scenario=Everywhere(write_edges_without_their_source),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -364,6 +381,7 @@ MUTANTS = [
         area=AREA,
         rule="a write's lookup sees tombstones",
         scenario=Everywhere(write_edges_without_their_source),
+        checker="schedule",
         within=3,
     ),
 ]

@@ -19,7 +19,7 @@ from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import sender
 from cluster_core.replication.waiters import ignore_outcome
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant, Scenario
 from tests.simulation.schedules import restoring, successors
 
 __all__ = ["MUTANTS"]
@@ -138,98 +138,103 @@ def opens_before_idempotency_keys_expire(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IngestJob, "opens_at", property(lambda self: self.as_of))
 
 
+def _seen_by(broken: Break, rule: str, scenario: Scenario, **fields: Any) -> Mutant:
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(broken=broken, area="Restore", rule=rule, scenario=scenario, **fields)
+
+
 MUTANTS = [
-    Mutant(broken=broken, area="Restore", rule=rule, scenario=scenario, within=3, quick=False)
-    for broken, rule, scenario in (
-        (
-            writes_in_any_mode,
-            "a leader obeys the mode of its own log",
-            Everywhere(restoring.crash_at_each_step),
-        ),
-        (
-            reads_half_a_restore,
-            "a replica that is being restored serves no read",
-            Everywhere(restoring.crash_at_each_step),
-        ),
-        (
-            restores_into_a_nonempty_partition,
-            "the entry that starts a restore checks that the partition is empty",
-            Everywhere(restoring.write_before_it_begins),
-        ),
-        (
-            accepts_pages_of_any_restore,
-            "a partition accepts keys only from its current restore",
-            Everywhere(restoring.bring_a_page_late),
-        ),
-        (
-            acknowledges_buffered_keys,
-            "a segment is acknowledged when its keys are in the logs",
-            Everywhere(restoring.crash_with_gathered_keys),
-        ),
-        (
-            proposes_keys_of_an_old_restore,
-            "buffered keys are checked again when they are proposed",
-            Everywhere(restoring.give_up_with_gathered_keys),
-        ),
-        (
-            keeps_keys_of_an_aborted_load,
-            "buffered keys are dropped when the mode changes",
-            Everywhere(restoring.give_up_with_pages_answered),
-        ),
-        (
-            omits_staged_keys_from_raft_snapshot,
-            "a Raft snapshot includes the keys gathered for a load",
-            Everywhere(restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS),
-        ),
-        (
-            merges_across_terms,
-            "an SST file is proposed in the term in which it was built",
-            Everywhere(restoring.lead_again_with_a_table),
-        ),
-        (
-            collects_while_restoring,
-            "nothing is collected while versions are added in the past",
-            Everywhere(restoring.bring_a_deletion_first, config=restoring.FORGETFUL),
-        ),
-        (
-            skips_endpoint_verification,
-            "a restored cluster opens only when each edge has both ends",
-            Everywhere(restoring.bring_half_edges),
-        ),
-        (
-            skips_checksum_comparison,
-            "a restored cluster opens only with the backup's checksum",
-            Everywhere(restoring.bring_another_sum),
-        ),
-        (
-            opens_with_clocks_behind_the_backup,
-            "a restored cluster opens when its clocks have passed the backup",
-            Everywhere(restoring.bring_the_future),
-        ),
-        (
-            hides_rollback_from_clients,
-            "a client that has seen time beyond the restore point gets an error",
-            Everywhere(restoring.look_into_the_gap),
-        ),
-        (
-            expires_by_age_alone,
-            "expiry keeps what incremental backups need",
-            Everywhere(restoring.bring_what_has_not_expired),
-        ),
-        (
-            adopts_keys_unasked,
-            "API keys of a backup are valid again only on request",
-            Everywhere(restoring.bring_api_keys),
-        ),
-        (
-            restores_no_idempotency_records,
-            "a restore loads the idempotency records",
-            Everywhere(successors.retry_at_a_successor, config=successors.REMEMBERS_A_MINUTE),
-        ),
-        (
-            opens_before_idempotency_keys_expire,
-            "a restored cluster stays closed while retries could miss their keys",
-            Everywhere(successors.retry_at_more_partitions, config=successors.REMEMBERS_A_MINUTE),
-        ),
-    )
+    _seen_by(
+        writes_in_any_mode,
+        "a leader obeys the mode of its own log",
+        Everywhere(restoring.crash_at_each_step),
+        quick=False,
+    ),
+    _seen_by(
+        reads_half_a_restore,
+        "a replica that is being restored serves no read",
+        Everywhere(restoring.crash_at_each_step),
+        quick=False,
+    ),
+    _seen_by(
+        restores_into_a_nonempty_partition,
+        "the entry that starts a restore checks that the partition is empty",
+        Everywhere(restoring.write_before_it_begins),
+    ),
+    _seen_by(
+        accepts_pages_of_any_restore,
+        "a partition accepts keys only from its current restore",
+        Everywhere(restoring.bring_a_page_late),
+    ),
+    _seen_by(
+        acknowledges_buffered_keys,
+        "a segment is acknowledged when its keys are in the logs",
+        Everywhere(restoring.crash_with_gathered_keys),
+    ),
+    _seen_by(
+        proposes_keys_of_an_old_restore,
+        "buffered keys are checked again when they are proposed",
+        Everywhere(restoring.give_up_with_gathered_keys),
+    ),
+    _seen_by(
+        keeps_keys_of_an_aborted_load,
+        "buffered keys are dropped when the mode changes",
+        Everywhere(restoring.give_up_with_pages_answered),
+    ),
+    _seen_by(
+        omits_staged_keys_from_raft_snapshot,
+        "a Raft snapshot includes the keys gathered for a load",
+        Everywhere(restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS),
+    ),
+    _seen_by(
+        merges_across_terms,
+        "an SST file is proposed in the term in which it was built",
+        Everywhere(restoring.lead_again_with_a_table),
+    ),
+    _seen_by(
+        collects_while_restoring,
+        "nothing is collected while versions are added in the past",
+        Everywhere(restoring.bring_a_deletion_first, config=restoring.FORGETFUL),
+    ),
+    _seen_by(
+        skips_endpoint_verification,
+        "a restored cluster opens only when each edge has both ends",
+        Everywhere(restoring.bring_half_edges),
+    ),
+    _seen_by(
+        skips_checksum_comparison,
+        "a restored cluster opens only with the backup's checksum",
+        Everywhere(restoring.bring_another_sum),
+    ),
+    _seen_by(
+        opens_with_clocks_behind_the_backup,
+        "a restored cluster opens when its clocks have passed the backup",
+        Everywhere(restoring.bring_the_future),
+    ),
+    _seen_by(
+        hides_rollback_from_clients,
+        "a client that has seen time beyond the restore point gets an error",
+        Everywhere(restoring.look_into_the_gap),
+    ),
+    _seen_by(
+        expires_by_age_alone,
+        "expiry keeps what incremental backups need",
+        Everywhere(restoring.bring_what_has_not_expired),
+    ),
+    _seen_by(
+        adopts_keys_unasked,
+        "API keys of a backup are valid again only on request",
+        Everywhere(restoring.bring_api_keys),
+    ),
+    _seen_by(
+        restores_no_idempotency_records,
+        "a restore loads the idempotency records",
+        Everywhere(successors.retry_at_a_successor, config=successors.REMEMBERS_A_MINUTE),
+    ),
+    _seen_by(
+        opens_before_idempotency_keys_expire,
+        "a restored cluster stays closed while retries could miss their keys",
+        Everywhere(successors.retry_at_more_partitions, config=successors.REMEMBERS_A_MINUTE),
+        quick=False,
+    ),
 ]

@@ -107,9 +107,10 @@ def reloads_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(LocalIndex, "_loaded", reload)
 
 
-def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule) -> Mutant:
+def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule, **fields: Any) -> Mutant:
     scenario = partial(schedules.play_searched, schedule)
-    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=3)
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, **fields)
 
 
 MUTANTS = [
@@ -118,7 +119,9 @@ MUTANTS = [
         area=AREA,
         rule="a search agrees with a scan of its snapshot",
         scenario=Whole(Plan(seconds=1, clients=0, bank_clients=0, search_clients=2, chaos=False)),
+        checker="index against scan",
         within=3,
+        quick=False,
     ),
     _seen_by(
         finds_deleted_entities,

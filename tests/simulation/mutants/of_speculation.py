@@ -1,10 +1,12 @@
 """Mutants of speculative writes (``coordinator/statements/execution/speculation.py``)."""
 
+from typing import Any
+
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules import speculation
 
 __all__ = ["MUTANTS"]
@@ -53,28 +55,32 @@ def commits_speculation_unvalidated(patch):
     )
 
 
-MUTANTS = [
-    Mutant(broken=broken, area="Speculation", rule=rule, scenario=Everywhere(schedule), within=3)
-    for broken, rule, schedule in (
-        (
-            commits_speculation_unvalidated,
-            "a speculative attempt commits only if its reads are current",
-            speculation.speculate_on_a_changed_value,
-        ),
-        (
-            returns_a_speculative_result,
-            "a speculative attempt without changes runs again",
-            speculation.speculate_without_a_match,
-        ),
-        (
-            returns_a_speculative_error,
-            "a speculative attempt that fails runs again",
-            speculation.speculate_into_an_error,
-        ),
-        (
-            returns_a_speculative_refusal,
-            "a speculative attempt whose commit is refused runs again",
-            speculation.speculate_into_a_constraint,
-        ),
+def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(
+        broken=broken, area="Speculation", rule=rule, scenario=Everywhere(schedule), **fields
     )
+
+
+MUTANTS = [
+    _seen_by(
+        commits_speculation_unvalidated,
+        "a speculative attempt commits only if its reads are current",
+        speculation.speculate_on_a_changed_value,
+    ),
+    _seen_by(
+        returns_a_speculative_result,
+        "a speculative attempt without changes runs again",
+        speculation.speculate_without_a_match,
+    ),
+    _seen_by(
+        returns_a_speculative_error,
+        "a speculative attempt that fails runs again",
+        speculation.speculate_into_an_error,
+    ),
+    _seen_by(
+        returns_a_speculative_refusal,
+        "a speculative attempt whose commit is refused runs again",
+        speculation.speculate_into_a_constraint,
+    ),
 ]

@@ -20,7 +20,7 @@ from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.mode import Mode
 from cluster_core.storage import keys
 from tests.simulation.harness.pair import in_pair
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules import sources, standby
 from tests.simulation.schedules.sources import FORGETFUL
 
@@ -154,109 +154,130 @@ def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Mode, "collects", property(lambda self: self.name != "restoring"))
 
 
+def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
+    # Some rules matter only with odd seeds.
+    fields = {"checker": "schedule", "within": 12} | fields
+    return Mutant(
+        broken=broken, area="Standby", rule=rule, scenario=Everywhere(in_pair(schedule)), **fields
+    )
+
+
 MUTANTS = [
-    Mutant(
-        broken=broken,
-        area="Standby",
-        rule=rule,
-        scenario=Everywhere(in_pair(schedule)),
-        within=12,  # some rules matter only with odd seeds
+    _seen_by(
+        keeps_half_a_window,
+        "a promoted partition undoes its unconfirmed window",
+        standby.promote_in_half_a_window,
+        checker="unique ownership",
         quick=False,
-    )
-    for broken, rule, schedule in (
-        (
-            keeps_half_a_window,
-            "a promoted partition undoes its unconfirmed window",
-            standby.promote_in_half_a_window,
-        ),
-        (
-            closes_while_following,
-            "a standby closes only the ends of whole windows",
-            standby.promote_in_half_a_window,
-        ),
-        (
-            replicates_no_idempotency_records,
-            "idempotency records are replicated with their writes",
-            standby.switch_while_behind,
-        ),
-        (
-            hides_lost_writes_after_promotion,
-            "a client that has seen time beyond a promotion gets an error",
-            standby.promote_in_half_a_window,
-        ),
-        (
-            backfills_standby_at_local_time,
-            "a standby builds an index at the end of its last window",
-            standby.build_indexes_behind,
-        ),
-        (
-            applies_key_moves_in_arrival_order,
-            "a unique key that a transaction moves ends with its new owner",
-            standby.build_indexes_behind,
-        ),
-        (
-            ignores_the_primarys_cluster_id,
-            "a cluster answers, and is fenced, only under its own id",
-            standby.lead_elsewhere,
-        ),
-        (
-            switches_over_before_catch_up,
-            "a switchover waits until the standby has reached the fence",
-            standby.switch_while_behind,
-        ),
-        (
-            skips_validation_of_replicated_writes,
-            "a read set is validated against what a former standby has replicated",
-            standby.commit_across_a_switch,
-        ),
-        (
-            writes_below_the_old_primarys_clock,
-            "a new primary opens above all that the old one has closed",
-            standby.switch_while_behind,
-        ),
-        (
-            hands_over_after_unfencing,
-            "a switchover is cancelled or completed, never both",
-            standby.take_a_switch_back,
-        ),
-        (
-            follows_an_independently_promoted_standby,
-            "an old primary follows only a standby that saw the handover",
-            standby.promote_during_a_switch,
-        ),
-        (
-            skips_restart_fence,
-            "a restarted primary hears from its standbys before it writes",
-            sources.restart_after_a_promotion,
-        ),
-        (
-            lifts_restart_fence_on_stale_request,
-            "only a request made after the restart lifts the restart fence",
-            sources.restart_after_a_promotion,
-        ),
-        (
-            fences_only_restarted_servers,
-            "a server that outlived the majority applies the fence too",
-            sources.restart_after_a_promotion,
-        ),
-        (
-            waits_forever_for_a_standby,
-            "a silent standby delays its primary for seconds only",
-            sources.restart_with_a_dead_follower,
-        ),
-        (
-            promotes_before_initial_copy,
-            "promotion needs the whole initial copy, indexes included",
-            sources.lose_a_source_before_its_first_window,
-        ),
-    )
-] + [
+    ),
+    _seen_by(
+        closes_while_following,
+        "a standby closes only the ends of whole windows",
+        standby.promote_in_half_a_window,
+        checker="closed timestamps",
+        quick=False,
+    ),
+    _seen_by(
+        replicates_no_idempotency_records,
+        "idempotency records are replicated with their writes",
+        standby.switch_while_behind,
+        quick=False,
+    ),
+    _seen_by(
+        hides_lost_writes_after_promotion,
+        "a client that has seen time beyond a promotion gets an error",
+        standby.promote_in_half_a_window,
+        quick=False,
+    ),
+    _seen_by(
+        backfills_standby_at_local_time,
+        "a standby builds an index at the end of its last window",
+        standby.build_indexes_behind,
+        checker="index consistency",
+        quick=False,
+    ),
+    _seen_by(
+        applies_key_moves_in_arrival_order,
+        "a unique key that a transaction moves ends with its new owner",
+        standby.build_indexes_behind,
+        checker="unique ownership",
+        quick=False,
+    ),
+    _seen_by(
+        ignores_the_primarys_cluster_id,
+        "a cluster answers, and is fenced, only under its own id",
+        standby.lead_elsewhere,
+        quick=False,
+    ),
+    _seen_by(
+        switches_over_before_catch_up,
+        "a switchover waits until the standby has reached the fence",
+        standby.switch_while_behind,
+        quick=False,
+    ),
+    _seen_by(
+        skips_validation_of_replicated_writes,
+        "a read set is validated against what a former standby has replicated",
+        standby.commit_across_a_switch,
+        quick=False,
+    ),
+    _seen_by(
+        writes_below_the_old_primarys_clock,
+        "a new primary opens above all that the old one has closed",
+        standby.switch_while_behind,
+        quick=False,
+    ),
+    _seen_by(
+        hands_over_after_unfencing,
+        "a switchover is cancelled or completed, never both",
+        standby.take_a_switch_back,
+        quick=False,
+    ),
+    _seen_by(
+        follows_an_independently_promoted_standby,
+        "an old primary follows only a standby that saw the handover",
+        standby.promote_during_a_switch,
+        quick=False,
+    ),
+    _seen_by(
+        skips_restart_fence,
+        "a restarted primary hears from its standbys before it writes",
+        sources.restart_after_a_promotion,
+        quick=False,
+    ),
+    _seen_by(
+        lifts_restart_fence_on_stale_request,
+        "only a request made after the restart lifts the restart fence",
+        sources.restart_after_a_promotion,
+        first=1,
+        quick=False,
+    ),
+    _seen_by(
+        fences_only_restarted_servers,
+        "a server that outlived the majority applies the fence too",
+        sources.restart_after_a_promotion,
+        first=1,
+        quick=False,
+    ),
+    _seen_by(
+        waits_forever_for_a_standby,
+        "a silent standby delays its primary for seconds only",
+        sources.restart_with_a_dead_follower,
+        checker="liveness",
+        message="the source goes on",
+        quick=False,
+    ),
+    _seen_by(
+        promotes_before_initial_copy,
+        "promotion needs the whole initial copy, indexes included",
+        sources.lose_a_source_before_its_first_window,
+    ),
     Mutant(
         broken=collects_while_fenced,
         area="Standby",
         rule="a fenced cluster collects nothing",
         scenario=Everywhere(in_pair(sources.fence_for_long), FORGETFUL, nodes=1),
+        checker="schedule",
         within=3,
-        quick=False,
-    )
+    ),
 ]

@@ -242,9 +242,11 @@ def _seen_by(
     rule: str,
     schedule: Callable[[World], Coroutine[Any, Any, None]],
     config: ClusterConfig = SIM_CONFIG,
+    **fields: Any,
 ) -> Mutant:
     scenario = Everywhere(schedule, config=config)
-    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=3)
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, **fields)
 
 
 MUTANTS = [
@@ -253,7 +255,9 @@ MUTANTS = [
         area=AREA,
         rule="a statement is committed only while what it read is so",
         scenario=Whole(Plan(seconds=2, clients=0, bank_clients=0, cypher_clients=4)),
+        checker="replay",
         within=3,
+        quick=False,
     ),
     _seen_by(skips_entity_validation, "an entity that was read is a premise", commit_after_a_write),
     _seen_by(skips_adjacency_validation, "so are the edges of a vertex", commit_after_a_write),
@@ -278,6 +282,7 @@ MUTANTS = [
         lifts_a_constraint_partition_by_partition,
         "a dropped unique index is enforced until no partition serves lookups by it",
         commit_while_a_constraint_is_dropped,
+        quick=False,
     ),
     _seen_by(
         lifts_a_constraint_under_prepared_lookups,
@@ -299,6 +304,7 @@ MUTANTS = [
         "premises below the horizon are outdated",
         commit_when_the_past_is_gone,
         FORGETFUL,
+        quick=False,
     ),
     _seen_by(
         ignores_read_sets_in_single_writes, "an operation gives way to premises", write_what_is_held
@@ -309,7 +315,9 @@ MUTANTS = [
         write_what_is_held,
     ),
     _seen_by(ignores_read_sets_in_prepares, "so does a prepare", write_what_is_held),
-    _seen_by(ignores_read_sets_in_bundles, "so do the edges of a bundle", write_what_is_held),
+    _seen_by(
+        ignores_read_sets_in_bundles, "so do the edges of a bundle", write_what_is_held, quick=False
+    ),
     _seen_by(
         ignores_read_sets_in_detaches,
         "so does a deletion in chunks",

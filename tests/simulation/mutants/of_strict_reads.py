@@ -1,7 +1,4 @@
-"""Mutants of strictly serializable reads, detected by a schedule or by a history check.
-
-``test_strict.py`` has the mutants that history checks detect in seconds.
-"""
+"""Mutants of strictly serializable reads, detected by a schedule or by a history check."""
 
 from __future__ import annotations
 
@@ -120,6 +117,22 @@ def reads_behind_a_snapshot_under_load(patch: pytest.MonkeyPatch) -> None:
     reads_behind_a_snapshot(patch)
 
 
+def acknowledges_held_writes_under_load(patch: pytest.MonkeyPatch) -> None:
+    """Like ``acknowledges_writes_above_a_pending_snapshot``, but detected by a history check."""
+    acknowledges_writes_above_a_pending_snapshot(patch)
+
+
+def expires_holds_silently(patch: pytest.MonkeyPatch) -> None:
+    """Holds expire after a millisecond, and are treated as if they had lasted."""
+    ignores_expired_holds(patch)
+    begin = AckBarrier.begin
+
+    def shortly(holds: AckBarrier, reader: Reader, timestamp: Timestamp, _: float) -> bool:
+        return begin(holds, reader, timestamp, 0.001)
+
+    patch.setattr(AckBarrier, "begin", shortly)
+
+
 def misses_intents_resolved_during_a_read(patch: pytest.MonkeyPatch) -> None:
     """A read misses an acknowledged transaction whose intent is resolved during the read."""
     reads_at_its_moment(patch)
@@ -191,13 +204,17 @@ MUTANTS = [
         area=AREA,
         rule="a fast-path read waits for its read index",
         scenario=PointReader(Whole(Plan(seconds=3))),
+        checker="linearizability",
+        first=1,
         within=5,
+        quick=False,
     ),
     Mutant(
         broken=ignores_intents_on_fast_path,
         area=AREA,
         rule="a fast-path read falls back if there are intents",
         scenario=PointReader(Everywhere(read_what_is_being_resolved)),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -205,13 +222,16 @@ MUTANTS = [
         area=AREA,
         rule="a round's response reflects every flushed replica",
         scenario=Whole(Plan(seconds=1, bank_clients=0, chaos=False)),
+        checker="own tables",
         within=1,
+        quick=False,
     ),
     Mutant(
         broken=counts_servers_instead_of_replicas,
         area=AREA,
         rule="quorums count replicas, never servers",
         scenario=Everywhere(read_where_a_voter_has_left, LONG_TERMS, nodes=5),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -219,6 +239,7 @@ MUTANTS = [
         area=AREA,
         rule="a write above a snapshot is acknowledged after it",
         scenario=Everywhere(write_above_a_snapshot),
+        checker="schedule",
         within=1,
     ),
     Mutant(
@@ -226,6 +247,7 @@ MUTANTS = [
         area=AREA,
         rule="a read of a held write is held too",
         scenario=Everywhere(read_above_a_snapshot),
+        checker="schedule",
         within=1,
     ),
     Mutant(
@@ -233,6 +255,7 @@ MUTANTS = [
         area=AREA,
         rule="a snapshot is valid only if every hold lasted",
         scenario=Everywhere(dawdle_with_a_snapshot),
+        checker="schedule",
         within=1,
     ),
     Mutant(
@@ -240,6 +263,7 @@ MUTANTS = [
         area=AREA,
         rule="a snapshot is valid only if no leader has changed",
         scenario=Everywhere(change_leaders_under_a_snapshot, TWO_PARTITIONS, nodes=5),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -247,6 +271,7 @@ MUTANTS = [
         area=AREA,
         rule="no row of a streamed result leaves before its snapshot is verified",
         scenario=Everywhere(change_leaders_under_a_stream, TWO_PARTITIONS, nodes=5),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -254,6 +279,7 @@ MUTANTS = [
         area=AREA,
         rule="a round without holds needs unchanged logs and clocks",
         scenario=Everywhere(end_the_quiet_under_a_snapshot, TWO_PARTITIONS),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -261,6 +287,7 @@ MUTANTS = [
         area=AREA,
         rule="a read covers what its leader promised to a snapshot",
         scenario=Everywhere(read_what_was_promised, IDLE),
+        checker="schedule",
         within=1,
     ),
     Mutant(
@@ -268,6 +295,8 @@ MUTANTS = [
         area=AREA,
         rule="reads stay linearizable beside snapshots under load",
         scenario=partial(run_strict, walkers=4, glances=1.0, seconds=2.0),
+        checker="strict",
+        first=20,
         quick=False,
     ),
     Mutant(
@@ -275,7 +304,30 @@ MUTANTS = [
         area=AREA,
         rule="a strong read sees intents that are resolved while it runs",
         scenario=run_strict,
+        checker="strict",
         within=120,  # one seed in sixteen shows it
+        quick=False,
+    ),
+    Mutant(
+        broken=acknowledges_held_writes_under_load,
+        area=AREA,
+        rule="snapshots respect the real-time order of writes under load",
+        scenario=run_strict,
+        checker="strict",
+        message="a cycle",
+        first=13,
+        within=40,
+        quick=False,
+    ),
+    Mutant(
+        broken=expires_holds_silently,
+        area=AREA,
+        rule="holds last until their snapshot is taken, under load",
+        scenario=run_strict,
+        checker="strict",
+        message="a cycle",
+        first=13,
+        within=40,
         quick=False,
     ),
 ]

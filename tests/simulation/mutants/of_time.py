@@ -254,12 +254,15 @@ MUTANTS = [
         area=AREA,
         rule="a restart begins above the durable ceiling",
         scenario=Whole(Plan(seconds=4, only=("crash",), pace=0.5)),
+        checker="clock monotonicity",
+        quick=False,
     ),
     Mutant(
         broken=responds_above_clock_ceiling,
         area=AREA,
         rule="nothing is promised above the durable ceiling",
         scenario=Everywhere(promise_what_a_crash_forgets, IDLE),
+        checker="closed timestamps",
         within=3,
     ),
     Mutant(
@@ -267,6 +270,8 @@ MUTANTS = [
         area=AREA,
         rule="a wall clock far ahead of the peers is not trusted",
         scenario=Whole(Plan(seconds=4, only=("wrong_clock",), pace=0.5)),
+        checker="exception",
+        message="too far ahead of wall time",
         quick=False,
     ),
     Mutant(
@@ -274,6 +279,7 @@ MUTANTS = [
         area=AREA,
         rule="a read in the future waits or is refused",
         scenario=Everywhere(ask_for_what_is_to_come),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -281,6 +287,7 @@ MUTANTS = [
         area=AREA,
         rule="a client's timestamp does not move the clock",
         scenario=Everywhere(ask_for_what_is_to_come),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -288,6 +295,7 @@ MUTANTS = [
         area=AREA,
         rule="a peer's clock is merged only within the skew bound",
         scenario=Everywhere(hear_of_the_end_of_time),
+        checker="clock bounds",
         within=3,
     ),
     Mutant(
@@ -295,6 +303,7 @@ MUTANTS = [
         area=AREA,
         rule="a quorum raises its clock to T before T is read",
         scenario=Everywhere(read_by_an_old_leader, TWO_PARTITIONS),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -304,6 +313,8 @@ MUTANTS = [
         scenario=Whole(
             Plan(seconds=5, clients=0, bank_clients=6, only=("slow_disk", "slow_network"), pace=0.3)
         ),
+        checker="bank",
+        quick=False,
     ),
     Mutant(
         broken=reports_applied_index_as_read_index,
@@ -312,6 +323,7 @@ MUTANTS = [
         scenario=Whole(
             Plan(seconds=5, clients=0, bank_clients=6, only=("slow_disk", "slow_network"), pace=0.3)
         ),
+        checker="bank",
         first=9,
         quick=False,
     ),
@@ -322,6 +334,7 @@ MUTANTS = [
         scenario=Whole(
             Plan(seconds=5, bank_clients=0, only=("slow_disk", "slow_network"), pace=0.3)
         ),
+        checker="index against scan",
         quick=False,
     ),
     Mutant(
@@ -329,13 +342,16 @@ MUTANTS = [
         area=AREA,
         rule="a receiver merges the sender's clock before it acknowledges",
         scenario=Whole(Plan(seconds=6, only=("crash", "depose_leaders"), pace=0.5)),
+        checker="clock monotonicity",
         first=2,
+        quick=False,
     ),
     Mutant(
         broken=closes_above_undecided_intents,
         area=AREA,
         rule="the closed timestamp is below every undecided intent",
         scenario=Whole(Plan(seconds=15)),
+        checker="closed timestamps",
         first=700,
         quick=False,
     ),
@@ -344,12 +360,16 @@ MUTANTS = [
         area=AREA,
         rule="a closed timestamp is acknowledged by a majority",
         scenario=Whole(Plan(seconds=10, only=("pause",), pace=1.0)),
+        checker="closed timestamps",
+        quick=False,
     ),
     Mutant(
         broken=closes_before_it_is_committed,
         area=AREA,
         rule="a closed timestamp refers to a committed index",
         scenario=Everywhere(lose_what_was_closed, FIVE_PARTITIONS),
+        checker="closed timestamps",
+        first=1,
         within=3,
     ),
     Mutant(
@@ -357,6 +377,7 @@ MUTANTS = [
         area=AREA,
         rule="a closed timestamp is served only once its index is applied",
         scenario=Everywhere(read_own_writes_elsewhere),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -364,6 +385,7 @@ MUTANTS = [
         area=AREA,
         rule="staleness counts from when the peers' clocks were requested",
         scenario=Everywhere(restart_while_cut_off),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -371,6 +393,7 @@ MUTANTS = [
         area=AREA,
         rule="a read below the GC threshold is refused",
         scenario=Whole(Plan(seconds=12)),
+        checker="past",
         first=2,
         quick=False,
     ),
@@ -379,13 +402,16 @@ MUTANTS = [
         area=AREA,
         rule="the GC threshold is checked again after a read",
         scenario=Everywhere(read_while_it_is_given_up, FORGETFUL),
+        checker="schedule",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=collects_above_the_gc_threshold,
         area=AREA,
         rule="collection stays below the applied GC threshold",
         scenario=Whole(Plan(seconds=12)),
+        checker="feed reader",
         first=2,
         quick=False,
     ),
@@ -394,6 +420,7 @@ MUTANTS = [
         area=AREA,
         rule="the GC threshold advances through the log",
         scenario=Whole(Plan(seconds=8)),
+        checker="no lost write",
         first=2,
         quick=False,
     ),
@@ -402,6 +429,7 @@ MUTANTS = [
         area=AREA,
         rule="the newest version at or below the GC threshold is kept",
         scenario=Whole(Plan(seconds=8)),
+        checker="cache coherence",
         first=2,
         quick=False,
     ),

@@ -229,10 +229,12 @@ def _seen_by(
     schedule: Schedule,
     config: ClusterConfig = SIM_CONFIG,
     nodes: int = 3,
+    **fields: Any,
 ) -> Mutant:
     """Build a mutant that its schedule detects immediately, on any seed."""
     scenario = Everywhere(schedule, config=config, nodes=nodes)
-    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=3)
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, **fields)
 
 
 MUTANTS = [
@@ -249,6 +251,7 @@ MUTANTS = [
         backfills_stale_keys,
         "the backfill keys a vertex only if it is unchanged",
         delete_while_an_index_is_built,
+        checker="unique ownership",
     ),
     _seen_by(
         ignores_duplicates,
@@ -290,6 +293,7 @@ MUTANTS = [
         takes_keys_for_an_existing_vertex,
         "a repeated creation takes no key",
         create_again_when_it_is_gone,
+        checker="unique ownership",
     ),
     _seen_by(
         retries_ambiguous_merges,
@@ -332,5 +336,6 @@ MUTANTS = [
         "dropping an index deletes its versions on every replica",
         drop_what_some_have_collected,
         FORGETFUL,
+        checker="replica equality",
     ),
 ]

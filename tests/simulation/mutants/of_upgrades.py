@@ -37,6 +37,7 @@ MUTANTS = [
         area="Membership",
         rule="the cluster version waits for members that are down",
         scenario=Everywhere(roll_back_while_down),
+        checker="cluster versions",
         within=1,
     ),
     Mutant(
@@ -44,6 +45,7 @@ MUTANTS = [
         area="Membership",
         rule="every data folder is raised before the cluster version",
         scenario=Everywhere(roll_back_while_down),
+        checker="cluster versions",
         within=1,
     ),
 ]

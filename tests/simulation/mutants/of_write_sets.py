@@ -10,7 +10,7 @@ from cluster_core.graph.evaluation import evaluate_transaction, evaluate_write_s
 from cluster_core.graph.evaluation.parts import ChangeKey, Outcome, View
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules.statements import commit_after_a_write
 from tests.simulation.schedules.write_sets import (
     commit_at_new_leaders,
@@ -77,28 +77,33 @@ def forgets_writes_of_earlier_terms(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Evaluation, "__init__", forgetful)
 
 
-MUTANTS = [
-    Mutant(broken=broken, area="Statements", rule=rule, scenario=Everywhere(schedule), within=3)
-    for broken, rule, schedule in (
-        (
-            trusts_assumed_indexes,
-            "a write set maintains every index",
-            declare_indexes_before_a_commit,
-        ),
-        (
-            trusts_assumed_records,
-            "a write set replaces only what it read",
-            commit_without_a_read_set,
-        ),
-        (trusts_assumed_degrees, "a write set leaves no dangling edge", commit_without_a_read_set),
-        (trusts_new_ids, "a write set uses only free ids", commit_with_taken_ids),
-        (takes_used_keys, "a write set takes only free keys", race_for_unique_keys),
-        (locks_no_keys_of_write_sets, "a write set locks its keys", race_for_unique_keys),
-        (
-            tracks_no_last_write,
-            "a write after the snapshot forces validation",
-            commit_after_a_write,
-        ),
-        (forgets_writes_of_earlier_terms, "so does one of an earlier term", commit_at_new_leaders),
+def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
+    fields = {"checker": "schedule", "within": 3} | fields
+    return Mutant(
+        broken=broken, area="Statements", rule=rule, scenario=Everywhere(schedule), **fields
     )
+
+
+MUTANTS = [
+    _seen_by(
+        trusts_assumed_indexes, "a write set maintains every index", declare_indexes_before_a_commit
+    ),
+    _seen_by(
+        trusts_assumed_records, "a write set replaces only what it read", commit_without_a_read_set
+    ),
+    _seen_by(
+        trusts_assumed_degrees,
+        "a write set leaves no dangling edge",
+        commit_without_a_read_set,
+        checker="transaction atomicity",
+    ),
+    _seen_by(trusts_new_ids, "a write set uses only free ids", commit_with_taken_ids),
+    _seen_by(takes_used_keys, "a write set takes only free keys", race_for_unique_keys),
+    _seen_by(locks_no_keys_of_write_sets, "a write set locks its keys", race_for_unique_keys),
+    _seen_by(
+        tracks_no_last_write, "a write after the snapshot forces validation", commit_after_a_write
+    ),
+    _seen_by(
+        forgets_writes_of_earlier_terms, "so does one of an earlier term", commit_at_new_leaders
+    ),
 ]

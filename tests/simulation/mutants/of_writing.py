@@ -137,6 +137,7 @@ MUTANTS = [
         area=AREA,
         rule="the write overlay is dropped with the term",
         scenario=Whole(Plan(seconds=6, only=("mute", "strand"), pace=0.4)),
+        checker="past",
         quick=False,
     ),
     Mutant(
@@ -144,12 +145,14 @@ MUTANTS = [
         area=AREA,
         rule="a proposal succeeds only if it is applied in its own term",
         scenario=Everywhere(write_at_a_stranded_leader),
+        checker="schedule",
     ),
     Mutant(
         broken=rejects_without_confirming_leadership,
         area=AREA,
         rule="a response without a write is confirmed like a strong read",
         scenario=Everywhere(refuse_at_a_stranded_leader),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -157,20 +160,24 @@ MUTANTS = [
         area=AREA,
         rule="an undecided proposal has an unknown outcome",
         scenario=Whole(Plan(seconds=6, only=("break_streams", "cut_one_way"), pace=0.3)),
+        checker="linearizability",
+        first=12,
         quick=False,
     ),
     Mutant(
         broken=logs_idempotency_record_separately,
         area=AREA,
         rule="an idempotency record is in the log entry of its write",
-        quick=False,
         scenario=Whole(Plan(seconds=8, only=("crash", "break_streams"), pace=0.5)),
+        checker="linearizability",
+        quick=False,
     ),
     Mutant(
         broken=ignores_idempotency_records,
         area=AREA,
         rule="a request takes effect at most once under its key",
         scenario=Everywhere(write_again_after_others),
+        checker="schedule",
         within=3,
     ),
     Mutant(
@@ -178,5 +185,7 @@ MUTANTS = [
         area=AREA,
         rule="evaluation sees all earlier proposals",
         scenario=Whole(Plan(seconds=4)),
+        checker="index consistency",
+        quick=False,
     ),
 ]

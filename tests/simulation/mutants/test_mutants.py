@@ -1,7 +1,4 @@
-"""Mutation tests of the simulator: each mutant is detected within a bounded number of seeds.
-
-Slow mutants run only in ``make sim-mutants``.
-"""
+"""Mutation tests of the simulator: each mutant is detected within a bounded number of seeds."""
 
 from __future__ import annotations
 
@@ -10,18 +7,32 @@ import pytest
 from tests.simulation.harness.broken import BROKEN_RUNS
 from tests.simulation.mutants.__main__ import listing
 from tests.simulation.mutants.catalogue import CATALOGUE
+from tests.simulation.mutants.guards import FaultyMutant, guarded
 from tests.simulation.mutants.hunt import Mutant, hunt
 
 pytestmark = [*BROKEN_RUNS]
 
 
+def case(mutant: Mutant):
+    return pytest.param(mutant, id=mutant.name, marks=[] if mutant.quick else [pytest.mark.full])
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "mutant", [one for one in CATALOGUE if one.quick], ids=lambda mutant: mutant.name
-)
-def test_each_mutant_is_detected(mutant: Mutant) -> None:
-    found = hunt(mutant, print)
-    assert found.sighting is not None, f"no run of {found.runs} noticed"
+@pytest.mark.parametrize("mutant", [case(mutant) for mutant in CATALOGUE])
+def test_each_mutant_is_detected_by_its_checker(mutant: Mutant) -> None:
+    assert hunt(mutant).checker == mutant.checker
+
+
+def test_each_mutant_fits_the_code_that_it_patches() -> None:
+    """Applies the patches without a run, so that the default tests notice a drifted mutant."""
+    problems = []
+    for mutant in CATALOGUE:
+        try:
+            with guarded(mutant.broken):
+                pass
+        except (FaultyMutant, AttributeError, KeyError) as error:
+            problems.append(f"{mutant.name}: {error}")
+    assert not problems, "\n".join(problems)
 
 
 def test_each_mutant_has_a_name_and_a_rule_of_its_own() -> None:

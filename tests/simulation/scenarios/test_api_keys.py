@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from hashlib import sha256
 from typing import Any
 
@@ -21,18 +19,11 @@ from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
-from tests.simulation.harness.broken import BROKEN_RUNS, assert_found
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World, play
+from tests.simulation.mutants.hunt import Everywhere, Mutant, hunt
 from tests.simulation.schedules.steps import leading, set_links, settle
 
 pytestmark = pytest.mark.simulation
-
-
-def broken(test: Callable[..., None]) -> Callable[..., None]:
-    """Mark a test whose simulated run is expected to abort."""
-    for mark in BROKEN_RUNS:
-        test = mark(test)
-    return test
 
 
 FOUNDER = sha256(b"founder").digest()
@@ -96,17 +87,25 @@ def test_concurrent_revocation_of_the_last_two_admin_keys_keeps_one(seed: int) -
     play(seed, revoke_two_at_once, config=SHUT)
 
 
-@broken
-def test_a_leader_that_ignores_revocations_in_flight_is_detected(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def ignores_revocations_in_flight(patch: pytest.MonkeyPatch) -> None:
     def applied(self: ApiKeys, evaluation: Evaluation) -> Any:
         self._refresh()
         return self._table
 
-    monkeypatch.setattr(ApiKeys, "_newest", applied)
-    assert_found(0, partial(play, scenario=revoke_two_at_once, config=SHUT))
-    gc.collect()
+    patch.setattr(ApiKeys, "_newest", applied)
+
+
+def test_a_leader_that_ignores_revocations_in_flight_is_detected() -> None:
+    hunt(
+        Mutant(
+            broken=ignores_revocations_in_flight,
+            area="API keys",
+            rule="the last admin key cannot be revoked",
+            scenario=Everywhere(revoke_two_at_once, SHUT),
+            checker="schedule",
+            within=5,
+        )
+    )
 
 
 def test_an_isolated_server_trusts_its_keys_for_a_limited_time() -> None:
@@ -150,14 +149,23 @@ def test_a_server_that_missed_the_first_key_admits_nobody_until_it_learns_of_it(
     play(1, miss_the_first_key)
 
 
-@broken
-def test_a_server_that_trusts_stale_keys_on_its_disk_is_detected(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(ApiKeys, "_is_current", lambda self: True)
-    with pytest.raises(AssertionError, match="without a key"):
-        play(1, miss_the_first_key)
-    gc.collect()
+def trusts_stale_keys(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(ApiKeys, "_is_current", lambda self: True)
+
+
+def test_a_server_that_trusts_stale_keys_on_its_disk_is_detected() -> None:
+    hunt(
+        Mutant(
+            broken=trusts_stale_keys,
+            area="API keys",
+            rule="a server trusts its stored keys only while they are current",
+            scenario=Everywhere(miss_the_first_key),
+            checker="schedule",
+            message="without a key",
+            first=1,
+            within=1,
+        )
+    )
 
 
 def test_a_server_whose_table_is_being_rebuilt_is_not_open_meanwhile() -> None:
