@@ -14,6 +14,7 @@ import traceback
 import warnings
 from collections.abc import Callable, Coroutine
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -144,14 +145,16 @@ def _play_broken(mutant: Mutant, seed: int) -> Failure | None:
     return None
 
 
-_passed_controls: list[tuple[Scenario, int]] = []
+_passed_controls: list[tuple[object, int]] = []
 """The runs without a mutant that have passed in this process. Many mutants share a scenario."""
 
 
 def _play_control(scenario: Scenario, seed: int) -> None:
-    if (scenario, seed) not in _passed_controls:
+    is_partial = isinstance(scenario, partial)  # these compare by identity
+    key = (scenario.func, scenario.args, scenario.keywords) if is_partial else scenario
+    if (key, seed) not in _passed_controls:
         scenario(seed)
-        _passed_controls.append((scenario, seed))
+        _passed_controls.append((key, seed))
 
 
 def checker_of(error: AssertionError) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any
 
 import pytest
@@ -154,11 +155,15 @@ def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Mode, "collects", property(lambda self: self.name != "restoring"))
 
 
+_in_pair = cache(in_pair)
+"""Returns the same scenario for the same schedule, so that mutants share its control run."""
+
+
 def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
     # Some rules matter only with odd seeds.
     fields = {"checker": "schedule", "within": 12} | fields
     return Mutant(
-        broken=broken, area="Standby", rule=rule, scenario=Everywhere(in_pair(schedule)), **fields
+        broken=broken, area="Standby", rule=rule, scenario=Everywhere(_in_pair(schedule)), **fields
     )
 
 

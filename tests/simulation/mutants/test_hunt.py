@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -49,6 +50,12 @@ def test_mutants_of_one_scenario_and_seed_share_the_control_run(mutant):
     for first in (2, 2, 3):
         hunt(replace(mutant, first=first))
     assert [seed for seed, is_mutated in mutant.scenario.runs if not is_mutated] == [2, 3]
+
+
+def test_equal_partial_scenarios_share_the_control_run(mutant):
+    for _ in range(2):
+        hunt(replace(mutant, scenario=partial(mutant.scenario), first=2))
+    assert mutant.scenario.runs == [(2, True), (2, False), (2, True)]
 
 
 def test_a_run_that_also_fails_without_the_mutant_detects_nothing(mutant):
