@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cluster_core.coordinator.read.version_source import ChangeCursor
-from cluster_core.coordinator.search.local_index import LocalIndex
+from cluster_core.coordinator.search.local_index import Content, LocalIndex
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
@@ -23,8 +23,19 @@ AREA = "Search indexes"
 
 
 def searches_without_advancing(patch: pytest.MonkeyPatch) -> None:
-    """The watermark moves although the logs of the partitions have grown."""
-    patch.setattr(ChangeCursor, "stale", lambda *_: [])
+    """An index's watermark moves although the logs have grown. The column cache is unaffected."""
+    create, stale = Content.__init__, ChangeCursor.stale
+    search_cursors: list[ChangeCursor] = []
+
+    def noting(self: Content, *args: Any, **kwargs: Any) -> None:
+        create(self, *args, **kwargs)
+        search_cursors.append(self.cursor)
+
+    def never(self: ChangeCursor, point: Any) -> Any:
+        return [] if any(self is cursor for cursor in search_cursors) else stale(self, point)
+
+    patch.setattr(Content, "__init__", noting)
+    patch.setattr(ChangeCursor, "stale", never)
 
 
 def finds_deleted_entities(patch: pytest.MonkeyPatch) -> None:
