@@ -115,6 +115,7 @@ MUTANTS = [
         checker="column coherence",
         first=6,
         within=48,
+        quick=False,
     ),
     _seen_by(
         leaves_segments_unresolved,
