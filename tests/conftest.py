@@ -55,18 +55,26 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT_S))
 
 
-def _failing_skips() -> Generator[None, Report, Report]:
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, Report, Report]:
+    if call.excinfo is not None:
+        # A failed simulation leaves coroutines whose finalizers format tracebacks. If one runs
+        # while pytest parses the source for its report, Python 3.11 ends the whole session.
+        gc.collect()
+    return _without_skip((yield))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report() -> Generator[None, Report, Report]:
+    return _without_skip((yield))
+
+
+def _without_skip(report: Report) -> Report:
     """Turn a skip into a failure, unless it is for a waived prerequisite."""
-    report = yield
     if report.skipped and f"Skipped: {WAIVED}" not in str(report.longrepr):
         report.outcome = "failed"
         report.longrepr = f"only a waived prerequisite may skip a test: {report.longrepr}"
     return report
-
-
-pytest_runtest_makereport = pytest_make_collect_report = pytest.hookimpl(wrapper=True)(
-    _failing_skips
-)
 
 
 def pytest_collection_finish() -> None:
