@@ -69,7 +69,10 @@ def test_every_case_is_in_the_full_tier_and_every_other_one_is_in_the_gate(tmp_p
     gate = cases_run_by(steps, cases)
     assert gate == {case for case, markers in cases.items() if "full" not in markers}
     gate_files = {case.partition("::")[0] for case in gate}
-    access = {f"tests/app/gateway/test_{name}.py" for name in ("access", "origin_checks")}
+    access = {
+        file for file in files if file.endswith(("/test_access.py", "/test_origin_checks.py"))
+    }
+    assert len(access) == 2
     assert {*GATE_PROCESS_TESTS, *access} <= gate_files
     assert not [case for case in cases.keys() - gate if case.startswith(tuple(access))]
 
