@@ -122,6 +122,46 @@ async def test_merged_nodes_keep_their_relationships(node, config, name, relatio
     assert await value_of(node, "MATCH (:C)-[:BACK]->(:A) RETURN COUNT { (n) }") == 2
 
 
+@pytest.mark.parametrize(
+    ("merged", "config", "loops"),
+    [
+        ("a, b", "", [1, 2, 3, 4]),
+        ("a, b", "produceSelfRel: false", [1, 2, 3]),
+        ("a, b", "preserveExistingSelfRels: false", [1, 2, 3, 4]),
+        ("a, b", "mergeRels: true", [[3, 4], 1, 2]),
+        ("a, b", "mergeRels: true, produceSelfRel: false", [1, 2]),
+        ("a, b", "mergeRels: true, preserveExistingSelfRels: false", [[1, 2, 3, 4]]),
+        ("a, b", "mergeRels: true, preserveExistingSelfRels: false, produceSelfRel: false", []),
+        ("a, a", "mergeRels: true, preserveExistingSelfRels: false, produceSelfRel: false", [1, 2]),
+    ],
+)
+async def test_loops_are_merged_or_dropped_only_as_the_options_say(node, merged, config, loops):
+    graph = """CREATE (a:A), (b:B), (a)-[:R {w: 1}]->(a), (a)-[:R {w: 2}]->(a),
+        (a)-[:R {w: 3}]->(b), (b)-[:R {w: 4}]->(b)"""
+    await rows_of(node, graph)
+    merge = f"apoc.refactor.mergeNodes([{merged}], {{{config}}})"
+    await rows_of(node, f"MATCH (a:A), (b:B) CALL {merge} YIELD node FINISH")
+    weights = """MATCH (a:A)-[r]->(a)
+        RETURN CASE WHEN r.w IS :: INTEGER THEN r.w ELSE apoc.coll.sort(r.w) END AS w ORDER BY w"""
+    assert await rows_of(node, weights) == [[weight] for weight in loops]
+
+
+async def test_the_rule_for_any_property_applies_last(node):
+    await rows_of(node, "CREATE (:A {tel: 1, telex: 1, zip: 1}), (:B {tel: 2, telex: 2, zip: 2})")
+    merge = """MATCH (a:A), (b:B) CALL apoc.refactor.mergeNodes([a, b], {properties: $rules})
+        YIELD node RETURN node.tel, node.telex, node.zip"""
+    rules = {".*": "discard", "tel.*": "combine", "telex": "overwrite"}
+    assert await rows_of(node, merge, rules=rules) == [[[1, 2], 2, 1]]
+
+
+async def test_a_node_that_an_earlier_row_merged_is_skipped(node):
+    await rows_of(node, "CREATE (:A), (:B)-[:R]->()")
+    merge = "CALL apoc.refactor.mergeNodes([a, b]) YIELD node RETURN labels(node)"
+    rows = await rows_of(node, f"MATCH (a:A), (b:B) UNWIND [1, 2] AS row {merge}")
+    assert rows == [[["A", "B"]]] * 2
+    assert await value_of(node, "MATCH (:A)-[r]->() RETURN count(r)") == 1
+
+
 async def test_a_merged_node_can_take_over_a_unique_key(node):
     await rows_of(node, "CREATE CONSTRAINT one FOR (n:U) REQUIRE n.k IS UNIQUE")
     await rows_of(node, "CREATE (:U {k: 1}), (:U {k: 2})")

@@ -19,16 +19,17 @@ from cluster_core.graph.model.values import Value
 __all__ = ["TABLE"]
 
 _MODES: Final = ("discard", "overwrite", "override", "combine")
+_ANY_NAME: Final = ".*"
 
 
 class _PropertyRules:
-    """Decides between the values of a property: one mode for all, or one per name or pattern."""
+    """Decides between the values of a property, by its name, else a pattern, else ``.*``."""
 
     def __init__(self, call: Invocation, config: Datum, default: str) -> None:
         self._call = call
         given = option(config, "properties", Kind.STRING | Kind.MAP, default)
-        self._default = given if type(given) is str else "overwrite"
-        self._by_pattern: dict[str, str] = given if type(given) is dict else {}
+        self._by_pattern: dict[str, str] = {_ANY_NAME: given} if type(given) is str else dict(given)
+        self._default = self._by_pattern.pop(_ANY_NAME, "overwrite")
         self._by_name = dict(self._by_pattern)
         self._keeps_lists = option(config, "singleElementAsArray", Kind.BOOLEAN, False)
         for mode in (self._default, *self._by_pattern.values()):
@@ -68,32 +69,40 @@ async def _merge_nodes(call: Invocation, given: Datum, config: Datum) -> Records
     nodes: list[Node] = list(dict.fromkeys(await elements_of(call, "nodes", given)))
     if not nodes:
         return []
-    first, *others = nodes
-    properties = await _PropertyRules(call, config, "overwrite").merged(nodes)
-    labels = {label for node in others for label in node.current_labels()}
-    await _move_relationships(call, nodes, config)
-    await call.store.delete(others, detach=True)
-    call.store.set_labels(first, add=labels)
-    call.store.set_properties(first, properties)
+    first, others = nodes[0], [node for node in nodes[1:] if not node.deleted]
+    properties = await _PropertyRules(call, config, "overwrite").merged([first, *others])
+    if others:
+        labels = {label for node in others for label in node.current_labels()}
+        await _move_relationships(call, [first, *others], config)
+        await call.store.delete(others, detach=True)
+        call.store.set_labels(first, add=labels)
+        call.store.set_properties(first, properties)
     return [[first]]
 
 
 async def _move_relationships(call: Invocation, nodes: list[Node], config: Datum) -> None:
-    """The ends of a relationship are fixed, so a moved one is replaced by a copy."""
+    """The ends of a relationship are fixed, so a moved one is replaced by a copy.
+
+    ``produceSelfRel: false`` drops the loops of the other nodes. Only with ``mergeRels`` does it
+    also drop the relationships between the merged nodes, as in APOC.
+    """
     store, first, merged = call.store, nodes[0], set(nodes)
     combines = option(config, "mergeRels", Kind.BOOLEAN, False)
     makes_loops = option(config, "produceSelfRel", Kind.BOOLEAN, True)
-    keeps_loops = not combines or option(config, "preserveExistingSelfRels", Kind.BOOLEAN, True)
+    preserves_loops = option(config, "preserveExistingSelfRels", Kind.BOOLEAN, True)
     groups: dict[Hashable, tuple[Node, Node, list[Relationship]]] = {}
     obsolete: list[Relationship] = []
     for it in await _relationships_of(call, nodes if combines else nodes[1:]):
+        await call.spend(5)
+        if preserves_loops and it.source == it.target == first:
+            continue
         source, target = (first if end in merged else end for end in (it.source, it.target))
-        if source != target or (keeps_loops if it.source == it.target else makes_loops):
+        is_loop = source == target if combines else it.source == it.target
+        if is_loop and not makes_loops:
+            obsolete.append(it)
+        else:
             key = (it.type, source, target) if combines else it
             groups.setdefault(key, (source, target, []))[2].append(it)
-        else:
-            obsolete.append(it)
-        await call.spend(5)
     rules = _PropertyRules(call, config, "combine")
     for source, target, group in groups.values():
         properties, oldest = await rules.merged(group), group[0]
