@@ -17,9 +17,10 @@ from cluster_core.cypher.arithmetic import (
     power,
     subtract,
 )
+from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.temporal.components import component
-from cluster_core.cypher.values import Datum, Element, kind_of, lacks_properties
+from cluster_core.cypher.values import Datum, Element, Kind, kind_of, lacks_properties
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
 from cluster_core.graph.model.values import Value, problem_of
@@ -117,7 +118,9 @@ def slice_of(value: Datum, begin: Datum, end: Datum) -> Datum:
     if type(value) is not list:
         raise type_error(f"only a list can be sliced, not {kind_of(value)}")
     if type(begin) is not int or type(end) is not int:
-        raise type_error("the bounds of a slice must be integers")
+        begin, end = coerced(begin, Kind.INTEGER), coerced(end, Kind.INTEGER)
+        if type(begin) is not int or type(end) is not int:
+            raise type_error("the bounds of a slice must be integers")
     return value[begin:end]
 
 

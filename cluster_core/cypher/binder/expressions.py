@@ -8,7 +8,7 @@ from dataclasses import replace
 from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import check_operands, item_kind, require
-from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.errors import argument_error, syntax_error
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.clauses import Subquery
@@ -126,8 +126,16 @@ def _with_arguments(call: Call, signature: Signature, scope: Scope, lift: Lift |
         raise syntax_error("InvalidNumberOfArguments", message, call.start)
     bound = call.rebuilt(lambda argument: bind(argument, scope, lift))
     for index, argument in enumerate(bound.arguments):
-        require(argument, signature.kind_at(index), scope.info, f"{signature.name}()")
+        wanted = signature.kind_at(index)
+        wanted |= Kind.INTEGER if wanted & Kind.FLOAT else wanted
+        require(argument, wanted, scope.info, f"{signature.name}()")
+        if call.name == "range" and _is_float_literal(argument):  # the TCK names this error
+            raise argument_error("range() takes integers", "InvalidArgumentType").at(argument.start)
     return bound
+
+
+def _is_float_literal(expression: Expression) -> bool:
+    return isinstance(expression, expressions.Constant) and type(expression.value) is float
 
 
 def _loop(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.comparison import equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
@@ -17,6 +18,7 @@ def integers(first: Datum, last: Datum, step: Datum = 1) -> range | None:
     """Return the values of ``range()``, including ``last``, without building a list."""
     if first is None or last is None or step is None:
         return None
+    first, last, step = (coerced(it, Kind.INTEGER) for it in (first, last, step))
     if not type(first) is type(last) is type(step) is int:
         raise argument_error("range() takes integers", "InvalidArgumentType")
     if not step:
@@ -27,7 +29,7 @@ def integers(first: Datum, last: Datum, step: Datum = 1) -> range | None:
 def _range(first: Datum, last: Datum, step: Datum = 1) -> list[int]:
     numbers = integers(first, last, step)
     assert numbers is not None
-    require_room(ITEM_BYTES * ((last - first) // step + 2))
+    require_room(ITEM_BYTES * ((numbers.stop - numbers.start) // numbers.step + 2))
     return list(numbers)
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from cluster_core.cypher.arithmetic import divide, integer
+from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.values import Kind
@@ -31,11 +32,13 @@ def _real(name: str, calculate: Callable[[float], float]) -> Function:
     return Function(name, (Kind.NUMBER,), Kind.FLOAT, body=total)
 
 
-def _round(number: float, places: int = 0, mode: str | None = None) -> float:
+def _round(number: float, precision: float = 0, mode: str | None = None) -> float:
     """Round the decimal representation, so 1.005 becomes 1.01.
 
     By default ties round away from zero, but up when rounding to a whole number, as in Neo4j.
     """
+    if type(places := coerced(precision, Kind.INTEGER)) is not int:
+        raise argument_error("the precision of round() cannot be NaN", "NumberOutOfRange")
     if mode is None:
         mode = "HALF_DOWN" if number < 0 and not places else "HALF_UP"
     if mode not in _MODES:
@@ -55,7 +58,7 @@ TABLE: Final = (
     Function("abs", (_N,), _N, body=lambda it: integer(abs(it)) if type(it) is int else abs(it)),
     Function("sign", (_N,), Kind.INTEGER, body=lambda it: (it > 0) - (it < 0)),
     Function("isNaN", (_N,), Kind.BOOLEAN, body=math.isnan),
-    Function("round", (_N, Kind.INTEGER, Kind.STRING), Kind.FLOAT, optional=2, body=_round),
+    Function("round", (_N, _N, Kind.STRING), Kind.FLOAT, optional=2, body=_round),
     *(
         _real(name, getattr(math, name))
         for name in ("ceil", "floor", "sqrt", "exp", "log", "log10", "degrees", "radians")

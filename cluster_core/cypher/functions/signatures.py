@@ -9,6 +9,7 @@ from typing import Protocol
 
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Digest
+from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 
@@ -73,7 +74,7 @@ class Signature:
 @dataclass(frozen=True, kw_only=True)
 class Function(Signature):
     body: Callable[..., Datum]
-    """The implementation. It receives only arguments of the accepted types."""
+    """The implementation. It receives only the accepted types: numbers are converted to them."""
     takes_null: bool = False
     """If False, the result is null when any argument is null."""
     needs_context: bool = False
@@ -100,7 +101,14 @@ class Function(Signature):
                 if value is None and not takes_null:
                     return None
                 if type(value) not in types[index]:
-                    raise self.refusal(index, value)
+                    number = coerced(value, self.takes[index] & Kind.NUMBER)
+                    if number is value:
+                        raise self.refusal(index, value)
+                    arguments = (
+                        *arguments[: first + index],
+                        number,
+                        *arguments[first + index + 1 :],
+                    )
             return body(*arguments)
 
         return checked

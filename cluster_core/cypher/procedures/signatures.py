@@ -128,8 +128,9 @@ class Procedure:
 
     @property
     def accepted(self) -> list[Kind]:
-        """The accepted argument types. An integer is accepted for a float."""
-        return [kind | Kind.INTEGER if kind & Kind.FLOAT else kind for kind in self.takes.values()]
+        """The argument types that the binder accepts: also those that always convert."""
+        kinds = (it | Kind.INTEGER if it & Kind.FLOAT else it for it in self.takes.values())
+        return [it | Kind.ELEMENT if it & Kind.MAP else it for it in kinds]
 
     @property
     def default_texts(self) -> dict[str, str]:

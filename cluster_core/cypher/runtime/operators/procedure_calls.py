@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
+from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure
 from cluster_core.cypher.procedures.signatures import NodeColumns
@@ -19,7 +20,7 @@ from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, 
 from cluster_core.cypher.runtime.vectors import Nodes, Numbers
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.values import Datum, Kind, kind_of
+from cluster_core.cypher.values import Datum, Element, kind_of
 
 __all__ = ["CallInTransactions", "ProcedureCall"]
 
@@ -93,7 +94,7 @@ class ProcedureCall(Stage):
     async def outputs(self, row: Row) -> AsyncGenerator[Rows | ColumnBatch, None]:
         """Call the procedure for one row."""
         run, before = self.run, self.run.passing_bytes
-        arguments = self._coerced([await it.value(run, row) for it in self.arguments])
+        arguments = await self._coerced([await it.value(run, row) for it in self.arguments])
         invocation, with_arguments = (
             _Invocation(run, self.procedure, self._yielded),
             run.passing_bytes,
@@ -136,22 +137,22 @@ class ProcedureCall(Stage):
             columns = [await it.column(self.run, rows) for it in self.arguments]
             given = zip(*columns, strict=True)
             calls = [
-                self._coerced(list(it)) for it in given if _work_of(it) <= _PREFETCHED_WORK_MAX
+                await self._coerced(it) for it in given if _work_of(it) <= _PREFETCHED_WORK_MAX
             ]
             await self.procedure.prefetch(self.run.store, calls)
         self.run.passing_bytes = passing
 
-    def _coerced(self, arguments: list[Datum]) -> list[Datum]:
-        procedure = self.procedure
-        for value, kind in zip(arguments, procedure.accepted, strict=False):
-            if not kind_of(value) & kind:
+    async def _coerced(self, given: Sequence[Datum]) -> list[Datum]:
+        procedure, arguments = self.procedure, []
+        for value, kind in zip(given, procedure.takes.values(), strict=False):
+            if isinstance(value, Element) and not kind_of(value) & kind:
+                await self.run.load([value])
+            arguments.append(argument := coerced(value, kind))
+            if not kind_of(argument) & kind:
                 raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
         if omitted := len(procedure.takes) - len(arguments):
             arguments += procedure.defaults[-omitted:]
-        return [
-            float(value) if kind is Kind.FLOAT and value is not None else value
-            for value, kind in zip(arguments, procedure.takes.values(), strict=False)
-        ]
+        return arguments
 
     def _batch(self, row: Row, page: NodeColumns) -> ColumnBatch:
         batch = ColumnBatch.filled(row, len(page.nodes))
