@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import random
 import re
 
@@ -34,7 +35,7 @@ VALUES = {
     "coll.min([2, null, 1.5])": 1.5,
     "coll.runningTotal([1, 2, 0.5])": [1, 3, 3.5],
     "coll.toSet([1, true, 1.0, [1], [1], null, null])": [1, True, [1], None],
-    "coll.union(null, [1, 1])": [1],
+    "coll.union([2, 1], [1, 1])": [2, 1],
     "coll.unionAll([1], [1])": [1, 1],
     "coll.intersection([3, 1, 3], [3, 4])": [3],
     "coll.subtract([1, 1, 2], [2])": [1],
@@ -102,11 +103,151 @@ VALUES = {
     "meta.cypher.types({a: datetime(), b: null})": {"a": "DATE_TIME", "b": "NULL"},
 }
 
+EDGE_CASES = {  # model-labelled from the source of APOC 5.26
+    "coll.sum([0.1, 0.2, 0.3])": 0.6000000000000001,
+    "coll.runningTotal([])": None,
+    "coll.runningTotal([0.25, 0.75, 1e19])": [0.25, 1, 1e19],
+    "coll.max([null, 4, 'x', 6, 0.0 / 0])": 6,
+    "coll.min(['x', 4, 'w'])": "w",
+    "coll.union(null, [1, 1])": [1, 1],
+    "coll.union([1, 1], null)": [1, 1],
+    "coll.subtract([1, 1], null)": [1, 1],
+    "coll.disjunction(null, [1, 1])": [1, 1],
+    "coll.intersection([1], null)": [],
+    "coll.contains([1, null], null)": False,
+    "coll.containsAll([1], null)": False,
+    "coll.containsAll([1, null], [null])": False,
+    "coll.containsAll([1], [])": True,
+    "coll.containsAll([], [])": False,
+    "coll.isEqualCollection(null, [])": False,
+    "coll.isEqualCollection(null, null)": True,
+    "coll.indexOf([null], null)": -1,
+    "coll.occurrences([null], null)": 0,
+    "coll.duplicates([5, 6, 6, 5, 6])": [6, 5],
+    "coll.frequenciesAsMap([null, date('2020-01-02')])": {"NO_VALUE": 1, "2020-01-02": 1},
+    "coll.dropDuplicateNeighbors([null, 1, null, null])": [1, None],
+    "coll.sortMaps([{}, {k: -1}, {k: 3}], 'k')": [{"k": 3}, {"k": -1}, {}],
+    "coll.sortMaps([{k: -1}, {}], '^k')": [{}, {"k": -1}],
+    "coll.sortMaps(null, null)": [],
+    "coll.sortMulti([{a: 1, b: 1}, {b: 2}, {a: 1}], ['a', '^b'], 2)": [{"a": 1}, {"a": 1, "b": 1}],
+    "coll.partition(null, 2)": [],
+    "coll.partition([], 0)": [],
+    "coll.partition([1], null)": None,
+    "coll.zip([1], [])": [],
+    "coll.pairs([1])": [],
+    "coll.fill(null, 2)": [None, None],
+    "coll.shuffle(null)": [],
+    "map.fromPairs([[null, 1], [localtime('09:30'), 2]])": {"09:30": 2},
+    "map.fromValues([null, 1, 'a', 2])": {"a": 2},
+    "map.setKey({a: 1}, null, 2)": {"a": 1},
+    "map.setEntry(null, null, 2)": {},
+    "map.setPairs({a: 1}, [[null, 2]])": {"a": 1},
+    "map.setValues({a: 1}, [null, 2])": {"a": 1},
+    "map.removeKey({a: 1}, null)": {"a": 1},
+    "map.removeKey(null, 'a')": None,
+    "map.removeKeys({a: 1, b: 2}, ['a', null], null)": {"b": 2},
+    "map.removeKeys({a: {k: 1}, b: [], c: {}, d: 0}, ['k'], {recursive: 'yes'})": {"d": 0},
+    "map.removeKeys({a: {k: 1}}, ['k'], {recursive: 'No'})": {"a": {"k": 1}},
+    "map.clean({a: 0, b: false, c: 1}, [null], ['0', 'false'])": {"c": 1},
+    "map.get({a: 1}, null, 7)": 7,
+    "map.mget(null, ['a'])": None,
+    "map.mget({a: 1}, ['a'], null)": [1],
+    "map.submap(null, ['a'], [1])": None,
+    "map.submap({a: 1}, null)": None,
+    "map.values({a: 1}, null)": [],
+    "map.values(null, [])": [],
+    "map.values(null, ['a'])": None,
+    "map.values({a: 1}, [null, 'a'])": [1],
+    "map.groupBy([3, null, {k: 'x'}], 'k')": {"x": {"k": "x"}},
+    "map.groupByMulti([{k: 1}], null)": {},
+    "map.flatten({a: {b: 1}}, null)": {"a.b": 1},
+    "map.flatten({a: {b: 1}}, '')": {"ab": 1},
+    "text.indexOf('tide', null)": -1,
+    "text.indexOf(null, 't')": None,
+    "text.indexOf('tide', 'de', 0, 3)": -1,
+    "text.indexOf('tide', 't', 0, -2)": -1,
+    "text.indexesOf('tide', null)": [],
+    "text.indexesOf('tide', 'de', 0, 3)": [2],
+    "text.indexesOf('ab', '')": [0, 1],
+    "text.compareCleaned('a', null)": False,
+    "text.compareCleaned(null, null)": False,
+    "text.compareCleaned('Öl!', 'oel')": True,
+    "text.clean('ΩΣ Ω')": "ωσω",
+    "text.lpad('tide', 2, '')": "tide",
+    "text.rpad('tide', 4, null)": "tide",
+    "text.slug('5 m² (net_area)')": "5-m-net_area-",
+    "text.capitalizeAll(' low tide ')": "Low Tide",
+    "text.decapitalizeAll('Low TIDE ')": "low tIDE",
+    "text.decapitalize(null)": None,
+    "text.swapCase('Maß')": "mAß",
+    "text.camelCase('area m² é')": "areaMÉ",
+    "text.upperCamelCase('½ tide')": "Tide",
+    "text.snakeCase('LOW_TIDE2')": "low-tide2",
+    "text.snakeCase('low-tideÉtéID')": "low-tide-été-i-d",
+    "text.snakeCase('low_tide')": "low-_tide",
+    "text.toUpperCase('tideID, 2 cafés')": "TIDE_I_D_2_CAF_S",
+    "text.code(-1)": None,
+    "convert.toJson([localtime('09:30'), time('09:30:01.5Z')])": '["09:30","09:30:01.500Z"]',
+    "convert.toJson(null)": "null",
+    "convert.fromJsonList('')": None,
+    "convert.fromJsonList('[1]', null)": [1],
+    "convert.fromJsonMap('{}', '', ['SUPPRESS_EXCEPTIONS'])": {},
+    "any.properties({a: 1, b: 2}, ['b', null])": {"b": 2},
+    "meta.cypher.types(null)": {},
+    "meta.cypher.types(3)": {},
+}
+
+LENIENT_JSON = {
+    """['say "hi"', "it's", 'it\\'s', '\\\\', '']""": ['say "hi"', "it's", "it's", "\\", ""],
+    "[{id: 1, $ref-2 /* key */ : true, 7: null}]": [{"id": 1, "$ref-2": True, "7": None}],
+    "// head\n['a // b', /* ' */ '/* c */', 'k: v'] // tail": ["a // b", "/* c */", "k: v"],
+    "[NaN, -Infinity, +INF, 1e999, -1.5e+2]": [math.nan, -math.inf, math.inf, math.inf, -150.0],
+    r"['\d\n\u00e9\ud83c\udf0a\"\é']": ['d\né🌊"é'],
+}
+
 
 @in_module_loop
-async def test_functions_return_their_documented_values(town):
-    for call, expected in VALUES.items():
+@pytest.mark.parametrize("table", [VALUES, EDGE_CASES], ids=["common", "edge cases"])
+async def test_functions_return_their_documented_values(town, table):
+    for call, expected in table.items():
         assert repr(await value_of(town, f"RETURN apoc.{call}")) == repr(expected), call
+
+
+@in_module_loop
+async def test_json_is_read_as_leniently_as_by_apoc(town):
+    parse = "RETURN apoc.convert.fromJsonList($text)"
+    for text, expected in LENIENT_JSON.items():
+        assert repr(await value_of(town, parse, text=text)) == repr(expected), text
+    invalid = [
+        "[a]",
+        "[None]",
+        "[1,]",
+        "[1 2]",
+        "[1/**/2]",
+        "['a]",
+        "['a\\']",
+        "[1] 2",
+        "[1] /*",
+        " ",
+    ]
+    for text in [*invalid, r"['\ud800']", "['', 9223372036854775808]", "[" + "/* " * 30_000]:
+        with pytest.raises(CypherError, match="JSON"):
+            await value_of(town, parse, text=text)
+
+
+@in_module_loop
+async def test_paths_and_bytes_are_converted_to_lists(town):
+    path = "MATCH p = ({name: 'Ada'})-[:LIVES_IN]->()"
+    names = "[it IN apoc.convert.toList(p) | it.name]"
+    assert await value_of(town, f"{path} RETURN {names}") == ["Ada", None, "Rome"]
+    both = "RETURN [apoc.convert.toSet($raw), apoc.convert.toJson($raw)]"
+    assert await value_of(town, both, raw=b"\x01\xff\x01") == [[1, -1], "[1,-1,1]"]
+
+
+@in_module_loop
+async def test_json_omits_the_labels_of_a_node_that_has_none(town):
+    statement = "CREATE (n) WITH n, apoc.convert.toJson(n) AS text DELETE n RETURN text"
+    assert json.loads(await value_of(town, statement)).keys() == {"id", "type"}
 
 
 @in_module_loop
@@ -114,6 +255,8 @@ async def test_functions_load_the_elements_that_they_read(town):
     friends = "MATCH (:Person {name: 'Ada'})-[r:KNOWS]->(p) WITH r, p ORDER BY r.since"
     by_age = f"{friends} RETURN [it IN apoc.coll.sortNodes(collect(p), 'age') | it.name]"
     assert await value_of(town, by_age) == ["Cy", "Bob"]
+    youngest = "MATCH (p:Person) RETURN apoc.coll.sortNodes(collect(p), '^age')[0].name"
+    assert await value_of(town, youngest) == "Di"
     shown = json.loads(await value_of(town, f"{friends} RETURN apoc.convert.toJson(r) LIMIT 1"))
     assert (shown["label"], shown["properties"]) == ("KNOWS", {"since": 1})
     assert shown["end"]["properties"] == {"name": "Bob", "age": 25}

@@ -1,27 +1,35 @@
-"""``apoc.coll``: list functions. Items are the same if ``DISTINCT`` would merge them."""
+"""``apoc.coll``: list functions.
+
+Items are the same if ``DISTINCT`` would merge them, but a search for null finds nothing. A set
+operation with a null list returns the other list as it is.
+"""
 
 from __future__ import annotations
 
 import math
+import operator
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
-from functools import partial
-from itertools import accumulate, chain, groupby, repeat
+from functools import partial, reduce
+from itertools import accumulate, chain, dropwhile, groupby, repeat
 from typing import Final
 
 from cluster_core.cypher.arithmetic import add, integer, text_of
-from cluster_core.cypher.comparison import equivalence_key, sort_key
-from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.comparison import equivalence_key, greater, less, sort_key
+from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
-from cluster_core.cypher.values import Datum
+from cluster_core.cypher.values import Datum, Kind, kind_of
+from cluster_core.graph.model.temporal import Temporal
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 __all__ = ["TABLE", "distinct"]
 
 _List = list[Datum]
 _SORT_WORK: Final = 2
 """Microseconds to sort, per item and key."""
+_PRINTABLE: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL
 
 
 def _keys(items: Iterable[Datum] | None) -> list[Hashable]:
@@ -46,12 +54,15 @@ def _concatenated(first: _List | None, second: _List | None) -> _List | None:
 
 
 def _union(first: _List | None, second: _List | None) -> _List | None:
-    both = _concatenated(first, second)
-    return both and distinct(both)
+    if first is None or second is None:
+        return _concatenated(first, second)
+    return distinct(bounded(first + second))
 
 
 def _subtract(first: _List | None, second: _List | None) -> _List | None:
-    return first and distinct(_selected(first, second, inside=False))
+    if first is None or second is None:
+        return first
+    return distinct(_selected(first, second, inside=False))
 
 
 def _disjunction(first: _List | None, second: _List | None) -> _List | None:
@@ -63,16 +74,55 @@ def _index_of(items: _List | None, value: Datum) -> int:
     return keys.index(key) if value is not None and key in keys else -1
 
 
+def _contains_all(items: _List | None, values: _List | None) -> bool:
+    if not items or values is None:
+        return False
+    return (set(_keys(items)) - {None}).issuperset(_keys(values))
+
+
+def _is_permutation(first: _List | None, second: _List | None) -> bool:
+    return (first is None) == (second is None) and Counter(_keys(first)) == Counter(_keys(second))
+
+
+def _duplicates(items: _List | None) -> _List:
+    """They are in the order of their second occurrence."""
+    counts: Counter[Hashable] = Counter()
+    repeated = []
+    for item in items or ():
+        counts[key := equivalence_key(item)] += 1
+        if counts[key] == 2:
+            repeated.append(item)
+    return repeated
+
+
+def _without_repeats(items: _List) -> _List:
+    rest = dropwhile(lambda item: item is None, items)
+    return [next(run) for _, run in groupby(rest, equivalence_key)]
+
+
 def _frequencies(items: _List | None) -> list[tuple[Datum, int]]:
     return list(zip(distinct(items or ()), Counter(_keys(items)).values(), strict=True))
 
 
-def _frequency_map(items: _List | None) -> dict[str, int]:
-    return dict(Counter(map(text_of, items_of(items, str, int, float, bool))))
+def _frequency_map(meter: Meter, items: _List | None) -> dict[str, int]:
+    counts: Counter[str] = Counter()
+    for item in items or ():
+        if item is not None and not kind_of(item) & _PRINTABLE:
+            raise type_error(f"{kind_of(item)} cannot be a key")
+        meter.charge(5 if isinstance(item, Temporal) else 0)
+        counts["NO_VALUE" if item is None else text_of(item)] += 1
+    return dict(counts)
 
 
 def _sum(items: _List) -> float | None:
-    return sum(map(float, items_of(items, int, float))) if items else None
+    """Adds from left to right, like Java. Python's ``sum`` rounds differently since 3.12."""
+    return reduce(operator.add, items_of(items, int, float), 0.0) if items else None
+
+
+def _running_total(items: _List) -> _List | None:
+    """A total that is a whole number is an integer."""
+    totals = accumulate(items_of(items, int, float), add)
+    return [int(it) if INT_MIN <= it <= INT_MAX and it % 1 == 0 else it for it in totals] or None
 
 
 def _sum_longs(items: _List) -> int:
@@ -81,8 +131,13 @@ def _sum_longs(items: _List) -> int:
     return integer(sum(map(int, items)))
 
 
-def _extreme(choose: Callable[..., Datum], items: _List) -> Datum:
-    return choose((it for it in items if it is not None), key=sort_key, default=None)
+def _extreme(beats: Callable[[Datum, Datum], bool | None], items: _List) -> Datum:
+    """Of two items that cannot be compared, the earlier one stays."""
+    best = None
+    for item in items:
+        if best is None or beats(item, best):
+            best = item
+    return best
 
 
 def _sort(meter: Meter, items: _List | None) -> _List:
@@ -93,13 +148,13 @@ def _sort(meter: Meter, items: _List | None) -> _List:
 def _sort_multi(
     meter: Meter, items: _List | None, fields: Datum = None, limit: Datum = -1, skip: Datum = 0
 ) -> _List:
-    """A field sorts in descending order, unless ``^`` precedes it."""
+    """A field sorts in descending order, unless ``^`` precedes it. A missing value is least."""
     ordered = list(items or ())
     for field in reversed(items_of(fields, str)):
         name = field.removeprefix("^")
         values = [entries_of(it).get(name) for it in ordered]
         meter.charge(_SORT_WORK * weight(values) // ITEM_BYTES)
-        keys = list(map(sort_key, values))
+        keys = [() if value is None else sort_key(value) for value in values]
         places = sorted(range(len(keys)), key=keys.__getitem__, reverse=name == field)
         ordered = [ordered[place] for place in places]
     rest = ordered[max(skip or 0, 0) :]
@@ -107,7 +162,7 @@ def _sort_multi(
 
 
 def _sort_by(meter: Meter, items: _List | None, field: str | None) -> _List:
-    return _sort_multi(meter, items, [field])
+    return _sort_multi(meter, items, [field] if items else [])
 
 
 def _flatten(items: _List | None, recursive: bool | None = False) -> _List:
@@ -120,13 +175,17 @@ def _flatten(items: _List | None, recursive: bool | None = False) -> _List:
     return flat
 
 
-def _partition(items: _List, size: int) -> _List:
+def _partition(items: _List | None, size: int) -> _List:
+    if not items:
+        return []
     if size < 1:
         raise argument_error("the size of a partition must be at least 1", "NumberOutOfRange")
     return bounded([items[begin : begin + size] for begin in range(0, len(items), size)])
 
 
 def _zip(first: _List, second: _List) -> _List:
+    if not second:
+        return []
     require_room(6 * ITEM_BYTES * len(first))
     return bounded(list(map(list, zip(first, chain(second, repeat(None)), strict=False))))
 
@@ -152,9 +211,9 @@ def _fill(item: Datum, count: int) -> _List:
     return [item] * count
 
 
-def _shuffle(context: FunctionContext, items: _List) -> _List:
-    shuffled = list(items)
-    for last in range(len(items) - 1, 0, -1):
+def _shuffle(context: FunctionContext, items: _List | None) -> _List:
+    shuffled = list(items or ())
+    for last in range(len(shuffled) - 1, 0, -1):
         other = context.random.randrange(0, last + 1)
         shuffled[last], shuffled[other] = shuffled[other], shuffled[last]
     return shuffled
@@ -172,13 +231,9 @@ TABLE: Final = (
         lambda items: (_sum(items) or 0.0) / len(items) if items else None,
         "Returns the mean of numbers.",
     ),
-    apoc("coll.min(coll LIST) ANY", partial(_extreme, min), "Returns the least item."),
-    apoc("coll.max(coll LIST) ANY", partial(_extreme, max), "Returns the greatest item."),
-    apoc(
-        "coll.runningTotal(coll LIST) LIST",
-        lambda items: list(accumulate(items_of(items, int, float), add)),
-        "Returns the sum up to each item.",
-    ),
+    apoc("coll.min(coll LIST) ANY", partial(_extreme, less), "Returns the least item."),
+    apoc("coll.max(coll LIST) ANY", partial(_extreme, greater), "Returns the greatest item."),
+    apoc("coll.runningTotal(coll LIST) LIST", _running_total, "Returns the sum up to each item."),
     apoc("coll.toSet(coll LIST) LIST", distinct, "Removes duplicates."),
     _with_null("coll.union(list1 LIST, list2 LIST) LIST", _union, "Joins without duplicates."),
     _with_null("coll.unionAll(list1 LIST, list2 LIST) LIST", _concatenated, "Joins two lists."),
@@ -204,12 +259,12 @@ TABLE: Final = (
     ),
     _with_null(
         "coll.contains(coll LIST, value ANY) BOOLEAN",
-        lambda items, value: equivalence_key(value) in _keys(items),
+        lambda items, value: _index_of(items, value) >= 0,
         "Tests for an item.",
     ),
     _with_null(
         "coll.containsAll(coll1 LIST, coll2 LIST) BOOLEAN",
-        lambda items, values: bool(items) and set(_keys(items)).issuperset(_keys(values)),
+        _contains_all,
         "Tests for several items.",
     ),
     _with_null(
@@ -219,18 +274,18 @@ TABLE: Final = (
     ),
     _with_null(
         "coll.isEqualCollection(coll LIST, values LIST) BOOLEAN",
-        lambda first, second: Counter(_keys(first)) == Counter(_keys(second)),
+        _is_permutation,
         "Tests for the same items in any order.",
     ),
     _with_null("coll.indexOf(coll LIST, value ANY) INTEGER", _index_of, "Finds an item, or -1."),
     _with_null(
         "coll.occurrences(coll LIST, item ANY) INTEGER",
-        lambda items, item: _keys(items).count(equivalence_key(item)),
+        lambda items, item: 0 if item is None else _keys(items).count(equivalence_key(item)),
         "Counts an item.",
     ),
     _with_null(
         "coll.duplicates(coll LIST) LIST",
-        lambda items: [item for item, count in _frequencies(items) if count > 1],
+        _duplicates,
         "Returns the items that occur more than once.",
     ),
     _with_null(
@@ -238,10 +293,15 @@ TABLE: Final = (
         lambda items: bounded([{"item": it, "count": n} for it, n in _frequencies(items)]),
         "Returns each distinct item with its count.",
     ),
-    _with_null("coll.frequenciesAsMap(coll LIST) MAP", _frequency_map, "Maps items to counts."),
+    _with_null(
+        "coll.frequenciesAsMap(coll LIST) MAP",
+        _frequency_map,
+        "Maps items to counts.",
+        is_metered=True,
+    ),
     apoc(
         "coll.dropDuplicateNeighbors(list LIST) LIST",
-        lambda items: [next(run) for _, run in groupby(items, equivalence_key)],
+        _without_repeats,
         "Keeps the first item of each run of duplicates.",
     ),
     _sorting("coll.sort(coll LIST) LIST", _sort, "Sorts in ascending order."),
@@ -253,7 +313,9 @@ TABLE: Final = (
         "Sorts maps by several keys.",
     ),
     _with_null("coll.flatten(coll LIST, recursive BOOLEAN?) LIST", _flatten, "Unnests lists."),
-    apoc("coll.partition(coll LIST, batchSize INTEGER) LIST", _partition, "Cuts into sublists."),
+    apoc(
+        "coll.partition(coll LIST|NULL, batchSize INTEGER) LIST", _partition, "Cuts into sublists."
+    ),
     apoc("coll.zip(list1 LIST, list2 LIST) LIST", _zip, "Pairs the items of two lists."),
     apoc(
         "coll.pairs(list LIST) LIST",
@@ -275,8 +337,8 @@ TABLE: Final = (
         "coll.insertAll(coll LIST, index INTEGER, values LIST) LIST", _insert_all, "Inserts items."
     ),
     apoc("coll.remove(coll LIST, index INTEGER, length INTEGER?) LIST", _remove, "Removes items."),
-    apoc("coll.fill(item ANY, count INTEGER) LIST", _fill, "Repeats an item."),
-    _random("coll.shuffle(coll LIST) LIST", _shuffle, "Returns the items in a random order."),
+    apoc("coll.fill(item ANY|NULL, count INTEGER) LIST", _fill, "Repeats an item."),
+    _random("coll.shuffle(coll LIST|NULL) LIST", _shuffle, "Returns the items in a random order."),
     _random(
         "coll.randomItem(coll LIST) ANY",
         lambda context, items: items[context.random.randrange(0, len(items))] if items else None,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from base64 import b64encode
 from functools import partial
+from types import NoneType
 from typing import Final
 
 import msgspec
@@ -14,13 +14,14 @@ from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.collections import distinct
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
+from cluster_core.cypher.functions.apoc.json_parser import parse_json
 from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
 from cluster_core.cypher.functions.strings import random_uuid
-from cluster_core.cypher.sizes import DEPTH_MAX, ITEM_BYTES, bounded, require_room, weight
+from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.spatial import Point
-from cluster_core.graph.model.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.temporal import Temporal
 
 __all__ = ["TABLE", "type_name"]
 
@@ -72,15 +73,18 @@ class _JsonWriter:
         if kind is dict:
             return {key: self._plain(item) for key, item in value.items()}
         if kind is Path:
-            steps = zip(value.relationships, value.nodes[1:], strict=True)
-            return self._plain([value.nodes[0], *(it for step in steps for it in step)])
+            return self._plain(_to_list(value))
+        if kind is bytes:
+            self._size += ITEM_BYTES * len(value)
+            require_room(self._size)
+            return _to_list(value)
         if isinstance(value, Element):
             return self._element(value)
         self._size += _FORMATTED_BYTES
         require_room(self._size)
         if kind is Point:
             return _point_entries(value)
-        return b64encode(value).decode() if kind is bytes else text_of(value)
+        return str(value) if isinstance(value, Temporal) else text_of(value)
 
     def _element(self, element: Element) -> Datum:
         shown: dict[str, Datum] = {"id": str(id_of(self._context, element))}
@@ -88,33 +92,24 @@ class _JsonWriter:
             ends = {"start": self._element(element.source), "end": self._element(element.target)}
             shown |= {"type": "relationship", "label": element.type, **ends}
         elif isinstance(element, Node):
-            shown |= {"type": "node", "labels": list(element.current_labels())}
+            shown["type"] = "node"
+            if labels := element.current_labels():
+                shown["labels"] = list(labels)
         self._size += _FORMATTED_BYTES + weight(properties := element.current_properties())
         require_room(self._size)
         return shown | {"properties": self._plain(properties)} if properties else shown
 
 
-def _from_json(wanted: type, meter: Meter, text: str, path: str = "") -> Datum:
-    if path not in ("", "$"):
+def _from_json(wanted: type, meter: Meter, text: str, path: Datum = "", _: Datum = None) -> Datum:
+    """The options of a path have no effect, because only the whole value can be selected."""
+    if not text:
+        return None
+    if path not in (None, "", "$"):
         raise argument_error("JSON paths are not supported: index the result instead")
-    meter.charge(len(text) // 64 + sum(map(text.count, ",[{")))
-    try:
-        value = msgspec.json.decode(text)
-    except (msgspec.DecodeError, UnicodeEncodeError) as error:
-        raise argument_error(f"this string is not valid JSON: {error}") from None
-    except RecursionError:
-        raise argument_error(f"JSON may be nested at most {DEPTH_MAX} deep") from None
+    value = parse_json(meter, text)
     if value is not None and type(value) is not wanted:
         raise argument_error(f"this JSON is not {'an array' if wanted is list else 'an object'}")
-    _require_small_integers(bounded(value))
     return value
-
-
-def _require_small_integers(value: Datum) -> None:
-    if type(value) is int and not INT_MIN <= value <= INT_MAX:
-        raise argument_error("an integer in this JSON does not fit in 64 bits", "NumberOutOfRange")
-    for item in value.values() if type(value) is dict else value if type(value) is list else ():
-        _require_small_integers(item)
 
 
 def _to_map(value: Datum) -> Datum:
@@ -125,10 +120,17 @@ def _properties(value: Datum, keys: Datum = None) -> Datum:
     entries = _to_map(value)
     if entries is None or keys is None:
         return entries
-    return {key: entries[key] for key in items_of(keys, str) if key in entries}
+    return {key: entries[key] for key in items_of(keys, str, NoneType) if key in entries}
 
 
 def _to_list(value: Datum) -> list[Datum]:
+    """A path lists its nodes and relationships in turn. Bytes are signed, as in Java."""
+    if type(value) is Path:
+        steps = zip(value.relationships, value.nodes[1:], strict=True)
+        return [value.nodes[0], *(element for step in steps for element in step)]
+    if type(value) is bytes:
+        require_room(ITEM_BYTES * len(value))
+        return list(memoryview(value).cast("b"))
     return value if type(value) is list else [value]
 
 
@@ -145,7 +147,8 @@ TABLE: Final = (
     ),
     *(
         apoc(
-            f"convert.fromJson{name.title()}(json STRING, path STRING?) {name}",
+            f"convert.fromJson{name.title()}(json STRING, path STRING|NULL?, "
+            f"pathOptions LIST|NULL?) {name}",
             partial(_from_json, wanted),
             f"Parses JSON as a {name.lower()}.",
             is_metered=True,
@@ -175,9 +178,9 @@ TABLE: Final = (
         lambda value, name: _cypher_type(value) == (name or "").upper(),
         "Tests the type of a value.",
     ),
-    apoc(
-        "meta.cypher.types(props MAP) MAP",
-        lambda value: {key: _cypher_type(item) for key, item in entries_of(value).items()},
+    _with_null(
+        "meta.cypher.types(props ANY) MAP",
+        lambda value: {key: _cypher_type(item) for key, item in (_to_map(value) or {}).items()},
         "Names the type of each entry.",
     ),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import reduce
+from itertools import compress
 from operator import or_
 from typing import Final
 
@@ -12,19 +13,27 @@ from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 
-__all__ = ["apoc", "entries_of", "items_of"]
+__all__ = ["apoc", "entries_of", "items_of", "to_boolean"]
 
 _KEYED: Final = Kind.MAP | Kind.ELEMENT
+_FALSE_TEXTS: Final = ("", "0", "false", "no")
 
 
 def apoc(signature: str, body: Callable[..., Datum], description: str, **flags: bool) -> Function:
     """Declare a function as in ``coll.flatten(coll LIST, recursive BOOLEAN?) LIST``.
 
     ``?`` marks an optional argument. A node or a relationship is accepted for a map.
+    A null argument makes the result null, unless its type ends in ``|NULL``, or ``takes_null``
+    is set for all of them.
     """
     name, listed, gives = re.split("[()]", signature)
     arguments = dict(it.rstrip("?").split() for it in listed.split(", ") if it)
-    takes = tuple(_KEYED if it == "MAP" else _kind(it) for it in arguments.values())
+    declared = [text.removesuffix("|NULL") for text in arguments.values()]
+    takes = tuple(_KEYED if text == "MAP" else _kind(text) for text in declared)
+    if "|NULL" in listed:
+        is_strict = [not text.endswith("|NULL") for text in arguments.values()]
+        leading = [False] * (flags.get("needs_context", False) + flags.get("is_metered", False))
+        body, flags["takes_null"] = _propagating_null(body, leading + is_strict), True
     return Function(
         f"apoc.{name}",
         takes,
@@ -37,6 +46,14 @@ def apoc(signature: str, body: Callable[..., Datum], description: str, **flags: 
         reads_records=True,
         **flags,
     )
+
+
+def _propagating_null(body: Callable[..., Datum], is_strict: list[bool]) -> Callable[..., Datum]:
+    def call(*arguments: Datum) -> Datum:
+        has_null = any(value is None for value in compress(arguments, is_strict))
+        return None if has_null else body(*arguments)
+
+    return call
 
 
 def _kind(text: str) -> Kind:
@@ -60,3 +77,10 @@ def items_of(items: Datum, *types: type) -> list[Datum]:
                 f"this list cannot contain {'null' if item is None else kind_of(item)}"
             )
     return items or []
+
+
+def to_boolean(value: Datum) -> bool:
+    """Read a flag as APOC does: false are null, a number that truncates to 0, and some words."""
+    if type(value) is str:
+        return value.lower() not in _FALSE_TEXTS
+    return abs(value) >= 1 if type(value) is float else bool(value)

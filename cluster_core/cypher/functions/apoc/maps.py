@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 from itertools import chain, repeat
+from types import NoneType
 from typing import Final
 
 from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
+from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of, to_boolean
 from cluster_core.cypher.functions.signatures import Meter
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room
-from cluster_core.cypher.values import Datum, Kind, kind_of
+from cluster_core.cypher.values import Datum, Element, Kind, kind_of
+from cluster_core.graph.model.temporal import Temporal
 
 __all__ = ["TABLE"]
 
@@ -25,7 +27,7 @@ _KEY_KINDS: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL
 def _key(value: Datum) -> str:
     if value is None or not kind_of(value) & _KEY_KINDS:
         raise type_error(f"{'null' if value is None else kind_of(value)} cannot be a key")
-    return text_of(value)
+    return str(value) if isinstance(value, Temporal) else text_of(value)
 
 
 def _from_lists(keys: _List | None, values: _List | None) -> _Map:
@@ -35,11 +37,16 @@ def _from_lists(keys: _List | None, values: _List | None) -> _Map:
 
 
 def _from_pairs(pairs: _List | None) -> _Map:
-    return {_key(it[0]): it[1] if len(it) > 1 else None for it in items_of(pairs, list) if it}
+    keyed = (pair for pair in items_of(pairs, list) if pair and pair[0] is not None)
+    return {_key(pair[0]): pair[1] if len(pair) > 1 else None for pair in keyed}
 
 
 def _from_values(values: _List | None) -> _Map:
-    return _from_lists(values and values[::2], values and values[1::2])
+    items = values or []
+    if len(items) % 2:
+        raise argument_error("the list must have a value for each key")
+    pairs = zip(items[::2], items[1::2], strict=True)
+    return bounded({_key(key): value for key, value in pairs if key is not None})
 
 
 def _merged(*maps: Datum) -> _Map:
@@ -52,35 +59,42 @@ def _merge_list(meter: Meter, maps: _List | None) -> _Map:
 
 
 def _remove_keys(given: Datum, keys: _List, config: Datum = None) -> _Map:
-    removed = set(items_of(keys, str))
+    removed = set(items_of(keys, str, NoneType))
     kept = {key: value for key, value in entries_of(given).items() if key not in removed}
-    return _pruned(kept, removed) if entries_of(config).get("recursive") is True else kept
+    return _pruned(kept, removed) if to_boolean(entries_of(config).get("recursive")) else kept
 
 
 def _pruned(entries: _Map, removed: set[str]) -> _Map:
-    """Remove keys at every depth. Maps and lists that end up empty are dropped too."""
+    """Remove keys at every depth. Maps and lists that are or become empty are dropped too."""
     kept: _Map = {}
     for key, value in entries.items():
         inner = _pruned(value, removed) if type(value) is dict else value
         if type(value) is list:
             items = (_pruned(it, removed) if type(it) is dict else it for it in value)
             inner = [it for it in items if it != {}]
-        if key not in removed and not (type(value) in (list, dict) and value and not inner):
+        if key not in removed and not (type(value) in (list, dict) and not inner):
             kept[key] = inner
     return kept
 
 
 def _clean(given: Datum, keys: _List, values: _List) -> _Map:
+    """A string among ``values`` also removes the number or boolean that it spells."""
     unwanted = {None, *map(equivalence_key, values)}
-    entries = _remove_keys(given, keys).items()
-    return {key: value for key, value in entries if equivalence_key(value) not in unwanted}
+    return {
+        key: value
+        for key, value in _remove_keys(given, keys).items()
+        if equivalence_key(value) not in unwanted
+        and not (type(value) in (int, float, bool) and text_of(value) in unwanted)
+    }
 
 
 def _mget(given: Datum, keys: Datum, defaults: Datum = None, fail: Datum = True) -> _List:
     entries, found = entries_of(given), []
-    for key, default in zip(items_of(keys, str), chain(defaults or (), repeat(None)), strict=False):
+    padded = chain(defaults or (), repeat(None))
+    for key, default in zip(items_of(keys, str, NoneType), padded, strict=False):
         if fail and default is None and key not in entries:
-            raise argument_error(f"the map has no key `{key[:100]}`, and there is no default")
+            name = "null" if key is None else key[:100]
+            raise argument_error(f"the map has no key `{name}`, and there is no default")
         found.append(entries.get(key, default))
     return bounded(found)
 
@@ -93,16 +107,19 @@ def _submap(given: Datum, keys: Datum, defaults: Datum = None, fail: Datum = Tru
     return _from_lists(keys, _mget(given, keys, defaults, fail))
 
 
-def _values(given: Datum, keys: Datum = (), add_nulls: bool = False) -> _List:
-    entries = entries_of(given)
-    return bounded([entries.get(key) for key in items_of(keys, str) if add_nulls or key in entries])
+def _values(given: Datum, keys: Datum = None, add_nulls: bool = False) -> _List | None:
+    if given is None and keys:
+        return None
+    entries, names = entries_of(given), items_of(keys, str, NoneType)
+    return bounded([entries.get(name) for name in names if add_nulls or name in entries])
 
 
-def _groups(items: _List, key: str) -> dict[str, _List]:
+def _groups(items: _List, key: Datum) -> dict[str, _List]:
+    """Items without the key are skipped, and so are those that have no keys at all."""
     groups: dict[str, _List] = {}
     size = 0
     for item in items:
-        if (value := entries_of(item).get(key)) is not None:
+        if isinstance(item, dict | Element) and (value := entries_of(item).get(key)) is not None:
             require_room(size := size + len(name := _key(value)))
             groups.setdefault(name, []).append(item)
     return groups
@@ -118,8 +135,9 @@ def _leaves(meter: Meter, entries: _Map, prefix: str, by: str) -> Iterator[tuple
             yield prefix + key, value
 
 
-def _flatten(meter: Meter, given: Datum, delimiter: str = ".") -> _Map:
+def _flatten(meter: Meter, given: Datum, delimiter: str | None = None) -> _Map:
     flat, size = {}, 0
+    delimiter = "." if delimiter is None else delimiter
     for key, value in _leaves(meter, entries_of(given), "", delimiter):
         require_room(size := size + ITEM_BYTES + len(key))
         flat[key] = value
@@ -145,7 +163,7 @@ TABLE: Final = (
     *(
         _with_null(
             f"map.{name}(map MAP, key STRING, value ANY) MAP",
-            lambda given, key, value: _merged(given, {_key(key): value}),
+            lambda given, key, value: _merged(given, _from_values([key, value])),
             "Adds or replaces an entry.",
         )
         for name in ("setKey", "setEntry")
@@ -166,11 +184,13 @@ TABLE: Final = (
         "Adds or replaces entries, from keys and values in turn.",
     ),
     apoc(
-        "map.removeKey(map MAP, key STRING, config MAP?) MAP",
+        "map.removeKey(map MAP, key STRING|NULL, config MAP|NULL?) MAP",
         lambda given, key, config=None: _remove_keys(given, [key], config),
         "Removes an entry.",
     ),
-    apoc("map.removeKeys(map MAP, keys LIST, config MAP?) MAP", _remove_keys, "Removes entries."),
+    apoc(
+        "map.removeKeys(map MAP, keys LIST, config MAP|NULL?) MAP", _remove_keys, "Removes entries."
+    ),
     apoc(
         "map.clean(map MAP, keys LIST, values LIST) MAP",
         _clean,
@@ -181,33 +201,33 @@ TABLE: Final = (
         _get,
         "Returns the value of a key, or a default.",
     ),
-    _with_null(
-        "map.mget(map MAP, keys LIST, values LIST?, fail BOOLEAN?) LIST",
+    apoc(
+        "map.mget(map MAP, keys LIST, values LIST|NULL?, fail BOOLEAN|NULL?) LIST",
         _mget,
         "Returns the values of keys, or defaults.",
     ),
-    _with_null(
-        "map.submap(map MAP, keys LIST, values LIST?, fail BOOLEAN?) MAP",
+    apoc(
+        "map.submap(map MAP, keys LIST, values LIST|NULL?, fail BOOLEAN|NULL?) MAP",
         _submap,
         "Returns the entries of keys, or defaults.",
     ),
     apoc(
-        "map.values(map MAP, keys LIST?, addNullsForMissing BOOLEAN?) LIST",
+        "map.values(map MAP|NULL, keys LIST|NULL?, addNullsForMissing BOOLEAN?) LIST",
         _values,
         "Returns the values of the given keys.",
     ),
     apoc(
-        "map.groupBy(values LIST, key STRING) MAP",
+        "map.groupBy(values LIST, key STRING|NULL) MAP",
         lambda items, key: bounded({name: it[-1] for name, it in _groups(items, key).items()}),
         "Maps each value of a key to the last item that has it.",
     ),
     apoc(
-        "map.groupByMulti(values LIST, key STRING) MAP",
+        "map.groupByMulti(values LIST, key STRING|NULL) MAP",
         lambda items, key: bounded(_groups(items, key)),
         "Maps each value of a key to the items that have it.",
     ),
     apoc(
-        "map.flatten(map MAP, delimiter STRING?) MAP",
+        "map.flatten(map MAP, delimiter STRING|NULL?) MAP",
         _flatten,
         "Unnests maps, and joins their keys.",
         is_metered=True,

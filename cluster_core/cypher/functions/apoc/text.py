@@ -5,8 +5,9 @@ from __future__ import annotations
 import base64
 import re
 import unicodedata
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import groupby
 from operator import ne
 from typing import Final
 from urllib.parse import quote_plus, unquote_plus
@@ -20,9 +21,11 @@ from cluster_core.cypher.values import Datum
 __all__ = ["TABLE"]
 
 _WORD: Final = re.compile(r"[^\W_]+")
-_NOT_IN_SLUG: Final = re.compile(r"\W+")
-_HUMP: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
-_UMLAUTS: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue", "ß": "ss"})
+_CAPITALIZED_ASCII: Final = re.compile(r"[A-Z][a-z0-9]*|[a-z0-9]+")
+_DIGITS: Final = frozenset("0123456789")
+_BLANKS: Final = "".join(map(chr, range(0x21)))
+"""What Java's ``trim`` removes: the space and the control characters before it."""
+_UMLAUTS: Final = str.maketrans(dict(zip("äöüÄÖÜß", ("ae", "oe", "ue") * 2 + ("ss",), strict=True)))
 
 
 def _by_character(signature: str, body: Callable[..., Datum], description: str) -> Function:
@@ -46,20 +49,31 @@ def _repeat(text: str, count: int) -> str:
     return text * count
 
 
-def _pad(justify: Callable[[str, int, str], str], text: str, width: int, filler: str = " ") -> str:
+def _pad(
+    justify: Callable[[str, int, str], str], text: str, width: int, filler: str | None = " "
+) -> str | None:
+    if len(text) >= width:
+        return text
+    if filler is None:
+        return None
     if not filler:
         raise argument_error("the padding cannot be empty")
     require_room(width * max(character_bytes(text), character_bytes(filler[0])))
     return justify(text, width, filler[0])
 
 
-def _index_of(text: str, part: str, begin: int = 0, end: int = -1) -> int:
-    return text.find(part, max(begin, 0), None if end < 0 else end)
+def _index_of(text: str, part: str | None, begin: int = 0, end: int = -1) -> int:
+    """The occurrence must end at or before ``end``."""
+    if part is None or (end != -1 and end <= begin):
+        return -1
+    return text.find(part, min(max(begin, 0), len(text)), len(text) if end == -1 else max(end, 0))
 
 
-def _indexes_of(text: str, part: str, begin: int = 0, end: int = -1) -> list[int]:
+def _indexes_of(text: str, part: str | None, begin: int = 0, end: int = -1) -> list[int]:
+    """An occurrence must start before ``end``."""
     found: list[int] = []
-    while (at := _index_of(text, part, begin, end)) >= 0:
+    stop = len(text) if end == -1 else end
+    while part is not None and 0 <= (at := text.find(part, max(begin, 0))) < stop:
         found.append(at)
         require_room(len(found) * (ITEM_BYTES + len(part)))  # bounds the work too
         begin = at + 1
@@ -70,26 +84,61 @@ def _first(change: Callable[[str], str], text: str) -> str:
     return change(text[:1]) + text[1:]
 
 
+def _recased(change: Callable[[str], str], character: str) -> str:
+    """Change the case of a character, unless it would become several, as ``ß`` does."""
+    return changed if len(changed := change(character)) == 1 else character
+
+
+_title: Final = partial(_recased, str.title)
+_lower: Final = partial(_recased, str.lower)
+
+
 def _each_first(change: Callable[[str], str], text: str) -> str:
-    return " ".join(_first(change, word) for word in text.split(" "))
+    return " ".join(_first(change, word) for word in text.split(" ")).strip(_BLANKS)
+
+
+def _swap_case(text: str) -> str:
+    return text.translate({ord(it): _recased(str.swapcase, it) for it in set(text)})
+
+
+def _runs(text: str, extra: str = "") -> Iterator[tuple[bool, Iterator[str]]]:
+    """Group the characters by whether they are letters, ASCII digits or in ``extra``."""
+    in_words = _DIGITS.union(filter(str.isalpha, set(text)), extra)
+    return groupby(text, in_words.__contains__)
 
 
 def _upper_camel(text: str) -> str:
-    return "".join(word.capitalize() for word in _WORD.findall(text))
+    return "".join(_first(_title, "".join(run).lower()) for is_word, run in _runs(text) if is_word)
 
 
-def _joined_words(delimiter: str, change: Callable[[str], str], text: str) -> str:
-    return change(delimiter.join(_WORD.findall(_HUMP.sub(" ", text))))
+def _snake_case(text: str) -> str:
+    """Each character but a lower-case letter or a digit starts a word, and stays in it."""
+    others = set(text) - _DIGITS
+    if all(it == "_" or unicodedata.category(it) == "Lu" for it in others):
+        text = text.lower().replace("_", " ")
+    starts = {ord(it): f" {it}" for it in set(text) - _DIGITS if unicodedata.category(it) != "Ll"}
+    words = (word.strip(_BLANKS) for word in text.translate(starts).split(" "))
+    return "-".join(filter(None, words)).lower().replace("--", "-")
+
+
+def _constant_case(text: str) -> str:
+    """Each capital starts a word. A character outside ASCII separates words, but ``ß`` is SS."""
+    return "_".join(_CAPITALIZED_ASCII.findall(text.replace("ß", "Ss"))).upper()
 
 
 def _clean(text: str) -> str:
     """Characters are decomposed one by one: reordering a long run of marks is quadratic."""
-    plain = map(partial(unicodedata.normalize, "NFD"), text.lower().translate(_UMLAUTS))
-    return "".join(_WORD.findall("".join(plain)))
+    plain = map(partial(unicodedata.normalize, "NFD"), text.translate(_UMLAUTS))
+    return "".join(_WORD.findall("".join(plain))).lower()
+
+
+def _are_equal_cleaned(first: str | None, second: str | None) -> bool:
+    return first is not None and second is not None and _clean(first) == _clean(second)
 
 
 def _slug(text: str, delimiter: str = "-") -> str:
-    return _join(_NOT_IN_SLUG.split(text.strip()), delimiter)
+    runs = _runs(text.strip(_BLANKS), "_")
+    return _join(["".join(run) if is_word else delimiter for is_word, run in runs], "")
 
 
 def _distance(meter: Meter, first: str, second: str) -> int:
@@ -126,22 +175,24 @@ def _decode64(alphabet: bytes, text: str) -> str:
     return raw.decode(errors="replace")
 
 
-def _character(point: int) -> str:
-    if not 0 <= point <= 0x10FFFF or 0xD800 <= point <= 0xDFFF:
+def _character(point: int) -> str | None:
+    if not 0 <= point <= 0x10FFFF:
+        return None
+    if 0xD800 <= point <= 0xDFFF:
         raise argument_error(f"{point} is not the code point of a character", "NumberOutOfRange")
     return chr(point)
 
 
 _CONVERSIONS: Final[dict[str, tuple[Callable[[str], str], str]]] = {
     "capitalize": (partial(_first, str.upper), "Puts the first letter in upper case."),
-    "decapitalize": (partial(_first, str.lower), "Puts the first letter in lower case."),
-    "capitalizeAll": (partial(_each_first, str.upper), "Starts each word in upper case."),
-    "decapitalizeAll": (partial(_each_first, str.lower), "Starts each word in lower case."),
-    "swapCase": (str.swapcase, "Exchanges upper and lower case."),
+    "decapitalize": (partial(_first, _lower), "Puts the first letter in lower case."),
+    "capitalizeAll": (partial(_each_first, _title), "Starts each word in upper case."),
+    "decapitalizeAll": (partial(_each_first, _lower), "Starts each word in lower case."),
+    "swapCase": (_swap_case, "Exchanges upper and lower case."),
     "camelCase": (lambda text: _first(str.lower, _upper_camel(text)), "Joins words likeThis."),
     "upperCamelCase": (_upper_camel, "Joins words LikeThis."),
-    "snakeCase": (partial(_joined_words, "-", str.lower), "Joins words like-this."),
-    "toUpperCase": (partial(_joined_words, "_", str.upper), "Joins words LIKE_THIS."),
+    "snakeCase": (_snake_case, "Joins words like-this."),
+    "toUpperCase": (_constant_case, "Joins words LIKE_THIS."),
     "clean": (_clean, "Keeps letters and digits, in lower case and without accents."),
     "urlencode": (
         lambda text: quote_plus(text, "*", errors="replace").replace("~", "%7E"),
@@ -153,7 +204,7 @@ _CONVERSIONS: Final[dict[str, tuple[Callable[[str], str], str]]] = {
     "base64UrlEncode": (partial(_encode64, b"-_"), "Encodes UTF-8 as Base64 for URLs."),
     "base64UrlDecode": (partial(_decode64, b"-_"), "Decodes Base64 for URLs as UTF-8."),
 }
-_SEARCH: Final = "(text STRING, lookup STRING, from INTEGER?, to INTEGER?)"
+_SEARCH: Final = "(text STRING, lookup STRING|NULL, from INTEGER?, to INTEGER?)"
 _TWO: Final = "(text1 STRING, text2 STRING)"
 
 TABLE: Final = (
@@ -162,7 +213,7 @@ TABLE: Final = (
     apoc("text.repeat(item STRING, count INTEGER) STRING", _repeat, "Repeats a string."),
     *(
         apoc(
-            f"text.{side[0]}pad(text STRING, count INTEGER, delimiter STRING?) STRING",
+            f"text.{side[0]}pad(text STRING, count INTEGER, delimiter STRING|NULL?) STRING",
             partial(_pad, justify),
             f"Pads a string on the {side}.",
         )
@@ -172,8 +223,8 @@ TABLE: Final = (
     _by_character(f"indexesOf{_SEARCH} LIST", _indexes_of, "Finds all occurrences."),
     _by_character("slug(text STRING, delimiter STRING?) STRING", _slug, "Delimits the words."),
     _by_character(
-        f"compareCleaned{_TWO} BOOLEAN",
-        lambda first, second: _clean(first) == _clean(second),
+        "compareCleaned(text1 STRING|NULL, text2 STRING|NULL) BOOLEAN",
+        _are_equal_cleaned,
         "Compares strings after apoc.text.clean().",
     ),
     _by_character(f"hammingDistance{_TWO} INTEGER", _hamming, "Counts the differing positions."),
