@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
+from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.functions.apoc.declaration import to_boolean
 from cluster_core.cypher.operators import stored
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.property_values import are_short
@@ -16,9 +19,18 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.values import Value
 
-__all__ = ["elements_of", "option", "present", "storable", "strings"]
+__all__ = [
+    "elements_of",
+    "flag_option",
+    "integer_option",
+    "option",
+    "present",
+    "storable",
+    "strings",
+]
 
 _ELEMENTS_AT_A_TIME: Final = 1_000
+_DECIMAL: Final = re.compile(r"[-+]?[0-9]{1,19}(\.[0-9]*)?")
 
 
 def present(value: Datum, name: str) -> Datum:
@@ -36,12 +48,34 @@ def strings(items: list[Datum] | None, name: str) -> list[str]:
 
 
 def option(config: Mapping[str, Datum] | None, name: str, kind: Kind, default: Datum) -> Datum:
-    """Return an entry of a configuration map, or ``default`` if it is missing or null."""
+    """Return an entry of a configuration map, or ``default`` if it is missing or null.
+
+    A whole float is accepted for an integer, because JavaScript sends every number as a float.
+    """
     if (value := (config or {}).get(name)) is None:
         return default
+    if _is_whole(value):
+        value = coerced(value, kind)
     if not kind_of(value) & kind:
         raise type_error(f"the option `{name}` takes {kind}, not {kind_of(value)}")
     return value
+
+
+def integer_option(config: Mapping[str, Datum] | None, name: str, default: int) -> int:
+    """Return an option as APOC reads an integer: a number, or one in a string, is truncated."""
+    value = (config or {}).get(name)
+    if type(value) is str and _DECIMAL.fullmatch(value):
+        value = float(value)
+    return int(option({name: coerced(value, Kind.INTEGER)}, name, Kind.INTEGER, default))
+
+
+def flag_option(config: Mapping[str, Datum] | None, name: str, default: bool) -> bool:
+    """Return an option as APOC reads a boolean, which may be a number or a string."""
+    return to_boolean(option(config, name, Kind.BOOLEAN | Kind.NUMBER | Kind.STRING, default))
+
+
+def _is_whole(value: Datum) -> bool:
+    return type(value) is float and value.is_integer()
 
 
 async def storable(call: Invocation, properties: Mapping[str, Datum] | None) -> dict[str, Value]:
@@ -60,7 +94,8 @@ async def elements_of(call: Invocation, of: Of, given: Datum) -> list[Datum]:
 
     Nulls are skipped. An id without an element is an error.
     """
-    items = [it for it in (given if type(given) is list else [given]) if it is not None]
+    listed = given if type(given) is list else [given]
+    items = [coerced(it, Kind.INTEGER) if _is_whole(it) else it for it in listed if it is not None]
     found: list[Element] = []
     for begin in range(0, len(items), _ELEMENTS_AT_A_TIME):
         some = await _resolved(call, of, items[begin : begin + _ELEMENTS_AT_A_TIME])

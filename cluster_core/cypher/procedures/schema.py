@@ -21,11 +21,14 @@ __all__ = ["GRAPH", "TABLE", "virtual_graph"]
 GRAPH: Final = {"nodes": Kind.LIST, "relationships": Kind.LIST}
 _STORED_TYPES: Final = {"INTEGER": "Long", "FLOAT": "Double", "BYTES": "ByteArray"}
 
-_Properties = Callable[[str], dict[str, Datum]]
+_Properties = dict[str, Datum]
 
 
 async def virtual_graph(
-    call: Invocation, survey: Survey, of_label: _Properties, of_type: _Properties
+    call: Invocation,
+    survey: Survey,
+    of_label: Callable[[str], _Properties],
+    of_connection: Callable[[str, str, str], _Properties],
 ) -> Records:
     """Return a node for each label and a relationship for each connection. None is stored."""
 
@@ -40,7 +43,8 @@ async def virtual_graph(
     for source, type_, target in sorted(survey.connections):
         own = digest(source, type_, target)
         relationships.append(made := Relationship(id_of(own), type_, nodes[source], nodes[target]))
-        made.read(Edge(own, own, type_, digest(source), digest(target), of_type(type_), 0, 0))
+        properties = of_connection(source, type_, target)
+        made.read(Edge(own, own, type_, digest(source), digest(target), properties, 0, 0))
         await call.spend(10)
     return [[list(nodes.values()), relationships]]
 
@@ -57,7 +61,10 @@ async def _visualization(call: Invocation) -> Records:
         return {"name": label, "indexes": indexes, "constraints": constraints}
 
     return await virtual_graph(
-        call, await Survey(call, {}).take(), of_label, lambda it: {"name": it}
+        call,
+        await Survey(call, {}).take(),
+        of_label,
+        lambda _source, type_, _target: {"name": type_},
     )
 
 

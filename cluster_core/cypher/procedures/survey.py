@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
@@ -11,7 +12,7 @@ from typing import Final, cast
 
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
-from cluster_core.cypher.procedures.arguments import option, strings
+from cluster_core.cypher.procedures.arguments import integer_option, option, strings
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.store import Search
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
@@ -45,6 +46,8 @@ class Degrees:
     nodes: int = 0
     """The nodes that have any."""
     relationships: int = 0
+    opposite: int = 0
+    """The relationships of the same type in the other direction, at those nodes."""
 
 
 @dataclass(slots=True)
@@ -52,6 +55,8 @@ class Profile:
     """A label or a type."""
 
     count: int
+    sampled: int = 0
+    """The elements that were read."""
     examples: dict[str, Datum] = field(default_factory=dict)
     """A value of each property; for a list, an empty one."""
     other_labels: set[str] = field(default_factory=set)
@@ -65,8 +70,9 @@ class Survey:
     def __init__(self, call: Invocation, config: Datum) -> None:
         self._call = call
         self._config = config
-        self._sample = option(config, "sample", Kind.INTEGER, 1_000) or 1
-        self._far_nodes_max = option(config, "maxRels", Kind.INTEGER, 100)
+        self._sample = integer_option(config, "sample", 1_000) or 1
+        far_nodes_max = integer_option(config, "maxRels", 100)
+        self._far_nodes_max = math.inf if far_nodes_max < 0 else far_nodes_max
         self.labels: dict[str, Profile] = {}
         self.types: dict[str, Profile] = {}
         self.connections: set[tuple[str, str, str]] = set()
@@ -98,6 +104,7 @@ class Survey:
         return {name: Profile(counts[name]) for name in sorted(names)}
 
     async def _note_properties(self, profile: Profile, page: Sequence[Element]) -> None:
+        profile.sampled += len(page)
         for element in page:
             properties = element.current_properties()
             for name in properties.keys() - profile.examples.keys():
@@ -127,12 +134,13 @@ class Survey:
                         some.append(it.far)
                 if (left := left - len(page)) < 0:
                     break
-        for (_, type_, outward), count in counts.items():
+        for (near, type_, outward), count in counts.items():
             if (type_, outward) not in degrees:
                 call.keep(ELEMENT_BYTES)
             known = degrees.setdefault((type_, outward), Degrees())
             known.nodes += 1
             known.relationships += count
+            known.opposite += counts[near, type_, not outward]
         for (type_, outward), ids in fars.items():
             await call.load(others := [call.store.node(it) for it in dict.fromkeys(ids)])
             labels = {name for other in others for name in other.current_labels()}

@@ -46,6 +46,6 @@ async def test_sleep_keeps_the_row_and_ends_at_the_timeout(server):
     assert await rows_of(server, "CALL apoc.util.sleep(1) RETURN 1") == [[1]]
     with pytest.raises(OutcomeUnknown, match="timeout_ms"):
         await server.execute_cypher("CALL apoc.util.sleep(9223372036854775807)", timeout_ms=50)
-    for duration in "-1", "null":
-        with pytest.raises(InvalidRequest, match="duration"):
-            await server.execute_cypher(f"CALL apoc.util.sleep({duration})")
+    assert await rows_of(server, "CALL apoc.util.sleep(-1) RETURN 1") == [[1]]
+    with pytest.raises(InvalidRequest, match="duration"):
+        await server.execute_cypher("CALL apoc.util.sleep(null)")

@@ -99,12 +99,14 @@ async def test_meta_data_lists_properties_and_outgoing_types(town):
     rows = await rows_of(
         town, f"CALL apoc.meta.data({{sample: 9}}) YIELD {columns} RETURN {columns}"
     )
-    assert [it for it in rows if it[0] not in ("Cook", "City")] == [
+    assert [it for it in rows if {"Cook", "City"}.isdisjoint(it[:2])] == [
         ["Person", "age", "INTEGER", [], "node", True],
         ["Person", "name", "STRING", [], "node", False],
         ["KNOWS", "since", "INTEGER", [], "relationship", False],
         ["Person", "KNOWS", "RELATIONSHIP", ["Cook", "Person"], "node", False],
+        ["KNOWS", "Person", "RELATIONSHIP", ["Cook", "Person"], "relationship", False],
         ["Person", "LIVES_IN", "RELATIONSHIP", ["City"], "node", False],
+        ["LIVES_IN", "Person", "RELATIONSHIP", ["City"], "relationship", False],
     ]
 
 
@@ -172,6 +174,20 @@ async def test_indexes_are_listed_with_the_values_of_their_property(town):
         ("path.subgraphNodes(b, {relationshipFilter: '>', labelFilter: '/Cook|/City'})", "Cy"),
         ("path.subgraphNodes(b, {endNodes: [ada]})", "Ada"),
         ("path.subgraphNodes(b, {relationshipFilter: '<', denylistNodes: [ada]})", "Bob"),
+        ("path.subgraphNodes(b, {minLevel: 1.0, maxLevel: 1.9})", "Ada Cy"),
+        ("path.subgraphNodes(b, {maxLevel: '1', limit: 1.0 / 0, sequence: ''})", "Ada Bob Cy"),
+        ("path.subgraphNodes(b, {maxLevel: -2})", ""),
+        ("path.subgraphNodes(b, {labelFilter: 'City', filterStartNode: 'true'})", ""),
+        ("path.subgraphNodes(b, {labelFilter: 'City', filterStartNode: 0.0})", "Bob"),
+        ("path.subgraphNodes(b, {terminatorNodes: ada})", "Ada"),
+        ("path.subgraphNodes(b, {allowlistNodes: elementId(ada)})", "Ada Bob"),
+        ("path.subgraphNodes(b, {denylistNodes: b, blacklistNodes: ada})", "Ada Bob Cy Rome"),
+        ("path.subgraphNodes(b, {relationshipFilter: '<KNOWS>', maxLevel: 1})", "Ada Bob"),
+        (
+            "path.subgraphNodes(b, {labelFilter: '/Person', endNodes: ada, minLevel: 1, "
+            "filterStartNode: true})",
+            "Ada",
+        ),
         ("neighbors.tohop(b, 'KNOWS>', 5)", "Ada Cy"),
         ("neighbors.athop(b, '<KNOWS|LIVES_IN>', 2)", "Cy Rome"),
     ],

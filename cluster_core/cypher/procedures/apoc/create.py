@@ -6,22 +6,28 @@ from functools import partial
 from math import isfinite
 from typing import Final
 
+from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.store import Of
-from cluster_core.cypher.values import Datum, Kind
+from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 
 __all__ = ["TABLE"]
 
 
+def _label_names(labels: Datum) -> list[str]:
+    return strings([name for name in labels or () if name is not None], "labels")
+
+
 async def _node(call: Invocation, labels: Datum, properties: Datum) -> Records:
-    return [[call.store.create_node(strings(labels, "labels"), await storable(call, properties))]]
+    return [[call.store.create_node(_label_names(labels), await storable(call, properties))]]
 
 
 async def _nodes(call: Invocation, labels: Datum, maps: Datum) -> Pages:
-    for properties in maps or ():
-        if type(properties) is not dict:
+    await call.load(item for item in maps or () if isinstance(item, Element))
+    for item in maps or ():
+        if not kind_of(properties := coerced(item, Kind.MAP)) & Kind.MAP:
             raise argument_error("`props` must be a list of maps")
         yield await _node(call, labels, properties)
 
@@ -35,7 +41,7 @@ async def _relationship(
 
 
 async def _label(call: Invocation, nodes: Datum, labels: Datum, *, how: str) -> Pages:
-    names = strings(labels, "labels")
+    names = _label_names(labels)
     for node in await elements_of(call, "nodes", nodes):
         if how == "remove":
             call.store.set_labels(node, remove=names)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import aclosing
+from functools import partial
 from typing import Final
 
 from cluster_core.cypher.functions.apoc.conversions import type_name
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
+from cluster_core.cypher.procedures.arguments import option
 from cluster_core.cypher.procedures.database import property_keys
 from cluster_core.cypher.procedures.schema import GRAPH, virtual_graph
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
@@ -84,28 +86,35 @@ async def _data(call: Invocation, config: Datum) -> Pages:
     for element, names in (("node", schema.survey.labels), ("relationship", schema.survey.types)):
         for name in names:
             properties = schema.properties(name, of_type=element == "relationship")
+            others = sorted(names[name].other_labels - {name})
             yield (
                 _data_record(
-                    label=name, property=key, index=it["indexed"], elementType=element, **it
+                    label=name,
+                    property=key,
+                    index=it["indexed"],
+                    elementType=element,
+                    otherLabels=others if it["unique"] else [],
+                    **it,
                 )
                 for key, it in properties.items()
             )
             await call.spend(5 * len(properties))
     for label, neighbors in sorted(schema.neighbors.items()):
         for type_, others in ((key[0], it) for key, it in sorted(neighbors.items()) if key[1]):
-            out, into = (schema.degrees(label, type_, outward) for outward in (True, False))
-            record = _data_record(
-                label=label,
-                property=type_,
+            out = schema.degrees(label, type_, True)
+            record = partial(
+                _data_record,
                 type="RELATIONSHIP",
-                elementType="node",
                 other=others,
                 count=out.nodes,
                 array=out.relationships > out.nodes,
                 left=out.relationships // max(out.nodes, 1),
-                right=into.relationships // max(into.nodes, 1),
+                right=out.opposite // max(out.nodes, 1),
             )
-            yield [record]
+            yield [
+                record(label=label, property=type_, elementType="node"),
+                record(label=type_, property=label, elementType="relationship"),
+            ]
 
 
 async def _schema(call: Invocation, config: Datum) -> Records:
@@ -138,12 +147,38 @@ async def _schema(call: Invocation, config: Datum) -> Records:
 
 async def _graph(call: Invocation, config: Datum) -> Records:
     survey = await Survey(call, config).take()
+
+    def estimate(label: str, type_: str, outward: bool) -> int:
+        profile = survey.labels[label]
+        seen = profile.degrees.get((type_, outward), Degrees()).relationships
+        return min(
+            max(seen * profile.count // max(profile.sampled, 1), 1), survey.types[type_].count
+        )
+
     return await virtual_graph(
         call,
         survey,
         lambda label: {"name": label, "count": survey.labels[label].count},
-        lambda type_: {"type": type_, "count": survey.types[type_].count},
+        lambda source, type_, target: {
+            "type": type_,
+            "count": survey.types[type_].count,
+            "out": estimate(source, type_, True),
+            "in": estimate(target, type_, False),
+        },
     )
+
+
+async def _subgraph(call: Invocation, config: Datum) -> Records:
+    """It also takes the older names of the filters. ``excludes`` has both labels and types."""
+
+    def names(key: str) -> list[Datum]:
+        return list(option(config, key, Kind.LIST, []))
+
+    filters = {}
+    for noun in ("Labels", "Rels"):
+        filters[f"include{noun}"] = names(noun.lower()) or names(f"include{noun}")
+        filters[f"exclude{noun}"] = names("excludes") + names(f"exclude{noun}")
+    return await _graph(call, {**(config or {}), **filters})
 
 
 async def _stats(call: Invocation) -> Records:
@@ -196,7 +231,7 @@ TABLE: Final = (
             f"apoc.meta.{name}",
             _CONFIG,
             GRAPH,
-            _graph,
+            _subgraph if name == "subGraph" else _graph,
             "Returns labels and their connections as a virtual graph with counts, from a sample.",
             {},
             virtual=True,

@@ -5,15 +5,22 @@ Each level is visited in the order of the node ids, so a ``limit`` always keeps 
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Collection, Mapping
 from contextlib import aclosing
 from functools import partial
+from itertools import chain
 from typing import Final, Literal
 
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, Adjacent, adjacent
-from cluster_core.cypher.procedures.arguments import elements_of, option
+from cluster_core.cypher.procedures.arguments import (
+    elements_of,
+    flag_option,
+    integer_option,
+    option,
+)
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.sizes import ITEM_BYTES, require_room
 from cluster_core.cypher.values import Datum, Kind, Node
@@ -29,10 +36,14 @@ _NODE_OPTIONS: Final = {
     "terminators": ("terminatorNodes",),
 }
 
-_Verdict = Literal["include", "pass", "last", "reject"]
-"""A node is returned and expanded, only expanded, only returned, or neither."""
+_Verdict = Literal["include", "pass", "last", "stop", "reject"]
+"""A node is returned and expanded, only expanded, only returned, or neither (the last two).
+
+Before ``minLevel``, only a rejected node ends a path.
+"""
 
 _FILTER_CHARACTERS_MAX: Final = 10_000
+_LABEL_SEPARATOR: Final = re.compile(r"(?<!\\):")
 
 
 def _terms(text: str) -> list[str]:
@@ -48,7 +59,7 @@ def _relationship_filter(text: str) -> dict[Direction, tuple[str, ...] | None]:
     names: dict[Direction, set[str]] = {"out": set(), "in": set()}
     for term in _terms(text) or [""]:
         name = term.strip("<>:` ")
-        if "<" not in term or ">" in term:
+        if "<" not in term:
             names["out"].add(name)
         if ">" not in term or "<" in term:
             names["in"].add(name)
@@ -62,7 +73,8 @@ class _LabelFilter:
         self._terms: dict[str, list[frozenset[str]]] = {sign: [] for sign in "-/>+"}
         for term in _terms(text):
             sign, name = (term[0], term[1:]) if term[0] in self._terms else ("+", term)
-            labels = frozenset(it.strip("` ") for it in name.split(":")) - {"", "*"}
+            parts = _LABEL_SEPARATOR.split(name)
+            labels = frozenset(part.strip("` ").replace("\\:", ":") for part in parts) - {"", "*"}
             self._terms[sign].append(labels)
         self.size = sum(map(len, self._terms.values()))
         self.has_ends = bool(self._terms["/"] or self._terms[">"])
@@ -86,13 +98,13 @@ class _Search:
     def __init__(self, call: Invocation, config: Mapping[str, Datum]) -> None:
         self._call = call
         self._config = config
-        if config.get("sequence") is not None:
+        if option(config, "sequence", Kind.STRING, "").strip():
             raise argument_error("`sequence` is not supported: use a quantified pattern")
         self._sides = _relationship_filter(option(config, "relationshipFilter", Kind.STRING, ""))
         self._labels = _LabelFilter(option(config, "labelFilter", Kind.STRING, ""))
-        self._filters_start = option(config, "filterStartNode", Kind.BOOLEAN, False)
+        self._filters_start = flag_option(config, "filterStartNode", False)
         self._first, self._last, self._left = (
-            option(config, name, Kind.INTEGER, -1) for name in ("minLevel", "maxLevel", "limit")
+            integer_option(config, name, -1) for name in ("minLevel", "maxLevel", "limit")
         )
         self._listed: dict[str, set[EntityId]] = {}
         self._seen: set[EntityId] = set()
@@ -101,11 +113,13 @@ class _Search:
         """Yield the nodes that the search returns, nearest first."""
         call, depth = self._call, 0
         for role, names in _NODE_OPTIONS.items():
-            given = [it for name in names for it in option(self._config, name, Kind.LIST, [])]
-            self._listed[role] = {it.id for it in await elements_of(call, "nodes", given)}
+            current, *older = [
+                await elements_of(call, "nodes", self._config.get(it)) for it in names
+            ]
+            self._listed[role] = {node.id for node in current or chain(*older)}
         level = list(dict.fromkeys(it.id for it in await elements_of(call, "nodes", start)))
         self._seen.update(level)
-        while level and self._left:
+        while level and self._left and self._last >= -1:
             frontier: list[EntityId] = []
             for begin in range(0, len(level), _PAGE):
                 yield await self._visit(level[begin : begin + _PAGE], depth, frontier)
@@ -123,7 +137,7 @@ class _Search:
             if verdict in ("include", "last") and is_deep_enough and self._left:
                 found.append(node)
                 self._left -= 1
-            if verdict != "reject" and (verdict != "last" or not is_deep_enough):
+            if verdict in ("include", "pass") or (verdict != "reject" and not is_deep_enough):
                 frontier.append(node.id)
             await self._call.spend(3 + self._labels.size // 4)
         return found
@@ -140,7 +154,7 @@ class _Search:
             return "reject"
         is_returned = verdict != "pass" and (is_end or not (ends or terminators))
         if verdict == "last" or node.id in terminators:
-            return "last" if is_returned else "reject"
+            return "last" if is_returned else "stop"
         return "include" if is_returned else "pass"
 
     async def _next_level(self, frontier: list[EntityId]) -> list[EntityId]:
@@ -162,13 +176,13 @@ class _Search:
 
 
 def _subgraph(call: Invocation, start: Datum, config: Datum) -> AsyncGenerator[list[Node], None]:
-    if option(config, "minLevel", Kind.INTEGER, -1) > 1:
+    if integer_option(config, "minLevel", -1) > 1:
         raise argument_error("`minLevel` must be 0 or 1 in a subgraph")
     return _Search(call, config or {}).pages(start)
 
 
 async def _subgraph_nodes(call: Invocation, start: Datum, config: Datum) -> Pages:
-    needs_row = option(config, "optional", Kind.BOOLEAN, False)
+    needs_row = flag_option(config, "optional", False)
     async with aclosing(_subgraph(call, start, config)) as pages:
         async for page in pages:
             needs_row = needs_row and not page

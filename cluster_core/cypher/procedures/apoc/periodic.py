@@ -10,13 +10,14 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, contextmanager, nullcontext
+from contextlib import aclosing, contextmanager, nullcontext, suppress
 from functools import partial
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.parser.lexer import PARAMETER, tokens_of
-from cluster_core.cypher.procedures.arguments import option, present
+from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.statements import Program, Table
@@ -55,9 +56,9 @@ class _Action(NamedTuple):
 
 
 def _positive(config: Datum, name: str, default: int) -> int:
-    if (value := option(config, name, Kind.INTEGER, default)) < 1:
+    if (value := integer_option(config, name, default)) < 1:
         raise argument_error(f"`{name}` must be at least 1")
-    return int(value)
+    return value
 
 
 @contextmanager
@@ -72,24 +73,48 @@ def _inside(argument: str) -> Iterator[None]:
 
 
 async def _action_of(call: Invocation, text: str, columns: list[str], config: Datum) -> _Action:
-    """Prepare the action, with a prefix that makes the query's columns its variables."""
-    default = "BATCH" if option(config, "iterateList", Kind.BOOLEAN, True) else "SINGLE"
+    """Prepare the action, with a prefix that makes the query's columns its variables.
+
+    It gets no prefix if it reads the rows itself: with ``$column AS``, or from ``$_batch``.
+    A parameter that names a column and no entry of ``params`` has each row's value.
+    """
+    default = "BATCH" if flag_option(config, "iterateList", True) else "SINGLE"
     mode = option(config, "batchMode", Kind.STRING, default).upper()
     if mode not in ("BATCH", "SINGLE", "BATCH_SINGLE"):
         raise argument_error("`batchMode` takes 'BATCH', 'SINGLE' or 'BATCH_SINGLE'")
     tokens = tokens_of(text, call.limits.cypher_tokens_max)
     await call.spend(2 * len(tokens))
     used = {token.text for token in tokens if token.key == PARAMETER}
-    names = [f"`{name.replace('`', '``')}`" for name in columns]
-    if mode == "BATCH_SINGLE" or (mode == "BATCH" and "_batch" in used):
-        return _Action(await call.prepare(text), per_row=False)
-    if not used.isdisjoint(columns):
+    aliased = {a.text for a, b in pairwise(tokens) if (a.key, b.key) == (PARAMETER, "AS")}
+    iterated = {
+        b.text for a, b in pairwise(tokens) if a.key in ("UNWIND", "IN") and b.key == PARAMETER
+    }
+    if not aliased.isdisjoint(columns):
         return _Action(await call.prepare(text), per_row=True)
+    if mode == "BATCH_SINGLE" or (mode == "BATCH" and "_batch" in aliased | iterated):
+        return _Action(await call.prepare(text), per_row=False)
+    given = () if mode == "SINGLE" else option(config, "params", Kind.MAP, {})
+    from_rows = used.intersection(columns).difference(given)
+    per_row = mode == "SINGLE" or bool(from_rows)
     if mode == "SINGLE":
-        prefix = "WITH " + ", ".join(f"${name} AS {name}" for name in names)
+        prefix = _binding("$", columns)
+    elif from_rows:
+        prefix = _binding("$", [name for name in columns if name not in from_rows])
     else:
-        prefix = "UNWIND $_batch AS _batch WITH " + ", ".join(f"_batch.{n} AS {n}" for n in names)
-    return _Action(await call.prepare(f"{prefix} {text}"), per_row=mode == "SINGLE")
+        prefix = "UNWIND $_batch AS _batch " + _binding("_batch.", columns)
+    try:
+        return _Action(await call.prepare(prefix + text), per_row)
+    except CypherError:
+        # An action that takes its input from parameters may declare a column's name itself.
+        if from_rows or "_batch" in used:
+            with suppress(CypherError):
+                return _Action(await call.prepare(text), per_row)
+        raise
+
+
+def _binding(source: str, columns: list[str]) -> str:
+    names = [f"`{name.replace('`', '``')}`" for name in columns]
+    return f"WITH {', '.join(f'{source}{name} AS {name}' for name in names)} " if names else ""
 
 
 class _Iteration:
@@ -102,9 +127,9 @@ class _Iteration:
         self._size = _positive(config, "batchSize", 10_000)
         most = call.limits.concurrent_batches_max
         concurrency = min(_positive(config, "concurrency", most), most)
-        self._concurrency = concurrency if option(config, "parallel", Kind.BOOLEAN, False) else 1
-        self._retries_max = min(option(config, "retries", Kind.INTEGER, 0), _RETRIES_MAX)
-        self._failed_rows_max = option(config, "failedParams", Kind.INTEGER, -1)
+        self._concurrency = concurrency if flag_option(config, "parallel", False) else 1
+        self._retries_max = min(integer_option(config, "retries", 0), _RETRIES_MAX)
+        self._failed_rows_max = integer_option(config, "failedParams", -1)
         self._window: deque[tuple[_Batch, asyncio.Future[BatchOutcome]]] = deque()
         self._counts: Counter[str] = Counter()
         self._errors: Counter[str] = Counter()
@@ -146,7 +171,7 @@ class _Iteration:
                     rows, size = [], 0
             with _inside("cypherIterate"):
                 table = None if first.rest is None else await anext(first.rest, None)
-        if rows:
+        if rows or not self._counts["batches"]:  # APOC runs one batch even without rows
             yield self._counted(rows, size)
 
     def _counted(self, rows: list[dict[str, Datum]], size_bytes: int) -> _Batch:

@@ -10,7 +10,7 @@ from cluster_core.cypher import regex_match
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
-from cluster_core.cypher.procedures.arguments import elements_of, option, storable
+from cluster_core.cypher.procedures.arguments import elements_of, flag_option, option, storable
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.sizes import bounded
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
@@ -31,7 +31,7 @@ class _PropertyRules:
         self._by_pattern: dict[str, str] = {_ANY_NAME: given} if type(given) is str else dict(given)
         self._default = self._by_pattern.pop(_ANY_NAME, "overwrite")
         self._by_name = dict(self._by_pattern)
-        self._keeps_lists = option(config, "singleElementAsArray", Kind.BOOLEAN, False)
+        self._keeps_lists = flag_option(config, "singleElementAsArray", False)
         for mode in (self._default, *self._by_pattern.values()):
             if type(mode) is not str or mode.lower() not in _MODES:
                 raise argument_error("`properties` takes 'discard', 'overwrite' or 'combine'")
@@ -87,9 +87,9 @@ async def _move_relationships(call: Invocation, nodes: list[Node], config: Datum
     also drop the relationships between the merged nodes, as in APOC.
     """
     store, first, merged = call.store, nodes[0], set(nodes)
-    combines = option(config, "mergeRels", Kind.BOOLEAN, False)
-    makes_loops = option(config, "produceSelfRel", Kind.BOOLEAN, True)
-    preserves_loops = option(config, "preserveExistingSelfRels", Kind.BOOLEAN, True)
+    combines = flag_option(config, "mergeRels", False)
+    makes_loops = flag_option(config, "produceSelfRel", True)
+    preserves_loops = flag_option(config, "preserveExistingSelfRels", True)
     groups: dict[Hashable, tuple[Node, Node, list[Relationship]]] = {}
     obsolete: list[Relationship] = []
     for it in await _relationships_of(call, nodes if combines else nodes[1:]):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.arguments import present
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Store
@@ -15,9 +14,7 @@ __all__ = ["TABLE"]
 
 
 async def _sleep(store: Store, duration: int | None) -> Records:
-    if (milliseconds := present(duration, "duration")) < 0:
-        raise argument_error("`duration` must not be negative")
-    await asyncio.sleep(milliseconds / 1000)
+    await asyncio.sleep(max(present(duration, "duration"), 0) / 1000)
     return []
 
 

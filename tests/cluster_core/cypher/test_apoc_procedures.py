@@ -1,0 +1,137 @@
+"""Options and edge cases of the APOC procedures, model-labelled from the source of APOC 5.26."""
+
+from __future__ import annotations
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.errors import CypherError
+from tests.cluster_core.cypher.town import rows_of
+from tests.cluster_core.single_node import single_node
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+HARBOUR = """CREATE (a:Ship:Ferry {no: 1}), (b:Ship {no: 2}), (c:Ship {no: 3}),
+    (p:Pier:`x:y` {zone: 'n'}), (a)-[:TOWS]->(b), (b)-[:TOWS]->(c), (b)-[:TOWS]->(c),
+    (a)-[:AT]->(p)"""
+SCHEMA = (
+    "CREATE CONSTRAINT ship FOR (n:Ship) REQUIRE n.no IS UNIQUE",
+    "CREATE INDEX pier FOR (n:Pier) ON (n.zone)",
+    "CALL db.awaitIndexes()",
+)
+CONNECTIONS = "YIELD relationships UNWIND relationships AS r RETURN type(r), r.out, r.in"
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def server():
+    async with single_node(ClusterConfig(partition_count=1)) as node:
+        for statement in SCHEMA:
+            await rows_of(node, statement)
+        yield node
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def harbour(server):
+    await rows_of(server, "MATCH (n) DETACH DELETE n")
+    await rows_of(server, HARBOUR)
+    return server
+
+
+@pytest.mark.parametrize(
+    ("call", "rows"),
+    [
+        ("create.node([null, 'Buoy'], null) YIELD node RETURN labels(node)", [[["Buoy"]]]),
+        ("create.nodes([null], [null, s]) YIELD node RETURN node.no", [[None], [1]]),
+        ("create.addLabels(s, [null]) YIELD node RETURN labels(node)", [[["Ferry", "Ship"]]]),
+        ("create.setLabels(s, [null, 'Ship']) YIELD node RETURN labels(node)", [[["Ship"]]]),
+        ("create.removeLabels(s, ['Ship', null]) YIELD node RETURN labels(node)", [[["Ferry"]]]),
+        (r"path.subgraphNodes(s, {labelFilter: '>x\\:y'}) YIELD node RETURN node.zone", [["n"]]),
+        ("path.subgraphNodes(s, {limit: 0.0, optional: 1}) YIELD node RETURN node", [[None]]),
+        ("path.subgraphAll(s, {maxLevel: 1.0}) YIELD nodes RETURN size(nodes)", [[3]]),
+        (
+            "meta.data({sample: 10.0}) YIELD label, property, left, right "
+            "WHERE label = 'Ship' AND property = 'TOWS' RETURN left, right",
+            [[1, 0]],
+        ),
+        (
+            "meta.data() YIELD unique, otherLabels WHERE unique RETURN otherLabels",
+            [[["Ferry"]]],
+        ),
+        (
+            "schema.nodes() YIELD label, status, failure, userDescription "
+            "RETURN label, status, failure, userDescription CONTAINS toLower(label)",
+            [
+                ["Ship", "", "NO FAILURE", True],
+                ["Pier", "ONLINE", "NO FAILURE", True],
+                ["Ship", "ONLINE", "NO FAILURE", True],
+            ],
+        ),
+        ("schema.properties.distinct('', 'zone') YIELD value RETURN value", [[["n"]]]),
+        ("schema.properties.distinct('Ship', '') YIELD value RETURN size(value)", [[3]]),
+    ],
+)
+async def test_procedures_return_what_apoc_returns(harbour, call, rows):
+    assert await rows_of(harbour, f"MATCH (s:Ferry) CALL apoc.{call}") == rows
+
+
+@pytest.mark.parametrize(
+    ("config", "rows"),
+    [
+        ("labels: ['Ferry', 'Ship'], maxRels: -1", [["TOWS", 1, 3], ["TOWS", 3, 3]]),
+        ("rels: ['AT'], excludes: ['Ferry', 'x:y']", [["AT", 1, 1]]),
+        ("excludes: ['AT', 'TOWS']", []),
+    ],
+)
+async def test_a_meta_graph_is_filtered_and_counts_each_side(harbour, config, rows):
+    assert await rows_of(harbour, f"CALL apoc.meta.subGraph({{{config}}}) {CONNECTIONS}") == rows
+
+
+@pytest.mark.parametrize(
+    ("action", "config", "batches", "values"),
+    [
+        (
+            "CREATE (:Log {v: i})",
+            {"batchSize": 2.0, "concurrency": 2.0, "retries": 1.0},
+            2,
+            [1, 2, 3],
+        ),
+        ("CREATE (:Log {v: i})", {"batchSize": "1", "parallel": "false"}, 3, [1, 2, 3]),
+        ("CREATE (:Log {v: i * $i})", {"params": {"i": 10}}, 1, [10, 20, 30]),
+        ("CREATE (:Log {v: $i})", {"params": {"i": 10}}, 1, [10, 10, 10]),
+        ("WITH $i as k CREATE (:Log {v: k})", {"params": {"i": 10}}, 1, [1, 2, 3]),
+        ("WITH $i AS k CREATE (:Log {v: k})", {"batchMode": "batch_single"}, 1, [1, 2, 3]),
+        ("CREATE (:Log {v: i + $i})", {"iterateList": 0}, 1, [2, 4, 6]),
+        ("CREATE (:Log {v: i * size($_batch)})", {}, 1, [3, 6, 9]),
+        # APOC fails on the following, or repeats them for each row.
+        ("CREATE (i:Log {v: $i})", {}, 1, [1, 2, 3]),
+        ("CREATE (s:Log {v: $i})", {}, 1, [1, 2, 3]),
+        ("MATCH (s)-[:TOWS]->() CREATE (:Log {v: $i})", {}, 1, [1, 2, 3]),
+        ("FOREACH (row IN $_batch | CREATE (:Log {v: row.i}))", {}, 1, [1, 2, 3]),
+    ],
+)
+async def test_an_action_gets_its_columns_and_parameters(harbour, action, config, batches, values):
+    query = "MATCH (s:Ferry) UNWIND [1, 2, 3] AS i RETURN s, i"
+    call = "CALL apoc.periodic.iterate($query, $action, $config) YIELD batches, errorMessages"
+    done = await rows_of(harbour, call, query=query, action=action, config=config)
+    assert done == [[batches, {}]]
+    assert await rows_of(harbour, "MATCH (n:Log) RETURN n.v ORDER BY n.v") == [[v] for v in values]
+
+
+async def test_a_query_without_rows_makes_one_empty_batch(harbour):
+    call = "CALL apoc.periodic.iterate('MATCH (n:Log) RETURN n', 'DELETE n', {})"
+    assert await rows_of(harbour, f"{call} YIELD batches, total, failedBatches") == [[1, 0, 0]]
+
+
+@pytest.mark.parametrize(
+    "config", ["limit: 'few'", "limit: 0.0 / 0", "limit: true", "optional: []"]
+)
+async def test_an_option_that_cannot_be_converted_is_named(server, config):
+    with pytest.raises(CypherError, match=f"`{config.partition(':')[0]}`"):
+        await rows_of(server, f"CALL apoc.path.subgraphNodes([], {{{config}}})")
+
+
+async def test_only_a_whole_float_is_taken_as_an_id(server):
+    for number, message in ((7.0, "7 is not the id of a node"), (7.5, "not a float")):
+        with pytest.raises(CypherError, match=message):
+            await rows_of(server, "CALL apoc.create.addLabels($id, [])", id=number)
