@@ -24,6 +24,8 @@ A unique index of vertices needs a step before that, because a lookup in one par
 the vertices of all. Each partition first *retires* it: it refuses lookups, and still enforces the
 keys. Maintenance ends only when all partitions have done so and their earlier intents are decided.
 The reports carry their clocks, so every write that bypasses the index is later than every lookup.
+An unfinished index has no lookups, but takes the same step: the key's partition must not name an
+owner whose own partition has stopped releasing keys.
 """
 
 from __future__ import annotations
@@ -144,7 +146,7 @@ class IndexBackfill:
         return [one for one in changing if one.state is IndexState.DROPPING]
 
     async def _lift_all(self) -> None:
-        """Stop enforcing the dropped constraints that partitions have built, once that is safe."""
+        """Stop enforcing the dropped constraints, built or not, once that is safe."""
         dropped = list(filter(is_constraint, self._dropped()))
         partitions = self._led() if dropped else []
         enforced = [it for it in dropped if any(one.enforces(it.id) for one in partitions)]

@@ -7,7 +7,7 @@ another stopped. ``index_backfill.py`` describes their order and schedules them.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -36,6 +36,7 @@ from cluster_core.graph.indexes.definitions import (
     entry_value,
     has_node_keys,
     indexed_by,
+    is_enforced,
     kinds_of,
 )
 from cluster_core.graph.model.records import (
@@ -181,12 +182,7 @@ class PartitionIndexes:
 
     async def move(self, definitions: Sequence[IndexDefinition], state: IndexState) -> None:
         """Log ``state`` for those of ``definitions`` that have not reached it."""
-        behind = [
-            one
-            for one in definitions
-            if self.state_of(one.id) < state
-            or (state is IndexState.DROPPING and self.enforces(one.id))
-        ]
+        behind = [one for one in definitions if self.state_of(one.id) < state]
         if not behind:
             return
         draft, replace = self._draft(), msgspec.structs.replace
@@ -307,32 +303,41 @@ class PartitionIndexes:
     # Dropping.
 
     def enforces(self, index: int) -> bool:
-        """Return True if this partition has built a constraint, and its writes still obey it."""
+        """Return True unless this partition has lifted a constraint.
+
+        Even before it has started a unique index, it refuses claims on the keys that are taken.
+        """
         own = self.evaluation.definitions.get(index)
-        return own is not None and (own.state is IndexState.READY or own.still_enforced)
+        return own is None or is_enforced(own)
 
     async def retire(self, definitions: Sequence[IndexDefinition]) -> None:
-        """Refuse lookups by these unique indexes from now on, but keep enforcing them."""
-        while ready := [one for one in definitions if self.state_of(one.id) == IndexState.READY]:
-            draft = self._draft()
-            retired = partial(
-                msgspec.structs.replace,
-                state=IndexState.DROPPING,
-                since=draft.timestamp,
-                still_enforced=True,
-            )
-            draft.define(*map(retired, ready[:DEFINITIONS_MAX]))
-            await self._propose(draft)
+        """Refuse lookups by these unique indexes from now on, but keep maintaining those that this
+        partition has started.
+        """
+        while left := [one for one in definitions if self.state_of(one.id) < IndexState.DROPPING]:
+            await self._log_dropping(left[:DEFINITIONS_MAX], keep=self.evaluation.definitions)
 
     async def lift(self, constraints: Sequence[IndexDefinition]) -> None:
-        """Stop enforcing those of these constraints that this partition has built."""
+        """Stop enforcing these constraints."""
         while enforced := [one for one in constraints if self.enforces(one.id)]:
-            await self.move(enforced[:DEFINITIONS_MAX], IndexState.DROPPING)
+            await self._log_dropping(enforced[:DEFINITIONS_MAX], keep=())
+
+    async def _log_dropping(self, constraints: list[IndexDefinition], keep: Container[int]) -> None:
+        """Log DROPPING. The constraints whose ids are in ``keep`` stay enforced.
+
+        The cursors stay until :meth:`drop`, because a backfill may be using them.
+        """
+        draft = self._draft()
+        dropping = partial(
+            msgspec.structs.replace, state=IndexState.DROPPING, since=draft.timestamp
+        )
+        draft.define(*(dropping(one, still_enforced=one.id in keep) for one in constraints))
+        await self._propose(draft)
 
     async def drop(self, definitions: Sequence[IndexDefinition]) -> None:
         """Stop maintaining these indexes, and delete their entries.
 
-        A built unique index of vertices is left alone until it is lifted.
+        A unique index of vertices is left alone until it is lifted.
         """
         left = [
             one
