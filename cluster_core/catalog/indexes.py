@@ -269,8 +269,7 @@ class IndexTable:
     ) -> IndexStatus:
         """Drop an index: queries stop using it, and its entries are deleted. Raises NotFound.
 
-        With ``wait``, the partitions get a few seconds to stop enforcing a constraint, and the
-        servers to forget a search index.
+        With ``wait``, the cluster gets a few seconds to stop using a constraint or search index.
         """
         change = msgspec.structs.replace(
             _named(label, names, unique, kind, search),
@@ -278,11 +277,19 @@ class IndexTable:
             for_relationships=for_relationships,
         )
         dropped = (await self._change(change, deadline)).definition
-        if wait and is_constraint(dropped):
-            await self.progress.await_lifted(dropped.id, deadline)
-        if wait and search is not None:
-            await self.progress.await_forgotten(dropped.id, deadline)
+        if wait:
+            await self._await_end(dropped, deadline)
         return self.progress.status(dropped)
+
+    async def _await_end(self, dropped: IndexDefinition, deadline: float) -> None:
+        """Wait for the servers too, because statements check constraints in the local catalog."""
+        if is_constraint(dropped):
+            await asyncio.gather(
+                self.progress.await_lifted(dropped.id, deadline),
+                self.progress.await_forgotten(dropped.id, deadline),
+            )
+        elif dropped.search is not None:
+            await self.progress.await_forgotten(dropped.id, deadline)
 
     async def cancel_build(self, index: IndexDefinition, deadline: float) -> None:
         """Drop ``index`` if it is still being built."""
