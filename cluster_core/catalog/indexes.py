@@ -95,6 +95,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     drop: bool = False
     unique: tuple[str, ...] = ()
     name: str = ""
+    """Restricts a drop to an index with this name, unless the leader is an older server."""
     for_relationships: bool = False
     building: int | None = None
     """Restricts a drop to the index with this id, and to the time of its build."""
@@ -120,6 +121,13 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
             property_type=self.property_type,
             search=self.search,
         )
+
+    def may_drop(self, index: IndexDefinition) -> bool:
+        """Return False if ``index`` has replaced the one that the client meant to drop."""
+        if self.building is not None:
+            return index.id == self.building and index.state is IndexState.BUILDING
+        is_equivalent = target_of(index) == target_of(self.definition())
+        return not self.name or (is_equivalent and name_of(index) == self.name)
 
 
 class _Changed(msgspec.Struct, array_like=True, frozen=True):
@@ -262,6 +270,7 @@ class IndexTable:
         deadline: float,
         *,
         unique: bool = False,
+        name: str = "",
         for_relationships: bool = False,
         kind: str = "",
         search: SearchSchema | None = None,
@@ -269,11 +278,13 @@ class IndexTable:
     ) -> IndexStatus:
         """Drop an index: queries stop using it, and its entries are deleted. Raises NotFound.
 
+        With ``name``, an equivalent index that has replaced the named one is left alone.
         With ``wait``, the cluster gets a few seconds to stop using a constraint or search index.
         """
         change = msgspec.structs.replace(
             _named(label, names, unique, kind, search),
             drop=True,
+            name=name,
             for_relationships=for_relationships,
         )
         dropped = (await self._change(change, deadline)).definition
@@ -346,10 +357,7 @@ class IndexTable:
         if before is None and not change.unique and (not change.kind or version < INDEX_KINDS):
             opposite = msgspec.structs.replace(model, for_relationships=not model.for_relationships)
             before = _declared(evaluation, opposite)
-        if before is not None and change.building is not None:
-            is_meant = before.id == change.building and before.state is IndexState.BUILDING
-            before = before if is_meant else None
-        if change.drop and before is None:
+        if change.drop and (before is None or not change.may_drop(before)):
             await confirm(replica)
             kind = "unique index" if change.unique else "index"
             raise NotFound(f"there is no {kind} on {path_of(model)}")

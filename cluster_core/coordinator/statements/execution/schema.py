@@ -97,7 +97,7 @@ class Schema:
             raise error
         if violation:
             if is_new:
-                await self.drop(index, deadline)
+                await self.drop(_as_index(declared), deadline)
             raise _creation_failed(violation)
         return None if is_new else _as_index(declared)
 
@@ -147,6 +147,7 @@ class Schema:
                 index.properties,
                 deadline,
                 unique=index.unique,
+                name=index.name,
                 for_relationships=index.for_relationships,
                 kind=_stored_kind(index),
                 search=index.search,
