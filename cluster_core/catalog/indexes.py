@@ -303,7 +303,7 @@ class IndexTable:
             await self.progress.await_forgotten(dropped.id, deadline)
 
     async def cancel_build(self, index: IndexDefinition, deadline: float) -> None:
-        """Drop ``index`` if it is still being built."""
+        """Drop ``index`` if it is still being built, and wait as :meth:`drop` does."""
         change = msgspec.structs.replace(
             _named(index.label, properties_of(index), bool(index.unique), index.kind),
             drop=True,
@@ -312,6 +312,7 @@ class IndexTable:
         )
         with suppress(NotFound):
             await self._change(change, deadline)
+            await self._await_end(index, deadline)
 
     async def status(self, definition: IndexDefinition) -> IndexStatus:
         (status,) = await self.progress.statuses([definition])

@@ -95,9 +95,8 @@ class Schema:
             if is_new and not activity.client.is_gone and not await self._undo(declared, deadline):
                 error = Terminated(f"{error.detail}, but its constraint was built and stays")
             raise error
-        if violation:
-            if is_new:
-                await self.drop(_as_index(declared), deadline)
+        # The data may have been corrected since, and the constraint built.
+        if violation and (not is_new or await self._undo(declared, deadline)):
             raise _creation_failed(violation)
         return None if is_new else _as_index(declared)
 
