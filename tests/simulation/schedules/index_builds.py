@@ -18,7 +18,7 @@ from cluster_core.catalog.key_claims import KeyClaims
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.statements.execution.write_sets import CHANGES_MIN
-from cluster_core.errors import AlreadyExists, KotobaError, RequestError, Unavailable
+from cluster_core.errors import AlreadyExists, KotobaError, RequestError
 from cluster_core.graph.requests.operations import DeleteNode, UpdateNode
 from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.watch import Watch
@@ -102,16 +102,12 @@ async def claim_after_garbage_collection(world: World) -> None:
 
 
 async def claim_after_a_drop(world: World) -> None:
-    """One server's claims arrive after the other servers have cleared the dropped index.
-
-    Their own passes fail, because a partition that has finished would wait for the slow server.
-    """
+    """One server's claims arrive after the other servers have cleared the dropped index."""
     watch, node = Watch(world), world.nodes[0]
     await _populate(world)
-    with held(KeyClaims, "send") as senders, pytest.MonkeyPatch.context() as patch:
+    with held(KeyClaims, "send") as senders:
         await _declare_and_read(world, senders)
         await node.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
-        patch.setattr(KeyClaims, "_send", AsyncMock(side_effect=Unavailable("the claim is lost")))
         for sender in senders[1:]:
             sender.set()
         await asyncio.sleep(1.0)

@@ -12,9 +12,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-import pytest
-
-from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.cypher.statements import CypherResult
@@ -43,6 +40,7 @@ from tests.simulation.schedules.steps import (
     leading,
     one_in_each_partition,
     read,
+    skipped_in,
     transact,
 )
 
@@ -225,10 +223,7 @@ async def commit_while_a_constraint_is_dropped(world: World) -> None:
     """The partition that validates a lookup has not heard of the drop, and the others have."""
     async for stage, _ in _stages(world, [None]):
         commit = await _find_x_by_key(stage)
-        with pytest.MonkeyPatch.context() as patch:
-            for step in ("retire", "lift", "drop"):
-                called = getattr(PartitionIndexes, step)
-                patch.setattr(PartitionIndexes, step, _except_in(stage.group, called))
+        with skipped_in(stage.group, "retire", "lift", "drop"):
             await _drop_constraint(stage.node)
             written = await _try_to_create(stage, cid_text(stage.x))
             committed = await commit()
@@ -236,14 +231,6 @@ async def commit_while_a_constraint_is_dropped(world: World) -> None:
                 _require_before(committed, written, _BY_KEY)
         await asyncio.sleep(2)
         assert await _try_to_create(stage, cid_text(stage.x)), "the constraint is still enforced"
-
-
-def _except_in(group: GroupId, step: Callable[..., Awaitable[None]]) -> Any:
-    async def skipping(self: PartitionIndexes, *arguments: Any) -> None:
-        if self.replica.group != group:
-            await step(self, *arguments)
-
-    return skipping
 
 
 async def commit_prepared_before_a_drop(world: World) -> None:

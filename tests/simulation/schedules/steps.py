@@ -6,13 +6,14 @@ Scenarios identify vertices by CID and change their property ``n``.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final
 
 import pytest
 
+from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, group_of
 from cluster_core.graph.model.entities import Vertex
@@ -60,6 +61,7 @@ __all__ = [
     "replica_of",
     "set_links",
     "settle",
+    "skipped_in",
     "table_of",
     "transact",
     "update",
@@ -235,6 +237,23 @@ def held(owner: type, method: str, *, after: bool = False) -> Iterator[list[asyn
         yield calls
     for call in calls:
         call.set()
+
+
+@contextmanager
+def skipped_in(group: GroupId, *steps: str) -> Iterator[None]:
+    """Make one partition skip these steps of ``PartitionIndexes``, as if its catalog were stale."""
+
+    def skipping(step: Callable[..., Awaitable[None]]) -> Any:
+        async def elsewhere(self: PartitionIndexes, *arguments: Any) -> None:
+            if self.replica.group != group:
+                await step(self, *arguments)
+
+        return elsewhere
+
+    with pytest.MonkeyPatch.context() as patch:
+        for name in steps:
+            patch.setattr(PartitionIndexes, name, skipping(getattr(PartitionIndexes, name)))
+        yield
 
 
 # Client requests.
