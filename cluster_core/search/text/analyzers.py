@@ -12,6 +12,7 @@ import unicodedata
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
+from itertools import groupby
 from typing import Final
 
 from cluster_core.errors import InvalidRequest
@@ -35,8 +36,23 @@ _ENGLISH_STOP_WORDS: Final = frozenset(
 _HAN: Final = "\u3005-\u3007\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U000323af"
 _HIRAGANA: Final = "\u3041-\u3096\u309d-\u309f"
 _KATAKANA: Final = "\u30a1-\u30fa\u30fc-\u30ff\u31f0-\u31ff\uff66-\uff9f"
+_VOICING: Final = "\u3099\u309a"
 _HANGUL: Final = "\u1100-\u11ff\u3131-\u318e\uac00-\ud7a3"
-_EMOJI: Final = "\u2600-\u27bf\U0001f300-\U0001f3fa\U0001f400-\U0001faff"
+_PICTOGRAPHS: Final = (
+    "\xa9\xae\u203c\u2049\u2122\u2194-\u2199\u21a9\u21aa\u231a\u231b\u2328\u2388\u23cf\u23e9-\u23f3"
+    "\u23f8-\u23fa\u24c2\u24dc\u25aa\u25ab\u25b6\u25c0\u25fb-\u25fe\u2600-\u27bf\u2934\u2935"
+    "\u2b05-\u2b07\u2b1b\u2b1c\u2b50\u2b55\u3030\u303d\u3297\u3299\U0001f000-\U0001f0ff"
+    "\U0001f170-\U0001f19a\U0001f201-\U0001faff"
+)
+"""Unicode's ``Extended_Pictographic``, and other symbols of the blocks that it mostly fills."""
+_PICTOGRAPH: Final = f"[{_PICTOGRAPHS}][\U0001f3fb-\U0001f3ff\U000e0020-\U000e007f]*"
+_EMOJI: Final = f"{_PICTOGRAPH}(?:\u200d{_PICTOGRAPH})*|[\U0001f1e6-\U0001f1ff]{{2}}|[#*]\u20e3"
+"""Pictographs with their skin tones, tags and joiners, or a flag, or a keycap."""
+_INVISIBLE: Final = re.compile(
+    "[\xad\u034f\u061c\u180b-\u180f\u200c-\u200f\u202a-\u202e\u2060-\u206f\ufe00-\ufe0f\ufeff"
+    f"\U000e0100-\U000e01ef](?<!\u200d(?=[{_PICTOGRAPHS}]))"
+)
+"""Soft hyphens, joiners outside emoji, direction marks and variation selectors."""
 
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 _CONTROL_OR_SPACE: Final = re.compile("[\x00-\x20]")
@@ -45,10 +61,18 @@ _SPACE_IN_WORD: Final = "\x1f"
 
 
 @cache
-def _marks() -> str:
-    """Return the combining marks, for which Python's ``re`` has no class."""
-    characters = map(chr, range(0x300, 0x10000))
-    return "".join(c for c in characters if unicodedata.category(c)[0] == "M")
+def _category(name: str) -> str:
+    """Return the ranges of a general category, for which Python's ``re`` has no class."""
+    characters = map(chr, range(0x20000))
+    runs = groupby(characters, lambda character: unicodedata.category(character).startswith(name))
+    members = (list(run) for is_member, run in runs if is_member)
+    return "".join(f"{run[0]}-{run[-1]}" for run in members)
+
+
+@cache
+def _number_signs() -> re.Pattern[str]:
+    """Match superscripts, fractions and the like. ``re`` takes them for letters."""
+    return re.compile(f"[{_category('No')}]")
 
 
 @cache
@@ -57,11 +81,15 @@ def _word_pattern(is_ascii: bool) -> re.Pattern[str]:
     if is_ascii:
         joint = r"[.':](?<=[A-Za-z].)(?=[A-Za-z])|[.',;](?<=\d.)(?=\d)"
         return re.compile(rf"\w+(?:(?:{joint})\w+)*", re.ASCII)
-    unspaced = _HAN + _HIRAGANA + _KATAKANA
+    unspaced, marks = _HAN + _HIRAGANA + _KATAKANA, _category("M")
     letter, part = rf"[^\W\d_{unspaced}]", rf"[^\W{unspaced}]"
-    joint = rf"[.':\u2019\u00b7](?<={letter}.)(?={letter})|[.',;\u2019](?<=\d.)(?=\d)"
-    word = rf"{part}+(?:[{_marks()}]+{part}*|(?:{joint}){part}+)*"
-    return re.compile(rf"{word}|[{_KATAKANA}]+|[{_HAN}{_HIRAGANA}{_EMOJI}]")
+    joint = (
+        rf"[.':\u00b7\u05f4\u2018\u2019\u2027](?<=(?:{letter}|[{marks}]).)(?={letter})"
+        r"|[.',;\u066b\u066c\u2018\u2019](?<=\d.)(?=\d)"
+    )
+    word = rf"{part}+(?:[{marks}]+{part}*|(?:{joint}){part}+)*"
+    kana = rf"[{_KATAKANA}][{_KATAKANA}{_VOICING}]*|[{_HIRAGANA}][{_VOICING}]?"
+    return re.compile(rf"{word}|{kana}|[{_HAN}]|{_EMOJI}")
 
 
 def _standard(text: str) -> list[str]:
@@ -83,9 +111,10 @@ def _keyword(text: str) -> list[str]:
 
 def _bigrams(text: str) -> list[str]:
     """Split Chinese, Japanese and Korean into overlapping pairs, and other text into words."""
-    parts = re.split(
-        f"([{_HAN}{_HIRAGANA}{_KATAKANA}{_HANGUL}]+)", unicodedata.normalize("NFKC", text).lower()
-    )
+    # Symbols stay as they are: the normal form of a trademark sign would join the word before it.
+    foldable = rf"[\w\u0300-\u036f\u2e80-\u2fdf{_VOICING}\uff01-\uff5e]+"
+    text = re.sub(foldable, lambda run: unicodedata.normalize("NFKC", run[0]), text)
+    parts = re.split(f"([{_HAN}{_HIRAGANA}{_KATAKANA}{_HANGUL}]+)", text.lower())
     words = _standard(parts[0])
     for run, rest in zip(parts[1::2], parts[2::2], strict=True):
         words += [run[at : at + 2] for at in range(max(len(run) - 1, 1))]
@@ -132,7 +161,10 @@ class Analyzer:
         >>> ANALYZERS["english"].words("Ada's engines")
         ['ada', 'engin']
         """
-        words = self.tokenize(self._cased(text))
+        text = self._cased(self.visible(text))
+        if not text.isascii() and self.tokenize not in (_whitespace, _keyword):
+            text = _number_signs().sub(" ", text)
+        words = self.tokenize(text)
         if not words or self.tokenize is _keyword:
             return words
         if len(text) > _MAX_WORD and max(map(len, words)) > _MAX_WORD:
@@ -153,8 +185,14 @@ class Analyzer:
 
     def normalize(self, text: str) -> str:
         """Normalize a part of a wildcard, fuzzy or range term, which is not split or stemmed."""
-        text = _CONTROL_OR_SPACE.sub(_SPACE_IN_WORD, self._cased(text))
+        text = _CONTROL_OR_SPACE.sub(_SPACE_IN_WORD, self._cased(self.visible(text) or text))
         return "".join(_library_filter("ascii_fold")(text)) if self.folds else text
+
+    def visible(self, text: str) -> str:
+        """Remove the invisible characters, if the tokenizer follows Unicode's word boundaries."""
+        if text.isascii() or self.tokenize in (_letters, _whitespace, _keyword):
+            return text
+        return _INVISIBLE.sub("", text)
 
     def _cased(self, text: str) -> str:
         if self.stem_language == "turkish":

@@ -274,7 +274,7 @@ class _Parser:
             else:
                 regex = "".join(
                     _WILDCARDS.get(piece) or patterns.literal(normalize(_unescape(piece)))
-                    for piece in _CHARACTER.findall(token.text)
+                    for piece in _CHARACTER.findall(self._analyzer.visible(token.text))
                 )
             accepts, size = patterns.compile_regex(regex)
         except ValueError as error:

@@ -50,7 +50,7 @@ _AUTOMATON_US: Final = 5_000
 """Compiling a pattern or a fuzzy word can take tens of milliseconds, however small the index."""
 _LOCKED_ROWS: Final = 128
 _FILE: Final = "entries"
-_FILE_VERSION: Final = 1
+_FILE_VERSION: Final = 2
 """Raise it when an analyzer's output changes, so that saved copies are rebuilt."""
 _FRAME_ROWS: Final = 4096
 

@@ -163,6 +163,13 @@ def test_stop_words_are_left_out_of_queries_but_keep_their_position():
     assert search(structure, "kings", "whitespace") == {}
 
 
+def test_invisible_characters_are_ignored_in_every_kind_of_clause():
+    structure = indexed([{"a": "data\xadbase"}, {"a": "data base"}])
+    for text in ("database", "data\xadbase", "data\xadb*", "*a\xadb?se", "data\xadbose~1"):
+        assert list(search(structure, text)) == [0], text
+    assert search(structure, "\xad~1") == {}
+
+
 def test_a_keyword_keeps_its_spaces_and_case():
     structure = indexed([{"a": "New York"}, {"a": "New"}, {"a": "𠀀" * 20_000}], "keyword")
     for text in ('"New York"', escape_query("New York"), r"New\ Y*", "/New .*/", "New?York"):
@@ -183,6 +190,17 @@ def test_a_keyword_keeps_its_spaces_and_case():
         ("standard", "ada@example.org 550e-41d4", "ada example.org 550e 41d4"),
         ("standard", "東京のタワーabc 한국어 हिन्दी", "東 京 の タワー abc 한국어 हिन्दी"),
         pytest.param("standard", "x" * 256, "x" * 255 + " x", id="long"),
+        ("standard", "Silben\xadtren\xadnung a\u2060b c\u200bd", "silbentrennung ab c d"),
+        ("standard", "کتاب\u200cها ශ්\u200dරී \u200fשלום\u200e", "کتابها ශ්රී שלום"),
+        ("standard", "area³ 5½ CO₂ ①st Ⅷ", "area 5 co st ⅷ"),
+        ("standard", "⌛⭕x ▶\ufe0f Brand® 🇳🇴🇸🇪", "⌛ ⭕ x ▶ brand ® 🇳🇴 🇸🇪"),
+        ("standard", "👋🏿👩\u200d🚀 x\u200d🚀 #\ufe0f\u20e3", "👋🏿 👩\u200d🚀 x 🚀 #\u20e3"),
+        ("standard", "rene\u0301's カ\u3099ス 𑀓𑀸𑀮", "rene\u0301's カ\u3099ス 𑀓𑀸𑀮"),
+        ("english", "walk\xading¹", "walk"),
+        ("simple", "area³", "area"),
+        ("whitespace", "a\xadb³", "a\xadb³"),
+        ("cjk", "Brand™ area³ shop℠ ｶﾞｽ 東\ufe00京", "brand ™ area shop ガス 東京"),
+        ("email", "ada@example.org²", "ada@example.org"),
         ("standard-folding", "Crème Straße", "creme strasse"),
         ("simple", "R2-D2's", "r d s"),
         ("stop", "the end", f"{GAP} end"),

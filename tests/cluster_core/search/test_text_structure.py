@@ -163,6 +163,14 @@ def test_a_saved_copy_loads_up_to_a_row_and_an_unusable_one_is_refused(tmp_path)
             other.load(folder, row_count)
 
 
+def test_a_copy_with_the_words_of_an_earlier_tokenizer_is_refused(tmp_path, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(module, "_FILE_VERSION", 1)
+        new().save(tmp_path)
+    with pytest.raises(ValueError, match="another format"):
+        new().load(tmp_path, 0)
+
+
 @pytest.mark.parametrize("query", ["/.*a.{8}/", "word~2"])
 def test_an_automaton_is_never_built_on_the_event_loop(query):
     structure = new()
