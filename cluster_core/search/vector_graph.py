@@ -64,6 +64,8 @@ class Graph:
         self._type, width = "f32", 4
         if options.is_quantized and dimensions >= _QUANTIZED_DIMENSIONS_MIN:
             self._type, width = ("i8", 1) if options.similarity is COSINE else ("bf16", 2)
+        self.resolution: Final = 1e-2 if width < 4 or options.similarity is COSINE else 1e-5
+        """Rounding blurs much smaller distances than this share of a vector's length."""
         self._segments: list[Index] = []
         self._lock = _FairLock()
         self.node_bytes: Final = _NODE_BYTES + 8 * options.m + width * dimensions

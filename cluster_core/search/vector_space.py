@@ -2,7 +2,8 @@
 
 Every vector has a slot in a single-precision matrix, from which all scores are computed. A large
 space also has an HNSW graph, which proposes candidates. A vector is *pending* until it is in the
-graph, and pending vectors are always candidates.
+graph or is known as a copy of one that is (``vector_copies.py``). Pending vectors are always
+candidates.
 
 A slot is reused only after its row was removed, when no search sees that row. The row that takes
 its place is newer than every running search, so searches need no lock on the matrix.
@@ -19,6 +20,7 @@ import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.matrix import Matrix
+from cluster_core.search.vector_copies import CopyGroups
 from cluster_core.search.vector_graph import Graph, GraphOptions
 
 __all__ = ["SEARCH_WIDTH", "VectorSpace"]
@@ -49,6 +51,8 @@ class VectorSpace:
         self._options = options
         self._matrix = Matrix(dimensions)
         self._graph: Graph | None = None
+        self._groups: CopyGroups | None = None
+        """Exists from before the graph does."""
         self._lock = Lock()
         """Guards changes to the fields below."""
         self._end = 0
@@ -63,9 +67,11 @@ class VectorSpace:
 
     @property
     def size_bytes(self) -> int:
-        node_bytes = 0 if self._graph is None else self._graph.node_bytes
-        linked = self._end - len(self._pending)
-        return 4 * self._dimensions * self._end + self._rows.nbytes + node_bytes * linked
+        size = 4 * self._dimensions * self._end + 2 * self._rows.nbytes
+        if (graph := self._graph) is not None and (groups := self._groups) is not None:
+            linked = self._end - len(self._pending) - groups.copy_count
+            size += graph.node_bytes * linked + groups.size_bytes
+        return size
 
     @property
     def backlog(self) -> int:
@@ -90,21 +96,35 @@ class VectorSpace:
     def remove(self, rows: Array) -> None:
         """Remove those of ``rows`` that are in this space."""
         slots = np.isin(self._rows[: self._end], rows).nonzero()[0]
-        if self._graph is not None:
-            self._graph.remove(slots[~np.isin(slots, self._pending)])
+        is_pending = np.isin(slots, self._pending)
+        freed = [slots[is_pending]]
         with self._lock:
             self._rows[slots] = _FREE
             self._pending = self._pending[~np.isin(self._pending, slots)]
-            self._free += slots.tolist()
+        if self._graph is not None and self._groups is not None:
+            copies, leaders = self._groups.remove(slots[~is_pending], self._rows == _FREE)
+            self._graph.remove(leaders)
+            freed += copies, leaders
+        with self._lock:
+            self._free += np.sort(np.concatenate(freed)).tolist()
 
     def maintain(self) -> None:
         """Move the oldest pending vectors into the graph."""
-        if self._graph is None:
-            self._graph = Graph(self._dimensions, self._options)
-        slots = np.sort(self._pending[: _STEPS_AT_A_TIME * self._graph.step_size])
-        self._graph.add(slots, self._matrix.take(slots))
+        graph, groups = self._linked()
+        slots = np.sort(self._pending[: _STEPS_AT_A_TIME * graph.step_size])
+        vectors = self._matrix.take(slots)
+        is_leader = groups.add(slots, vectors)
+        graph.add(slots[is_leader], vectors[is_leader])
         with self._lock:
             self._pending = self._pending[len(slots) :]
+
+    def _linked(self) -> tuple[Graph, CopyGroups]:
+        """Return the graph and its groups, which the first call creates."""
+        if self._graph is None or self._groups is None:
+            graph = Graph(self._dimensions, self._options)
+            self._groups = CopyGroups(self._dimensions, graph.resolution)
+            self._graph = graph
+        return self._graph, self._groups
 
     # Searches.
 
@@ -112,7 +132,8 @@ class VectorSpace:
         graph = self._graph
         if graph is None or limit is None or not self._is_faster(graph, _width(limit), len(self)):
             return _exact_cost(len(self), self._dimensions)
-        scoring = _exact_cost(len(self._pending) + 2 * limit, self._dimensions)
+        copies = self._linked()[1].copy_count
+        scoring = _exact_cost(len(self._pending) + copies + 2 * limit, self._dimensions)
         waiting = _BUSY_US if graph.is_busy else 0
         return int(graph.cost(_width(limit))) + scoring + waiting
 
@@ -132,12 +153,28 @@ class VectorSpace:
         visible = min(int(np.count_nonzero(is_visible)), len(self))
         width, wanted = _width(limit) * len(self) // max(visible, 1), 2 * limit + _SPARE_CANDIDATES
         while self._is_faster(graph, width, visible - len(pending)):
-            found = self._visible(graph.nearest(vector, width), is_visible)[:wanted]
-            if len(found) == wanted:
+            found = self._members(graph.nearest(vector, width), wanted, is_visible)
+            if found is not None:
                 if len(pending):
                     return np.union1d(found, self._visible(pending, is_visible))
-                return np.sort(found)
+                return found
             width *= 4
+        return None
+
+    def _members(self, leaders: Array, wanted: int, is_visible: Array) -> Array | None:
+        """Return the visible slots of the first ``wanted`` groups that have any, in order."""
+        groups = self._linked()[1]
+        found = self._visible(leaders, is_visible)
+        if not groups.copy_count:
+            return np.sort(found[:wanted]) if len(found) >= wanted else None
+        visible_leaders, members = set(found.tolist()), []
+        for leader in leaders.tolist():
+            slots = [leader] if leader in visible_leaders else []
+            if len(copies := groups.copies_of(leader)):
+                slots += self._visible(copies, is_visible).tolist()
+            members += slots
+            if slots and not (wanted := wanted - 1):
+                return np.unique(members)
         return None
 
     def _is_faster(self, graph: Graph, width: int, count: int) -> bool:
@@ -162,8 +199,9 @@ class VectorSpace:
         with stem.with_suffix(".vectors").open("wb") as file:
             for run in self._matrix.runs(np.arange(len(rows))):
                 file.write(run.data)
-        if self._graph is not None:
+        if self._graph is not None and self._groups is not None:
             self._graph.save(stem)
+            self._groups.save(stem)
 
     def load(self, stem: Path, row_count: int) -> None:
         rows, pending = (
@@ -174,11 +212,14 @@ class VectorSpace:
             for slot in range(len(rows)):
                 vector = np.frombuffer(file.read(4 * self._dimensions), np.float32)
                 self._matrix.put(slot, vector.reshape(self._dimensions))
-        if len(linked := np.setdiff1d((rows != _FREE).nonzero()[0], pending)):
-            self._graph = Graph(self._dimensions, self._options)
-            self._graph.load(stem, linked)
+        free = (rows == _FREE).nonzero()[0]
+        if len(grouped := np.setdiff1d((rows != _FREE).nonzero()[0], pending)):
+            graph, groups = self._linked()
+            groups.load(stem, grouped)
+            graph.load(stem, groups.leaders)
+            free = np.setdiff1d(free, groups.leaders)
         self._rows, self._end, self._pending = rows, len(rows), pending
-        self._free = (rows == _FREE).nonzero()[0].tolist()
+        self._free = free.tolist()
         self.remove(rows[(rows >= row_count) & (rows != _FREE)])
 
 

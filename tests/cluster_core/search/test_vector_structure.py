@@ -211,3 +211,60 @@ def test_a_saved_structure_is_loaded_up_to_a_row(tmp_path, graph_searches):
         with pytest.raises(ValueError):  # noqa: PT011
             structure_of().load(tmp_path, kept)
         file.write_bytes(content)
+
+
+@pytest.mark.parametrize(
+    ("similarity", "scale", "noise"), [("euclidean", 0, 0), ("cosine", 9, 0), ("cosine", 0, 1e-5)]
+)
+def test_copies_are_linked_once_and_hide_nothing(similarity, scale, noise, graph_searches):
+    structure = structure_of(similarity, **{"hnsw.ef_construction": 32})
+    vectors, rng, rows = embeddings(COUNT), np.random.default_rng(0), np.arange(COUNT)
+    copies = rows[::2]
+    vectors[copies] = vectors[0] * (1 + scale * rng.random((len(copies), 1)))
+    vectors[copies] += noise * rng.standard_normal((len(copies), DIMENSIONS))
+    add(structure, 0, vectors)
+    settle(structure)
+    linked = structure._spaces[DIMENSIONS]._graph.nearest(np.float32(vectors[0]), 500)
+    assert 1 <= np.isin(linked, copies).sum() <= (16 if noise else 1)
+    graph_searches.clear()
+    for row in rows[1::32]:
+        assert (
+            structure.search(structure.parse(vectors[row].tolist()), 1, rows >= 0, []).rows == row
+        )
+    hits = structure.search(structure.parse(vectors[0].tolist()), 10, rows >= 0, [])
+    assert np.isin(hits.rows, copies).sum() == 10
+    assert graph_searches
+
+
+def test_copies_outlive_the_linked_one_and_a_restart(tmp_path, graph_searches):
+    def nearest(structure, is_visible):
+        graph_searches.clear()
+        hits = structure.search(structure.parse(vectors[0].tolist()), 5, is_visible, [])
+        assert graph_searches
+        return hits.rows[hits.scores == 1].tolist()
+
+    saved, loaded = (structure_of(**{"hnsw.ef_construction": 32}) for _ in range(2))
+    vectors, rows = embeddings(COUNT + 9), np.arange(COUNT + 9)
+    vectors[[1, 2, 3, -1]] = vectors[0]
+    add(saved, 0, vectors[:COUNT])
+    settle(saved)
+    assert nearest(saved, rows >= 0) == [0, 1, 2, 3]
+    assert nearest(saved, rows >= 3) == [3]
+    saved.remove(np.array([0, 2]))
+    saved.save(tmp_path)
+    loaded.load(tmp_path, COUNT)
+    for structure in (saved, loaded):
+        add(structure, COUNT, vectors[COUNT:-1])
+        settle(structure)
+        assert nearest(structure, rows >= 0) == [1, 3]
+        structure.remove(np.array([1, 3]))
+        settle(structure)
+        assert nearest(structure, rows >= 0) == []
+        add(structure, rows[-1], vectors[-1:])
+        settle(structure)
+        assert nearest(structure, rows >= 0) == [rows[-1]]
+        assert len(structure._spaces[DIMENSIONS]) == len(rows) - 4
+
+    (tmp_path / f"{DIMENSIONS}.cells.npy").unlink()  # as in a copy that links every vector
+    with pytest.raises(ValueError, match="cannot read the vector index"):
+        structure_of().load(tmp_path, COUNT)
