@@ -15,17 +15,24 @@ long for them.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import ClassVar, NamedTuple, Protocol, TypeVar
+from typing import ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from cluster_core.columns.arrays import Array
 from cluster_core.graph.model.values import Value
 
-__all__ = ["Hits", "Structure"]
+__all__ = ["Hits", "Spend", "Structure", "unmetered"]
 
 Entry = TypeVar("Entry")
 Query = TypeVar("Query")
+
+Spend: TypeAlias = Callable[[float], None]
+"""Counts about so many microseconds of a search's work, and raises an exception to end it."""
+
+
+def unmetered(work_us: float) -> None:
+    """Let a search run to its end."""
 
 
 class Hits(NamedTuple):
@@ -69,8 +76,16 @@ class Structure(Protocol[Entry, Query]):
     def cost(self, query: Query, limit: int | None) -> int:
         """Estimate the duration of a search in microseconds, to decide where it runs."""
 
+    def working_bytes(self, query: Query, limit: int | None) -> int:
+        """Estimate the memory that a search needs while it runs."""
+
     def search(
-        self, query: Query, limit: int | None, is_visible: Array, extra: Sequence[Entry]
+        self,
+        query: Query,
+        limit: int | None,
+        is_visible: Array,
+        extra: Sequence[Entry],
+        spend: Spend = unmetered,
     ) -> Hits:
         """Return the best ``limit`` matches, or all, among the visible rows and ``extra``.
 
@@ -78,6 +93,8 @@ class Structure(Protocol[Entry, Query]):
         a structure may recognize it. However many rows are invisible, fewer than ``limit`` hits
         mean that there are no more. ``extra`` holds entries that only this search sees, such as a
         transaction's own writes. They are scored on the same scale.
+
+        No more than a second or a pass over the index lies between two calls of ``spend``.
         """
 
     def save(self, folder: Path) -> None:

@@ -18,7 +18,7 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.similarity import SIMILARITIES
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
-from cluster_core.search.structure import Hits
+from cluster_core.search.structure import Hits, Spend, unmetered
 from cluster_core.search.vector_graph import GraphOptions
 from cluster_core.search.vector_space import VectorSpace
 
@@ -39,6 +39,7 @@ _DEFAULTS: Final[Mapping[str, Value]] = {
 }
 _INTEGERS_MAX: Final = {_DIMENSIONS: DIMENSIONS_MAX, _M: 512, _EF_CONSTRUCTION: 3_200}
 _SEARCH_US: Final = 30
+_SCORED_BYTES: Final = 48
 
 
 def vector_config(index_config: Mapping[str, Value]) -> dict[str, Value]:
@@ -142,8 +143,17 @@ class VectorStructure:
         space = self._spaces.get(len(query))
         return _SEARCH_US + (0 if space is None else space.cost(limit))
 
+    def working_bytes(self, query: Array, limit: int | None) -> int:
+        space = self._spaces.get(len(query))
+        return 0 if space is None else _SCORED_BYTES * space.scored_count(limit)
+
     def search(
-        self, query: Array, limit: int | None, is_visible: Array, extra: Sequence[Array]
+        self,
+        query: Array,
+        limit: int | None,
+        is_visible: Array,
+        extra: Sequence[Array],
+        spend: Spend = unmetered,
     ) -> Hits:
         rows, scores = EMPTY, np.zeros(0, np.float32)
         if (space := self._spaces.get(len(query))) is not None:

@@ -128,14 +128,18 @@ class VectorSpace:
 
     # Searches.
 
-    def cost(self, limit: int | None) -> int:
+    def scored_count(self, limit: int | None) -> int:
+        """Estimate the number of vectors that a search scores."""
         graph = self._graph
         if graph is None or limit is None or not self._is_faster(graph, _width(limit), len(self)):
-            return _exact_cost(len(self), self._dimensions)
-        copies = self._linked()[1].copy_count
-        scoring = _exact_cost(len(self._pending) + copies + 2 * limit, self._dimensions)
-        waiting = _BUSY_US if graph.is_busy else 0
-        return int(graph.cost(_width(limit))) + scoring + waiting
+            return len(self)
+        return min(len(self._pending) + self._linked()[1].copy_count + 2 * limit, len(self))
+
+    def cost(self, limit: int | None) -> int:
+        scoring = _exact_cost(count := self.scored_count(limit), self._dimensions)
+        if (graph := self._graph) is None or limit is None or count == len(self):
+            return scoring
+        return int(graph.cost(_width(limit))) + scoring + (_BUSY_US if graph.is_busy else 0)
 
     def search(self, vector: Array, limit: int | None, is_visible: Array) -> tuple[Array, Array]:
         """Return visible rows that include the best ``limit``, and their scores, in any order."""

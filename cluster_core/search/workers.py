@@ -5,8 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
+
+from cluster_core.search.structure import Spend, unmetered
 
 __all__ = ["SearchRuntime", "Workers"]
 
@@ -15,7 +19,26 @@ T = TypeVar("T")
 INLINE_US_MAX: Final = 2_000
 """Shorter work runs on the event loop, like any other slice of a statement."""
 
+_OVERRUN_US_MAX: Final = 10 * INLINE_US_MAX
+"""A search that has done this much work on the event loop starts again in a thread."""
 _FOREGROUND_THREADS: Final = 4
+
+
+class _Interrupted(Exception):
+    """Ends a search from within its ``spend``."""
+
+
+class _Meter:
+    """Interrupts a search once it has used up an allowance, which another thread may withdraw."""
+
+    def __init__(self, allowance_us: float) -> None:
+        self.allowance_us = allowance_us
+        self._spent_us = 0.0
+
+    def spend(self, work_us: float) -> None:
+        self._spent_us += work_us
+        if self._spent_us >= self.allowance_us:
+            raise _Interrupted
 
 
 class SearchRuntime(NamedTuple):
@@ -39,6 +62,19 @@ class Workers:
         if cost_us <= INLINE_US_MAX or not self._has_threads:
             return work()
         return await asyncio.get_running_loop().run_in_executor(self._foreground, work)
+
+    async def search(self, work: Callable[[Spend], T], cost_us: float) -> T:
+        """Run a search, which may be started twice. It stops soon after this call is cancelled."""
+        if not self._has_threads:
+            return work(unmetered)
+        if cost_us <= INLINE_US_MAX:
+            with suppress(_Interrupted):
+                return work(_Meter(_OVERRUN_US_MAX).spend)
+        meter = _Meter(float("inf"))
+        try:
+            return await self.foreground(partial(work, meter.spend))
+        finally:
+            meter.allowance_us = 0
 
     async def background(self, work: Callable[[], T]) -> T:
         """Run maintenance or file work. Calls run one at a time, in order, even if cancelled."""

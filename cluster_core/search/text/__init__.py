@@ -7,7 +7,9 @@ same code scores the entries that tantivy does not hold yet.
 - ``analyzers.py`` turns text into words, and ``entries.py`` packs the words of a property.
 - ``parser.py`` turns a query into the tree of ``query.py``, with the help of ``patterns.py``.
 - ``statistics.py`` counts words, and ``scoring.py`` decides what matches and with which score.
-- ``inverted_index.py`` wraps tantivy, and ``structure.py`` combines the parts.
+- ``inverted_index.py`` wraps tantivy. ``loads.py`` estimates the cost of a call to it, and
+  ``candidates.py`` divides a large query into several calls.
+- ``structure.py`` combines the parts.
 """
 
 from __future__ import annotations

@@ -8,9 +8,10 @@ never put a space or one of the markers below into a word.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 from typing import Final, TypeAlias
 
-__all__ = ["FILLER", "GAP", "PROBE", "Entry", "length_of", "pack", "unpack"]
+__all__ = ["FILLER", "GAP", "PROBE", "Entry", "length_of", "pack", "pass_us", "unpack"]
 
 Entry: TypeAlias = tuple[str, ...]
 """The packed words of each indexed property, which is called a field."""
@@ -28,6 +29,12 @@ def pack(words: Sequence[str]) -> str:
 
 def unpack(text: str) -> list[str]:
     return text[1:-1].split("  ") if text else []
+
+
+def pass_us(entries: Sequence[Entry]) -> float:
+    """Estimate the microseconds that looking for a word in one field of the entries takes."""
+    fields = len(entries[0]) if entries else 1
+    return len(entries) / 10 + sum(map(len, chain.from_iterable(entries))) / (500 * fields)
 
 
 def length_of(text: str) -> int:

@@ -11,32 +11,42 @@ has no threads and no buffers. Freeing an open writer would hold the interpreter
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from itertools import islice
 from typing import Any, Final, NamedTuple
 
+import numpy as np
 import tantivy
 from tantivy import Occur, Query
 
+from cluster_core.columns.arrays import Array
+from cluster_core.search.structure import Spend
 from cluster_core.search.text.entries import FILLER, GAP, PROBE, Entry
+from cluster_core.search.text.loads import has_small_automaton
 from cluster_core.search.text.query import (
     Boolean,
     Boost,
+    Everything,
     Fuzzy,
     Node,
-    Pattern,
     Phrase,
     Prefix,
+    Scan,
     Term,
 )
-from cluster_core.search.text.scoring import K1, boosted
+from cluster_core.search.text.scoring import K1, boosted, word_test
 from cluster_core.search.text.statistics import Weights, idf
 
-__all__ = ["Candidates", "InvertedIndex", "Reader"]
+__all__ = ["Candidates", "InvertedIndex", "Reader", "Translation"]
 
 _WRITER_BYTES: Final = 15_000_000
 """The smallest buffer that tantivy accepts."""
 _MAX_FILLERS: Final = 32
+_CLAUSE_US: Final = 10
 _PROBE_ROW: Final = -1
+_LISTED_WORDS_MAX: Final = 32_768
+"""A clause that needs a longer list of words makes every entry a candidate."""
 
 
 class Candidates(NamedTuple):
@@ -44,6 +54,15 @@ class Candidates(NamedTuple):
     bound: float
     """No other candidate scores higher."""
     total: int
+
+
+class Translation(NamedTuple):
+    """What the translation of a query needs from its search."""
+
+    weights: Weights
+    vocabulary: Callable[[int], Iterable[str]]
+    """Returns at least the visible words of a field."""
+    spend: Spend
 
 
 class InvertedIndex:
@@ -109,23 +128,43 @@ class Reader:
         rows = [row for row in found if row != _PROBE_ROW]
         return Candidates(rows, hits[-1][0] if hits else 0.0, result.count)
 
-    def translate(self, node: Node, weights: Weights, boost: float = 1.0) -> Query:
+    def scores(self, query: Query, end: int) -> Array:
+        """Return the score of each row below ``end``, which is 0 unless it matches."""
+        hits: Any = self._searcher.search(query, self.size, count=False).hits
+        rows: Any = self._searcher.fast_field_values("row", [address for _, address in hits])
+        scores = np.zeros(end + 1, np.float32)  # The last place is that of the probe's row.
+        scores[rows] = [score for score, _ in hits]
+        return scores[:end]
+
+    def translate(self, node: Node, translation: Translation, boost: float = 1.0) -> Query:
+        """Translate a query without slop, in which only terms exclude."""
+        weights = translation.weights
+        translation.spend(_CLAUSE_US)
         if isinstance(node, Term):
             return self._weighted(self._term(node), [node], weights, boost)
         if isinstance(node, Boost):
-            return self.translate(node.node, weights, boosted(boost, node.factor))
+            return self.translate(node.node, translation, boosted(boost, node.factor))
         if isinstance(node, Boolean):
-            clauses = [(Occur.Must, self.translate(n, weights, boost)) for n in node.must]
-            clauses += [(Occur.Should, self.translate(n, weights, boost)) for n in node.should]
-            clauses += [(Occur.MustNot, self._term(term)) for term in _terms(node.must_not)]
-            return Query.boolean_query(clauses)
+            kinds = (
+                (Occur.Must, node.must),
+                (Occur.Should, node.should),
+                (Occur.MustNot, node.must_not),
+            )
+            return Query.boolean_query(
+                [
+                    (occur, self.translate(child, translation, boost))
+                    for occur, children in kinds
+                    for child in children
+                ]
+            )
         if isinstance(node, Phrase):
-            if node.slop:  # tantivy measures slop differently.
-                return self.translate(Boolean([*node.terms], [], []), weights, boost)
             words: list[Any] = list(zip(node.offsets, (t.word for t in node.terms), strict=True))
             phrase = Query.phrase_query(self._schema, self._names[node.terms[0].field], words)
             return self._weighted(phrase, node.terms, weights, boost)
-        return Query.const_score_query(self._scan(node), boost)
+        matches = (
+            Query.all_query() if isinstance(node, Everything) else self._scan(node, translation)
+        )
+        return Query.const_score_query(matches, boost)
 
     def _term(self, term: Term) -> Query:
         return Query.term_query(self._schema, self._names[term.field], term.word, "freq")
@@ -139,22 +178,21 @@ class Reader:
         slack = max(weights.average_lengths[field] / self._average_lengths[field], 1)
         return Query.boost_query(query, boost * slack * exact / (own * (K1 + 1)))
 
-    def _scan(self, node: Node) -> Query:
-        if isinstance(node, Fuzzy):
-            name = self._names[node.field]
-            return Query.fuzzy_term_query(self._schema, name, node.word, node.edits)
-        if isinstance(node, Prefix):
-            name = self._names[node.field]
-            return Query.fuzzy_term_query(self._schema, name, node.prefix, 0, prefix=True)
-        if isinstance(node, Pattern):
-            name = self._names[node.field]
-            try:
+    def _scan(self, node: Scan, translation: Translation) -> Query:
+        """Match by an automaton, or else by a list of the words that pass the clause's test."""
+        name = self._names[node.field]
+        if has_small_automaton(node):
+            if isinstance(node, Fuzzy):
+                return Query.fuzzy_term_query(self._schema, name, node.word, node.edits)
+            if isinstance(node, Prefix):
+                return Query.fuzzy_term_query(self._schema, name, node.prefix, 0, prefix=True)
+            with suppress(ValueError):  # tantivy's automata have at most 1,000 states.
                 return Query.regex_query(self._schema, name, node.regex)
-            except ValueError:  # tantivy's automata have at most 1,000 states.
-                words = self._searcher.terms_with_prefix(name, "")
-                accepted = [word for word, _ in words if node.accepts(word)]
-                return Query.term_set_query(self._schema, name, accepted)
-        return Query.all_query()
+        accepted = filter(word_test(node, translation.spend), translation.vocabulary(node.field))
+        words = list(islice(accepted, _LISTED_WORDS_MAX + 1))
+        if len(words) > _LISTED_WORDS_MAX:
+            return Query.all_query()
+        return Query.term_set_query(self._schema, name, words)
 
     def _probe(self, name: str) -> dict[str, float]:
         """Read tantivy's statistics of a field, which only the explanation of a score reveals."""
@@ -166,15 +204,3 @@ class Reader:
             values[part["description"].partition(",")[0]] = part["value"]
             pending += part.get("details", ())
         return values
-
-
-def _terms(nodes: list[Node]) -> Iterator[Term]:
-    """Yield the terms that are enough to match one of the nodes.
-
-    Only those can exclude candidates: the translation of other nodes may match too much.
-    """
-    for node in nodes:
-        if isinstance(node, Term):
-            yield node
-        elif isinstance(node, Boolean) and not node.must and not node.must_not:
-            yield from _terms(node.should)

@@ -7,9 +7,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import lru_cache
 from typing import Final
 
-__all__ = ["ANY", "compile_regex", "is_within", "literal", "range_regex", "translate_regex"]
+__all__ = [
+    "ANY",
+    "compile_regex",
+    "is_within",
+    "literal",
+    "range_regex",
+    "translate_regex",
+    "unrolled_size",
+]
 
 ANY: Final = "(?s:.)"
 
@@ -18,6 +27,9 @@ _CLASSES: Final = {"d": "0-9", "w": "0-9A-Za-z_", "s": r"\x{1f}"}
 _OPERATORS: Final = {".": ANY, "@": f"(?:{ANY}*)", "(": "(?:"} | {c: c for c in ")|*+?"}
 _PIECE: Final = re.compile(r'\[(?:\\.|[^\]\\])+\]|"[^"]*"|\{\d+(?:,\d*)?\}|\\.|.', re.DOTALL)
 _CLASS_ITEM: Final = re.compile(r"(\\.|.)(?:-(\\.|.))?", re.DOTALL)
+_TRANSLATED: Final = re.compile(r"\(\?s:\.\)|\(\?:|\[.*?\]|\\x\{\w+\}|\{[\d,]+\}|.")
+_CLASS_SIZE: Final = 8
+"""A class of characters has a branch for each form of UTF-8 sequence."""
 
 
 def literal(text: str) -> str:
@@ -69,6 +81,32 @@ def compile_regex(regex: str) -> tuple[Callable[[str], object], int]:
         reason = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
         raise ValueError(reason.partition(":")[0]) from None
     return compiled.fullmatch, compiled.programsize
+
+
+@lru_cache(maxsize=256)
+def unrolled_size(regex: str) -> int:
+    """Estimate the size of a translated expression with its counted repetitions written out.
+
+    RE2's own size does not serve, since RE2 simplifies what tantivy does not.
+
+    >>> unrolled_size(translate_regex("a(b.){2,5}", str))
+    46
+    """
+    groups, last = [0], 0
+    for piece in _TRANSLATED.findall(regex):
+        if piece == "(?:":
+            groups.append(0)
+        elif piece == ")":
+            last = max(groups.pop(), 1)
+            groups[-1] += last
+        elif piece[0] == "{":
+            times = max(1, *map(int, re.findall(r"\d+", piece)))
+            groups[-1] += last * (times - 1)
+            last *= times
+        elif len(piece) > 1:
+            last = _CLASS_SIZE if piece == ANY or piece[0] == "[" else 1
+            groups[-1] += last
+    return groups[0]
 
 
 def range_regex(low: str | None, high: str | None) -> str:

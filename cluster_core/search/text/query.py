@@ -15,6 +15,7 @@ __all__ = [
     "Pattern",
     "Phrase",
     "Prefix",
+    "Scan",
     "Term",
     "TextQuery",
 ]
@@ -78,7 +79,9 @@ class Boolean:
     must_not: list[Node]
 
 
-Node: TypeAlias = Term | Phrase | Prefix | Pattern | Fuzzy | Everything | Boost | Boolean
+Scan: TypeAlias = Prefix | Pattern | Fuzzy
+"""A clause that can match any number of words."""
+Node: TypeAlias = Term | Phrase | Scan | Everything | Boost | Boolean
 
 
 class TextQuery(NamedTuple):

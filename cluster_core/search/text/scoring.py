@@ -16,7 +16,8 @@ from math import inf
 from operator import add
 from typing import Final
 
-from cluster_core.search.text.entries import GAP, Entry, length_of, unpack
+from cluster_core.search.structure import Spend
+from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack
 from cluster_core.search.text.patterns import is_within
 from cluster_core.search.text.query import (
     Boolean,
@@ -26,19 +27,37 @@ from cluster_core.search.text.query import (
     Pattern,
     Phrase,
     Prefix,
+    Scan,
     Term,
 )
 from cluster_core.search.text.statistics import Weights
 
-__all__ = ["K1", "boosted", "score"]
+__all__ = ["K1", "boosted", "score", "word_test"]
 
 K1: Final = 1.2
 _B: Final = 0.75
 _EXACT_LENGTHS: Final = 40
+_TEST_US: Final = 5
+_CHARACTERS_PER_US: Final = 50
+"""The speed of a loop over the words of a text."""
 
 
-def score(root: Node, entries: Sequence[Entry], weights: Weights) -> list[float]:
-    return array("f", _Scorer(entries, weights).score(root, 1.0)).tolist()
+def score(root: Node, entries: Sequence[Entry], weights: Weights, spend: Spend) -> list[float]:
+    return array("f", _Scorer(entries, weights, spend).score(root, 1.0)).tolist()
+
+
+def word_test(node: Scan, spend: Spend) -> Callable[[str], bool]:
+    """Return the test of whether a clause matches a word."""
+
+    def test(word: str) -> bool:
+        spend(_TEST_US)
+        if isinstance(node, Fuzzy):
+            return word != GAP and is_within(word, node.word, node.edits)
+        if isinstance(node, Pattern):
+            return word != GAP and bool(node.accepts(word))
+        return word.startswith(node.prefix)
+
+    return test
 
 
 def boosted(boost: float, factor: float) -> float:
@@ -53,12 +72,15 @@ def _rounded(length: int) -> int:
 
 
 class _Scorer:
-    def __init__(self, entries: Sequence[Entry], weights: Weights) -> None:
+    def __init__(self, entries: Sequence[Entry], weights: Weights, spend: Spend) -> None:
         self._entries = entries
         self._weights = weights
+        self._spend = spend
+        self._pass_us = pass_us(entries)
         self._norms: dict[int, list[float]] = {}
 
     def score(self, node: Node, boost: float) -> list[float]:
+        self._spend(self._pass_us)
         if isinstance(node, Term):
             field, needle = node.field, f" {node.word} "
             counts = [entry[field].count(needle) for entry in self._entries]
@@ -69,7 +91,8 @@ class _Scorer:
             return self.score(node.node, boosted(boost, node.factor))
         if isinstance(node, Phrase):
             field = node.terms[0].field
-            frequencies = [_phrase_frequency(node, entry[field]) for entry in self._entries]
+            texts = (entry[field] for entry in self._entries)
+            frequencies = [_phrase_frequency(node, text, self._spend) for text in texts]
             weight = sum(self._weights.idfs[term] for term in node.terms)
             return self._bm25(field, frequencies, boost * weight)
         return [boost * it for it in self._matches(node)]
@@ -78,15 +101,14 @@ class _Scorer:
         if isinstance(node, Prefix):
             needle = f" {node.prefix}"
             return [needle in entry[node.field] for entry in self._entries]
-        if isinstance(node, Pattern):
-            return self._has_word(node.field, node.accepts)
-        if isinstance(node, Fuzzy):
-            return self._has_word(node.field, lambda word: is_within(word, node.word, node.edits))
+        if isinstance(node, Pattern | Fuzzy):
+            test = cache(word_test(node, self._spend))
+            return [self._has_word(entry[node.field], test) for entry in self._entries]
         return [True] * len(self._entries)
 
-    def _has_word(self, field: int, accepts: Callable[[str], object]) -> list[bool]:
-        test = cache(lambda word: word != GAP and bool(accepts(word)))
-        return [any(map(test, unpack(entry[field]))) for entry in self._entries]
+    def _has_word(self, text: str, test: Callable[[str], bool]) -> bool:
+        self._spend(len(text) / _CHARACTERS_PER_US)
+        return any(map(test, unpack(text)))
 
     def _boolean(self, node: Boolean, boost: float) -> list[float]:
         totals = [0.0] * len(self._entries)
@@ -111,19 +133,27 @@ class _Scorer:
         return [it and weight * it / (it + norm) for it, norm in pairs]
 
 
-def _phrase_frequency(phrase: Phrase, text: str) -> float:
+def _phrase_frequency(phrase: Phrase, text: str, spend: Spend) -> float:
     """Count a phrase's occurrences. One that is off by ``n`` positions counts ``1 / (1 + n)``."""
-    if not all(f" {term.word} " in text for term in phrase.terms):
-        return 0
     places: dict[str, list[int]] = {term.word: [] for term in phrase.terms}
+    for word in places:
+        if f" {word} " not in text:
+            return 0
+        spend(len(text) / _CHARACTERS_PER_US / 10)
+    spend(len(text) / _CHARACTERS_PER_US)
     for at, word in enumerate(unpack(text)):
         if word in places:
             places[word].append(at)
     words = [(term.word, at) for term, at in zip(phrase.terms, phrase.offsets, strict=True)]
-    anchors = words if phrase.slop else words[:1]
-    starts = sorted({at - offset for word, offset in anchors for at in places[word]})
-    distances = (_distance(words, places, start, phrase.slop) for start in starts)
-    frequency = sum(1 / (1 + min(distance, 1000)) for distance in distances if distance is not None)
+    starts: set[int] = set()
+    for word, offset in words if phrase.slop else words[:1]:
+        spend(len(places[word]) / 10)
+        starts.update([at - offset for at in places[word]])
+    frequency = 0.0
+    for start in sorted(starts):
+        spend(len(words) / 2)
+        if (distance := _distance(words, places, start, phrase.slop)) is not None:
+            frequency += 1 / (1 + min(distance, 1000))
     return min(frequency, *map(len, places.values()))
 
 

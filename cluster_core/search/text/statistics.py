@@ -15,7 +15,8 @@ from typing import NamedTuple
 import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.search.text.entries import GAP, Entry, length_of, unpack
+from cluster_core.search.structure import Spend
+from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack
 from cluster_core.search.text.query import Term
 
 __all__ = ["Statistics", "Weights", "idf"]
@@ -50,12 +51,26 @@ class Statistics:
         return sum(map(len, self._frequencies))
 
     @property
+    def row_count(self) -> int:
+        return len(self._entries)
+
+    @property
     def backlog(self) -> int:
         """The number of rows by which the counts still differ from the last mask."""
         return len(self._unaligned)
 
     def frequency(self, term: Term) -> int:
         return self._frequencies[term.field].get(term.word, 0)
+
+    def distinct_words(self, field: int) -> int:
+        return len(self._frequencies[field])
+
+    def length(self, field: int) -> int:
+        return self._lengths[field]
+
+    def vocabulary(self, field: int) -> tuple[list[str], Array]:
+        """Return the counted words, and the rows of the last mask that may have others."""
+        return list(self._frequencies[field]), self._unaligned
 
     def average_lengths(self) -> list[float]:
         return [n / max(count, 1) for n, count in zip(self._lengths, self._documents, strict=True)]
@@ -93,17 +108,18 @@ class Statistics:
             characters -= self._toggle(int(self._unaligned[0])) + 16
             self._unaligned = self._unaligned[1:]
 
-    def weights(self, terms: Iterable[Term], extra: Sequence[Entry]) -> Weights:
+    def weights(self, terms: Iterable[Term], extra: Sequence[Entry], spend: Spend) -> Weights:
         """Return the statistics of the counted rows and ``extra`` together."""
         documents, lengths = self._documents.copy(), self._lengths.copy()
         for entry in extra:
             for field, text in enumerate(entry):
                 documents[field] += bool(text)
                 lengths[field] += length_of(text)
-        idfs = {}
+        idfs, passing_us = {}, pass_us(extra)
         for term in terms:
             frequency = self.frequency(term)
             if extra:
+                spend(passing_us)
                 needle = f" {term.word} "
                 frequency += sum(needle in entry[term.field] for entry in extra)
             idfs[term] = idf(frequency, documents[term.field])

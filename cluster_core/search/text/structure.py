@@ -7,7 +7,8 @@ the rest. A saved copy holds the entries alone, and loading it indexes them agai
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from itertools import compress
 from pathlib import Path
 from typing import ClassVar, Final, NamedTuple
@@ -18,11 +19,13 @@ import numpy as np
 from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
-from cluster_core.search.structure import Hits
+from cluster_core.search.structure import Hits, Spend, unmetered
 from cluster_core.search.text.analyzers import analyzer_named
+from cluster_core.search.text.candidates import CandidateSearch
 from cluster_core.search.text.config import ANALYZER, text_config
-from cluster_core.search.text.entries import GAP, Entry, length_of, pack
-from cluster_core.search.text.inverted_index import InvertedIndex, Reader
+from cluster_core.search.text.entries import GAP, Entry, length_of, pack, unpack
+from cluster_core.search.text.inverted_index import InvertedIndex, Reader, Translation
+from cluster_core.search.text.loads import CALL_MAX, load_of
 from cluster_core.search.text.parser import parse_query
 from cluster_core.search.text.query import TextQuery
 from cluster_core.search.text.scoring import score
@@ -48,6 +51,7 @@ TOLERANCE: Final = 1.01
 
 _AUTOMATON_US: Final = 5_000
 """Compiling a pattern or a fuzzy word can take tens of milliseconds, however small the index."""
+_CANDIDATE_BYTES: Final = 160
 _LOCKED_ROWS: Final = 128
 _FILE: Final = "entries"
 _FILE_VERSION: Final = 2
@@ -176,8 +180,20 @@ class TextStructure:
         scored += matches // 10
         return int(100 + 30 * len(query.terms) + postings / 50 + scans + scored * per_entry)
 
+    def working_bytes(self, query: TextQuery, limit: int | None) -> int:
+        load = load_of(query.root, self._statistics)
+        candidates = self._live_rows
+        if load.fits and limit is not None:
+            candidates = min(candidates, limit + len(self._entries) - self._indexed.end)
+        return min(load.size_bytes, CALL_MAX.size_bytes) + _CANDIDATE_BYTES * candidates
+
     def search(
-        self, query: TextQuery, limit: int | None, is_visible: Array, extra: Sequence[Entry]
+        self,
+        query: TextQuery,
+        limit: int | None,
+        is_visible: Array,
+        extra: Sequence[Entry],
+        spend: Spend = unmetered,
     ) -> Hits:
         if limit == 0:
             return Hits(EMPTY, np.zeros(0))
@@ -185,22 +201,33 @@ class TextStructure:
         with self._lock:
             self._statistics.follow(is_visible)
             self._statistics.align(ALIGN_CHARACTERS)
-            weights = self._statistics.weights(query.terms, extra)
+            weights = self._statistics.weights(query.terms, extra, spend)
             recent = list(compress(range(end, len(self._entries)), visible[end:]))
         if reader is None:
-            return self._best(query, weights, limit, recent, extra)
-        translated = reader.translate(query.root, weights)
+            return self._best(query, weights, limit, recent, extra, spend)
+        translation = Translation(weights, partial(self._vocabulary, is_visible), spend)
+        ranking = CandidateSearch(reader, end, self._statistics, translation).ranking(query.root)
         count = reader.size if reader.size <= SMALL_INDEX else 1024 if limit is None else limit + 6
         while True:
-            rows, bound, total = reader.candidates(translated, count)
+            spend(min(count, reader.size))
+            rows, bound, total = ranking(count)
             if limit is None and total > count:
                 count = total
                 continue
             rows = sorted([row for row in rows if row < len(visible) and visible[row]])
-            hits = self._best(query, weights, limit, rows + recent, extra)
+            hits = self._best(query, weights, limit, rows + recent, extra, spend)
             if total <= count or (len(hits.rows) == limit and hits.scores[-1] * TOLERANCE >= bound):
                 return hits
             count *= 8
+
+    def _vocabulary(self, is_visible: Array, field: int) -> Iterator[str]:
+        with self._lock:
+            self._statistics.follow(is_visible)
+            words, uncounted = self._statistics.vocabulary(field)
+        yield from words
+        for row in uncounted:
+            if entry := self._entries[row]:
+                yield from unpack(entry[field])
 
     def _best(
         self,
@@ -209,6 +236,7 @@ class TextStructure:
         limit: int | None,
         rows: list[int],
         extra: Sequence[Entry],
+        spend: Spend,
     ) -> Hits:
         """Score ascending rows and extra entries. Of equal scores, the lower row comes first."""
         nothing = ("",) * len(self._properties)
@@ -216,7 +244,7 @@ class TextStructure:
         if extra:
             entries += extra
             rows = [*rows, *range(~0, ~len(extra), -1)]
-        scores = score(query.root, entries, weights)
+        scores = score(query.root, entries, weights, spend)
         matches = compress(range(len(scores)), scores)
         order = sorted(matches, key=scores.__getitem__, reverse=True)[:limit]
         return Hits(

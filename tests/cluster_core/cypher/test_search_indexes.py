@@ -3,9 +3,9 @@
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, SchemaError
-from cluster_core.errors import InvalidRequest
+from cluster_core.errors import InvalidRequest, TooLarge
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -200,3 +200,13 @@ async def test_a_few_hits_do_not_build_the_column_cache():
         call = "CALL db.index.vector.queryNodes('near', 5, [1, 1]) YIELD node, score "
         assert await value_of(node, call + "RETURN node.k ORDER BY score DESC LIMIT 3") == 1
         assert node.node.column_metrics.builds == 0
+
+
+async def test_the_automata_of_a_query_count_against_the_statements_memory():
+    limits = LimitConfig(cypher_memory_bytes_max=4 << 20)
+    async with single_node(ClusterConfig(partition_count=1, limits=limits)) as server:
+        await rows_of(server, SCHEMA[2])
+        await rows_of(server, "CREATE (:Doc {k: 1, text: 'quick fox'})")
+        assert await value_of(server, WORDS, q="quack~2 AND fix~2") == [1]
+        with pytest.raises(TooLarge, match="cypher_memory_bytes_max"):
+            await rows_of(server, WORDS, q="quack~2 " * 30)

@@ -2,11 +2,12 @@
 
 import random
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 
-from cluster_core.search.text import TextStructure
+from cluster_core.search.text import TextStructure, inverted_index, loads
 from cluster_core.search.text import structure as module
 from cluster_core.search.workers import INLINE_US_MAX
 
@@ -64,8 +65,14 @@ def scores(structure, text, is_visible, limit=None, extra=()):
     return dict(zip(hits.rows.tolist(), hits.scores.tolist(), strict=True))
 
 
+@pytest.mark.parametrize("is_divided", [False, pytest.param(True, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("seed", range(3))
-def test_results_depend_only_on_the_visible_entries(seed, monkeypatch):
+def test_results_depend_only_on_the_visible_entries(seed, is_divided, monkeypatch):
+    if is_divided:
+        monkeypatch.setattr(loads, "CALL_MAX", loads.Load(1e9, 5_000 * (seed + 1)))
+        monkeypatch.setattr(loads, "_AUTOMATON_BYTES_MAX", 30_000)
+        monkeypatch.setattr(loads, "_REGEX_SIZE_MAX", 9)
+        monkeypatch.setattr(inverted_index, "_LISTED_WORDS_MAX", 8)
     monkeypatch.setattr(module, "SMALL_INDEX", 0)
     rng = random.Random(seed)
     entries = random_entries(rng, 240)
@@ -176,3 +183,43 @@ def test_an_automaton_is_never_built_on_the_event_loop(query):
     structure = new()
     assert structure.cost(structure.parse(query), 10) > INLINE_US_MAX
     assert structure.cost(structure.parse("word"), 10) <= INLINE_US_MAX
+
+
+def test_a_listed_clause_finds_words_that_the_statistics_lack(monkeypatch):
+    structure, rows = new(), np.arange(40)
+    structure.add(0, [structure.entry_of({"a": f"w{row}"}) for row in rows])
+    drain(structure)
+    assert list(scores(structure, "/w.{1,60}/", rows < 1)) == [0]
+    monkeypatch.setattr(module, "ALIGN_CHARACTERS", 1)
+    assert list(scores(structure, "/w.{1,60}/", rows >= 0)) == rows.tolist()
+
+
+@pytest.mark.parametrize("suffix", ["~", "*"])
+def test_no_automaton_is_built_for_a_long_word_of_many_scripts(suffix, monkeypatch):
+    word = "".join(chr(0x20000 + 64 * at) for at in range(240))
+    structure = TextStructure(["a"], {"fulltext.analyzer": "keyword"})
+    structure.add(0, [structure.entry_of({"a": text}) for text in (word[9:], word + "x")])
+    structure.maintain()
+    monkeypatch.setattr(inverted_index, "Query", spy := Mock(wraps=inverted_index.Query))
+    assert list(scores(structure, word + suffix, np.ones(2, bool))) == [1]
+    assert not spy.fuzzy_term_query.called
+
+
+def test_many_fuzzy_words_are_searched_in_calls_that_fit_the_charged_memory(monkeypatch):
+    words = [f"{'longword' * 4}{number}" for number in range(10, 26)]
+    structure, sizes = new(), []
+    structure.add(0, [structure.entry_of({"b": text}) for text in (words[0], " ".join(words))])
+    structure.maintain()
+    monkeypatch.setattr(inverted_index, "Query", spy := Mock(wraps=inverted_index.Query))
+    search = inverted_index.Reader.scores
+
+    def recorded(*arguments):
+        sizes.append(sum(call.args[3] == 2 for call in spy.fuzzy_term_query.call_args_list))
+        spy.reset_mock()
+        return search(*arguments)
+
+    monkeypatch.setattr(inverted_index.Reader, "scores", recorded)
+    text = " AND ".join(f"{word}~2" for word in words)
+    assert list(scores(structure, text, np.ones(2, bool))) == [1, 0]
+    assert sum(sizes) == 32 > max(sizes)
+    assert max(sizes) << 20 < structure.working_bytes(structure.parse(text), 10) < 33 << 20

@@ -144,8 +144,9 @@ class IndexSearch:
         while wanted:
             cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
             search = partial(structure.search, parsed, wanted, is_visible, extra)
-            hits = await workers.foreground(search, cost_us)
-            keep(_HIT_BYTES * len(hits.rows))
+            keep(working_bytes := structure.working_bytes(parsed, wanted))
+            hits = await workers.search(search, cost_us)
+            keep(_HIT_BYTES * len(hits.rows) - working_bytes)
             new = hits
             if len(seen):
                 # Concurrent changes may have shifted the scores, which must keep descending.
