@@ -19,6 +19,8 @@ __all__ = ["Found", "Searcher", "searcher_of"]
 
 _CACHED_MAX: Final = 32
 _MATCH_WORK: Final = 12
+_GROUPS_PER_STEP: Final = 16
+"""RE2 copies the positions of all groups in a step. Each so many cost as much as the step."""
 _SKIPPED: Final = r"(?:\C(?s:.)\C)*?"
 """In a padded text, a match must start at the first padding byte of a character."""
 
@@ -56,13 +58,14 @@ class Searcher:
         raw, width = padded.encode(errors="replace"), 3 if self._is_padded else 1
         program = self._compiled if text else self._for_empty_text
         search, size = program.match if self._is_padded else program.search, program.programsize
+        weight = size * max(self.groups // _GROUPS_PER_STEP, 1)
         steps = offset = position = 0  # ``offset`` in bytes is ``position`` in characters
         reach = len(raw)
         while True:
-            if (steps := steps + reach * size) > STEPS_MAX:
+            if (steps := steps + reach * weight) > STEPS_MAX:
                 message = "this string is too long for this regular expression: use a simpler one"
                 raise TooLarge(message, limit=STEPS_MAX)
-            charge(_MATCH_WORK + self.groups + reach * size // 100)
+            charge(_MATCH_WORK + self.groups + reach * weight // 100)
             if (match := search(raw, offset)) is None:
                 return
             begin, finish = match.span(1)

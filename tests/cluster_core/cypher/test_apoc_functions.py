@@ -288,6 +288,13 @@ async def test_bad_or_excessive_arguments_are_refused(town, call, error):
         await value_of(town, f"RETURN apoc.{call}")
 
 
+def test_the_groups_of_a_pattern_count_towards_the_bound_of_a_search():
+    searcher, text = searcher_of("(x*)" * 500), "x" * 5_000
+    assert next(searcher.find_all(text[:9], lambda work: None)).end == 9
+    with pytest.raises(TooLarge, match="too long for this regular expression"):
+        next(searcher.find_all(text, lambda work: None))
+
+
 def test_a_search_finds_what_a_backtracking_engine_finds():
     """On these patterns and texts, Python's rules are the same as Java's."""
     chance = random.Random(0)
