@@ -62,17 +62,20 @@ _SPACE_IN_WORD: Final = "\x1f"
 
 @cache
 def _category(name: str) -> str:
-    """Return the ranges of a general category, for which Python's ``re`` has no class."""
+    """Return a pattern for a general category, for which Python's ``re`` has no class."""
     characters = map(chr, range(0x20000))
     runs = groupby(characters, lambda character: unicodedata.category(character).startswith(name))
     members = (list(run) for is_member, run in runs if is_member)
-    return "".join(f"{run[0]}-{run[-1]}" for run in members)
+    ranges = [f"{run[0]}-{run[-1]}" for run in members]
+    basic = "".join(span for span in ranges if span < "\U00010000")
+    # ``re`` tries the ranges beyond the basic plane one by one, so most characters avoid them.
+    return f"(?:[{basic}\U00010000-\U0001ffff](?<=[{''.join(ranges)}]))"
 
 
 @cache
 def _number_signs() -> re.Pattern[str]:
     """Match superscripts, fractions and the like. ``re`` takes them for letters."""
-    return re.compile(f"[{_category('No')}]")
+    return re.compile(_category("No"))
 
 
 @cache
@@ -84,10 +87,10 @@ def _word_pattern(is_ascii: bool) -> re.Pattern[str]:
     unspaced, marks = _HAN + _HIRAGANA + _KATAKANA, _category("M")
     letter, part = rf"[^\W\d_{unspaced}]", rf"[^\W{unspaced}]"
     joint = (
-        rf"[.':\u00b7\u05f4\u2018\u2019\u2027](?<=(?:{letter}|[{marks}]).)(?={letter})"
+        rf"[.':\u00b7\u05f4\u2018\u2019\u2027](?<=(?:{letter}|{marks}).)(?={letter})"
         r"|[.',;\u066b\u066c\u2018\u2019](?<=\d.)(?=\d)"
     )
-    word = rf"{part}+(?:[{marks}]+{part}*|(?:{joint}){part}+)*"
+    word = rf"{part}+(?:{marks}+{part}*|(?:{joint}){part}+)*"
     kana = rf"[{_KATAKANA}][{_KATAKANA}{_VOICING}]*|[{_HIRAGANA}][{_VOICING}]?"
     return re.compile(rf"{word}|{kana}|[{_HAN}]|{_EMOJI}")
 
