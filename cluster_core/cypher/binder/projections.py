@@ -62,10 +62,6 @@ class _ProjectionBinder:
         self.columns: dict[str, int] = {}
         self.computed: dict[str, int] = {}
         """The slots of keys and aggregates, by the ``repr`` of their expressions."""
-        self.consumerle: list[tuple[Expression, int]] = []
-        """Items that aggregate or declare variables, which can only be recognized by their
-        syntax.
-        """
 
     def bind(self) -> bound_tree.Projection:
         clause, result = self.clause, self.bound
@@ -82,9 +78,7 @@ class _ProjectionBinder:
         result.skip = bind_row_count(clause.skip, both, "SKIP")
         result.limit = bind_row_count(clause.limit, both, "LIMIT")
         if clause.where is not None:
-            result.where = self._after_projection(
-                bind_condition(clause.where, both), aggregates=False
-            )
+            result.where = self._condition(clause.where, both)
         for item in self.items:
             if not item.named and not clause.final:
                 message = "an expression in WITH needs a name: add AS …"
@@ -101,15 +95,11 @@ class _ProjectionBinder:
         return {name: slot for name, slot in self.columns.items() if name not in hidden}
 
     def _key(self, item: Item) -> int:
-        slots_before = len(self.info.names)
         value = bind(item.expression, self.scope)
-        has_variables = len(self.info.names) > slots_before
         slot = self._slot_for(value, item.name)
         self.bound.values.append((slot, value))
         if not isinstance(value, Slot):
             self.computed[repr(value)] = slot
-        if has_variables:
-            self.consumerle.append((item.expression, slot))
         return slot
 
     def _result(self, item: Item) -> int:
@@ -117,7 +107,6 @@ class _ProjectionBinder:
         if stray := self._dropped(value):
             raise self._ambiguous(stray)
         slot = self._slot_for(value, item.name)
-        self.consumerle.append((item.expression, slot))
         self.bound.results.append((slot, value))
         self.info.names[slot] = item.name
         return slot
@@ -134,18 +123,30 @@ class _ProjectionBinder:
         return Slot(self.computed[text], start=call.start)
 
     def _find(self, call: Call) -> Expression:
-        """Resolve an aggregate in ``ORDER BY``, which must also occur in a column."""
+        """Resolve an aggregate in ``ORDER BY`` or ``WHERE``, which must also occur in a column."""
         if (slot := self.computed.get(repr(call))) is not None:
             return Slot(slot, start=call.start)
         if self.bound.aggregates and (stray := self._dropped(call)):
             raise self._undefined(stray)
-        message = "ORDER BY can use only the aggregates that are among the columns"
+        message = "ORDER BY and WHERE can use only the aggregates that are among the columns"
         raise syntax_error("InvalidAggregation", message, call.start)
 
+    def _repeated_column(self, expression: Expression) -> Slot | None:
+        """Return the column that is written as ``expression``, even if it hides its variables."""
+        if isinstance(expression, Variable):
+            return None
+        names = (item.name for item in self.items if item.expression == expression)
+        return next((Slot(self.columns[name], start=expression.start) for name in names), None)
+
+    def _condition(self, expression: Expression, both: Scope) -> Expression:
+        if (column := self._repeated_column(expression)) is not None:
+            return require(column, Kind.BOOLEAN, self.info, "a condition")
+        condition = bind_condition(expression, both, self._find)
+        return self._after_projection(condition, aggregates=False)
+
     def _sort_key(self, expression: Expression, both: Scope) -> Expression:
-        for item, slot in self.consumerle:
-            if item == expression:
-                return Slot(slot)
+        if (column := self._repeated_column(expression)) is not None:
+            return column
         return self._after_projection(
             bind(expression, both, self._find), aggregates=is_aggregate(expression)
         )
