@@ -18,8 +18,7 @@ from itertools import compress
 from types import NoneType
 from typing import Any, Final
 
-from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.values import Datum, Node, Path, Relationship, kind_of
+from cluster_core.cypher.values import Datum, Node, Path, Relationship
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import (
     Date,
@@ -80,10 +79,11 @@ def unequal(left: Datum, right: Datum) -> bool | None:
 
 
 def is_in(value: Datum, items: Datum) -> bool | None:
+    """``IN``. As in Neo4j, ``items`` that is no list and not null stands for a list of itself."""
     if items is None:
         return None
     if type(items) is not list:
-        raise type_error(f"IN takes a list, not {kind_of(items)}")
+        return equal(value, items)
     if value is None:
         return None if items else False
     kind = type(value)

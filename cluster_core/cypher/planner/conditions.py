@@ -280,9 +280,8 @@ def _joined(equalities: list[tuple[str, Property, Expression]]) -> Expression | 
             items.append(value)
         elif isinstance(value, expressions.ListOf):
             items += value.items
-        else:  # like IN, the slice fails for a value that is neither a list nor null
-            whole = expressions.Slice(value, None, None)
-            lists.append(Call("coalesce", [whole, expressions.ListOf([])]))
+        else:  # like IN, `+` takes any other value than a list as one item
+            lists.append(Call("coalesce", [value, expressions.ListOf([])]))
     if len(lists) > _JOINED_LISTS_MAX:
         return None
     joined: Expression = expressions.ListOf(items)

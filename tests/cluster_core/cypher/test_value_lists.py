@@ -7,7 +7,6 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import transactions
-from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Conflict
 from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -102,9 +101,9 @@ async def test_other_alternatives_are_not_lost(node, condition, count):
 @pytest.mark.parametrize(
     "condition", ["n.id IN x", "n.id = 1 OR n.id IN x", "n.id = 1 OR n.id IN $x"]
 )
-async def test_in_still_refuses_what_is_not_a_list(node, condition):
-    with pytest.raises(CypherError, match="IN takes a list"):
-        await rows_of(node, f"UNWIND [$x] AS x MATCH (n:P) WHERE {condition} RETURN count(*)", x=5)
+async def test_in_takes_another_value_as_a_list_of_itself(node, condition):
+    statement = f"UNWIND [$x] AS x MATCH (n:P) WHERE {condition} RETURN n.id ORDER BY n.id"
+    assert await rows_of(node, statement, x=5) == [[1]] * ("OR" in condition) + [[5]]
 
 
 async def test_an_ordered_scan_stays_ordered(node):

@@ -9,7 +9,7 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import Digest
-from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.ids import as_integer_id, refuse_numbers
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
@@ -17,7 +17,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of, Search
-from cluster_core.cypher.values import Datum, Element, kind_of
+from cluster_core.cypher.values import Datum, Element
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.temporal import Date, DateTime, LocalDateTime
@@ -71,7 +71,9 @@ class ScanSpec:
                 continue
             if value is None:
                 return None, True
-            if operator == "in" and type(value) is list and len(value) < LITERALS_MAX:
+            if operator == "in" and type(value) is not list:
+                value = [value]
+            if operator == "in" and len(value) < LITERALS_MAX:
                 value = [it for it in value if it is not None]  # null equals nothing
             size = len(value) if type(value) is list else 1
             if literals + size >= LITERALS_MAX:
@@ -92,7 +94,7 @@ def _fits(operator: Operator, value: Datum) -> bool:
         return False
     if operator in ("starts_with", "contains"):
         return type(value) is str
-    return type(value) is list if operator == "in" else operator == "eq" or type(value) is not list
+    return operator in ("in", "eq") or type(value) is not list
 
 
 def _is_storable(value: Datum, bytes_max: int) -> bool:
@@ -266,14 +268,13 @@ class Seek(Stage):
         return ((row, values) for row, columns in choices for values in product(*columns))
 
     async def _items(self, value: Datum) -> list[Datum]:
-        """Return the distinct items that a property can equal, or the error for a non-list."""
+        """Return the distinct items that a property can equal, or the error in their place."""
         if value is None:
             return []
-        if type(value) is not list:
-            is_error = isinstance(value, CypherError)
-            return [value if is_error else type_error(f"IN takes a list, not {kind_of(value)}")]
+        if isinstance(value, CypherError):
+            return [value]
         run, items = self.run, {}
-        for item in value:
+        for item in value if type(value) is list else [value]:
             size = run.handle(item)
             if _is_storable(item, run.limits.entity_bytes_max):
                 items[order_key(item)] = item
@@ -315,9 +316,7 @@ class ByCid(Stage):
             yield batch
 
     async def _keys(self, value: Datum) -> dict[Digest | int, None]:
-        if self.several and value is not None and type(value) is not list:
-            raise type_error(f"IN takes a list, not {kind_of(value)}")
-        values = (value or ()) if self.several else (value,)
+        values = value if self.several and type(value) is list else (value,)
         takes_integers = self.by_id and self.run.function_context.integer_ids
         if self.by_id and not takes_integers:
             refuse_numbers(values)
