@@ -9,7 +9,7 @@ from typing import Final
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.clauses import Match, Query, Subquery
 from cluster_core.cypher.parser.expressions import Expression
-from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER, QUOTED, STRING
+from cluster_core.cypher.parser.lexer import END, NUMBER, PARAMETER, QUOTED, STRING
 from cluster_core.cypher.parser.numbers import number_of
 from cluster_core.cypher.parser.pattern_parser import PATH_OPENERS, SHORTEST, PatternParser
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
@@ -35,6 +35,9 @@ _AFTER_IS: Final = ("NOT", "NULL", "TYPED", ":", "NORMALIZED", *_NORMAL_FORMS)
 _CASE_OPERATORS: Final = ("=", "<>", "<", "<=", ">", ">=", "=~")
 _TRIMS: Final = {"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}
 _AFTER_VARIABLE: Final = frozenset((*_LEVELS, ")", ",", ".", "[", "{", ":"))
+_ONLY_AFTER_OPERAND: Final = frozenset((".", ":", "=", "<>", "<", "<=", ">", ">=", "*", "END"))
+_AFTER_CASE_SUBJECT: Final = frozenset(("WHEN", "THEN", "ELSE", "CASE", ",", ")", "]", "}", END))
+"""The search for the ``WHEN`` of a ``CASE`` ends at these."""
 
 
 class ExpressionParser(PatternParser):
@@ -177,7 +180,7 @@ class ExpressionParser(PatternParser):
             return expressions.Constant(_WORDS[self.take().key])
         if self.token.text in _FLOATS and self.key == self.token.text.upper():
             return expressions.Constant(_FLOATS[self.take().text])
-        if key == "CASE":
+        if key == "CASE" and self._begins_case():
             return self._case()
         if following == "{":
             return self._subquery() if key in ("EXISTS", "COUNT", "COLLECT") else self._projection()
@@ -315,6 +318,19 @@ class ExpressionParser(PatternParser):
                 has_case |= key == "CASE"
                 open_tests += has_case * ((key == "WHEN") - (key == "THEN"))
         return False
+
+    def _begins_case(self) -> bool:
+        """Tell ``CASE``, which leads to a ``WHEN``, from a variable of the same spelling."""
+        at, keys = self.position + 1, self.keys
+        if self.token.text not in self.variables or keys[at] == "CASE":
+            return True
+        if keys[at] in _ONLY_AFTER_OPERAND or keys[at - 2] == "CASE":
+            return False
+        while keys[at] not in _AFTER_CASE_SUBJECT or keys[at : at + 2] == ["CASE", "."]:
+            is_property = keys[at] == "." and self.tokens[at + 1].is_name
+            at = self.closing.get(at, at) + 1 + is_property
+        # In `THEN case WHEN`, only the letter case shows that the WHEN belongs to an outer CASE.
+        return keys[at] == "WHEN" and self.tokens[at].text.islower() == self.token.text.islower()
 
     def _case(self) -> Expression:
         self.take()

@@ -124,7 +124,7 @@ class _Parser(ExpressionParser):
     def _item(self) -> tree.Item:
         expression = self.expression()
         if self.accept("AS"):
-            item = tree.Item(expression, self.name(), True)
+            item = tree.Item(expression, self.variable().name, True)
         elif isinstance(expression, Variable):
             item = tree.Item(expression, expression.name, True)
         else:

@@ -39,6 +39,8 @@ class TokenStream:
         self.keys = [token.key for token in self.tokens]
         self.position = 0
         self.depth = 0
+        self.variables: set[str] = set()
+        """The names of the variables so far, of any scope."""
         self.closing = _closing(self.keys)
         """Maps the position of each opening bracket to that of its closing bracket."""
 
@@ -76,6 +78,7 @@ class TokenStream:
 
     def variable(self) -> Variable:
         token = self.token
+        self.variables.add(token.text)
         return Variable(self.name("a variable"), start=token.start, end=token.end)
 
     def separated(self, read: Callable[[], T], by: str = ",") -> list[T]:
