@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from dataclasses import replace
 from functools import cache, partial
 from typing import Final
@@ -47,6 +48,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return _case_of(subject, expression, builder)
         case expressions.Binary():
             expression = id_comparison(expression, builder.statement.id_aliases) or expression
+    if len(set(map(id, operands := list(expression.parts())))) < len(operands):
+        expression = expression.rebuilt(copy)  # operands are told apart by identity
     parts = {id(part): evaluator_of(part, builder) for part in expression.parts()}
     is_plain = all(isinstance(part, Plain) for part in parts.values())
     if not is_plain and (lazy := _lazy(expression, parts)) is not None:
