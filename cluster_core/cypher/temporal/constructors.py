@@ -148,11 +148,11 @@ def _fields(name: str, given: dict[str, Any]) -> Fields:
 
 
 def _start(fields: Fields) -> Parts:
-    """Return the parts that the base values in a map supply."""
+    """Return the parts that the base values in a map supply. An epoch is local to the zone."""
     start = Parts()
     for key, unit_ns in _EPOCH_NS.items():
         if key in fields:
-            start = parts_of(zoned(fields[key] * unit_ns, 0))
+            start = parts_of(zoned(fields[key] * unit_ns, fields.get("timezone", 0)))
     if "datetime" in fields:
         start = parts_of(fields["datetime"])
     if "time" in fields:
