@@ -46,7 +46,8 @@ _DATE: Final = r"""
       | -?(?P<ordinal>\d{3}) )?"""
 _TIME: Final = r"""
     (?P<hour>\d\d | \d(?=:))
-    (?: :?(?P<minute>\d\d) (?: :?(?P<second>\d\d) (?: [.,](?P<fraction>\d{1,9}) )? )? )?"""
+    (?: :?(?P<minute>\d\d | (?<=:)\d(?!\d))
+        (?: :?(?P<second>\d\d | (?<=:)\d) (?: [.,](?P<fraction>\d{1,9}) )? )? )?"""
 _OFFSET: Final = r"(?P<offset> Z | [+-][\d:]{2,8} )?"
 _ZONE: Final = r"(?: \[ (?P<zone>[A-Za-z][\w/+ -]{1,63}) \] )?"
 _AMOUNT: Final = r"([+-]?\d{1,20}(?:[.,]\d{1,20})?)"
