@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
+from dataclasses import dataclass
 from typing import Final, TypeVar, cast
 
 import numpy as np
 
-from cluster_core.cypher.runtime.batches import Batch, joined
-from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
+from cluster_core.cypher.runtime.context import BATCH, ExecutionContext
+from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.runtime.vectors import Numbers, integers
 
-__all__ = ["in_input_order"]
+__all__ = ["InterleavingStage", "in_input_order"]
 
 B = TypeVar("B", bound=Batch)
 
@@ -20,6 +22,34 @@ _GROUP_FACTOR: Final = 4
 _GROUPS_BEFORE_GROWTH: Final = 8
 """Groups grow again only after so many small ones, or skewed input would overflow all the time."""
 _ROWS_PER_WORK: Final = 50
+
+
+@dataclass(kw_only=True)
+class InterleavingStage(Stage):
+    """A stage on rows whose ``feed`` may interleave their outputs, and may be abandoned."""
+
+    order_tag: int | None = None
+    """A free slot, if the order of the input rows is kept."""
+
+    def accept(self, batch: Batch) -> Batches:
+        if self.order_tag is None or len(batch) == 1:
+            return super().accept(batch)
+        return self._in_order(RowBatch(batch.rows()))
+
+    def size_of(self, output: Batch) -> int:
+        return len(output)
+
+    async def _in_order(self, batch: Batch) -> Batches:
+        outputs = in_input_order(self.run, batch, self.order_tag, self._fed, self.size_of)
+        async with aclosing(outputs):
+            async for output in outputs:
+                for part in output.slices(BATCH):
+                    yield part
+
+    async def _fed(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+        async with aclosing(self.feed(batch.rows())) as outputs:
+            async for output in outputs:
+                yield RowBatch(output) if isinstance(output, list) else output
 
 
 async def in_input_order(

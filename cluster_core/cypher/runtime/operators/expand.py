@@ -14,6 +14,7 @@ from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.property_values import are_short, key_bytes, lookup_key, values_key
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.hops import (
     HOPS_AT_A_TIME,
     ID_BYTES_IN_SET,
@@ -38,7 +39,7 @@ _HOPS_PER_PAIR: Final = 100
 
 
 @dataclass
-class Expand(Stage):
+class Expand(InterleavingStage):
     way: HopSpec
 
     async def feed(self, rows: Rows) -> Batches:

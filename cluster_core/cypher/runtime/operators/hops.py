@@ -70,6 +70,11 @@ class HopSpec:
                     found.append(it)
         return found
 
+    def size_of(self, rows: Rows) -> int:
+        """Count the rows of a variable-length link, or their relationships if those are more."""
+        slot = self.slot
+        return max(len(rows), 0 if slot is None else sum(len(row[slot]) for row in rows))
+
     def rows_with_ends(self, rows: Rows) -> Rows:
         rows = with_nodes(rows, self.near)
         return with_nodes(rows, self.far) if self.closes else rows

@@ -14,6 +14,7 @@ from cluster_core.cypher.ids import as_integer_id, refuse_numbers
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of, Search
@@ -73,7 +74,7 @@ class ScanSpec:
                 return None, True
             if operator == "in" and type(value) is not list:
                 value = [value]
-            if operator == "in" and len(value) < LITERALS_MAX:
+            if operator == "in" and type(value) is list and len(value) < LITERALS_MAX:
                 value = [it for it in value if it is not None]  # null equals nothing
             size = len(value) if type(value) is list else 1
             if literals + size >= LITERALS_MAX:
@@ -125,7 +126,7 @@ def paired(slot: int, found: Iterable[tuple[Row, Iterable[Datum]]]) -> Iterator[
 
 
 @dataclass
-class Scan(Stage):
+class Scan(InterleavingStage):
     slot: int
     spec: ScanSpec
     first: int
