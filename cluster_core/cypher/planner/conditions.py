@@ -203,26 +203,27 @@ class Pattern:
         if link is None or (slots_of(expression.condition) - {own}) & self.graph.declares:
             return False
         if link.body is not None:
-            return self._moved_into_body(expression, link, link.body, of_nodes)
-        if of_nodes:  # the slot holds the relationship first, then each of its ends
+            self._move_into_body(expression, link, link.body, of_nodes)
+        elif of_nodes:  # the slot holds the relationship first, then each of its ends
             ends: list[Expression] = [Call(name, [Slot(own)]) for name in ("startnode", "endnode")]
             link.each.append((own, replace(expression, source=expressions.ListOf(ends))))
+        elif expression.name == "all":
+            link.each.append((own, expression.condition))
+        else:
+            link.each.append((own, expressions.Unary("NOT", expression.condition)))
+        if of_nodes:  # a path without relationships still has a node
+            if not link.shortest and self.graph.selector is None:
+                expression = replace(expression, source=expressions.ListOf([Slot(link.left)]))
             self.pushed_into_expand.add(self.add(expression))
-            return True
-        holds = expression.condition
-        link.each.append(
-            (own, holds if expression.name == "all" else expressions.Unary("NOT", holds))
-        )
         return True
 
-    def _moved_into_body(
+    def _move_into_body(
         self, quantifier: expressions.Quantifier, link: Link, body: Graph, of_nodes: bool
-    ) -> bool:
+    ) -> None:
         members = [own for own, group in link.groups.items() if Slot(group) == quantifier.source]
         members = members or (body.nodes if of_nodes else [it.slot for it in body.links])
         each = [replace(quantifier, source=expressions.ListOf([Slot(it)])) for it in members]
         link.body = replace(body, conditions=[*body.conditions, *each])
-        return not of_nodes  # a path without repetitions still has a node
 
     def _link_of(self, source: Expression) -> tuple[Link | None, bool]:
         """Return the variable-length link that ``source`` lists, and True if it lists nodes."""

@@ -12,6 +12,7 @@ from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
+from cluster_core.cypher.planner.demand import measured_slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime.expressions import evaluators, kernels, vectorized
@@ -46,6 +47,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
             return _loop(expression, builder)
         case expressions.Case(subject) if subject is not None:
             return _case_of(subject, expression, builder)
+        case expressions.Call() if (slot := measured_slot(expression)) in builder.statement.lengths:
+            return evaluator_of(builder.statement.lengths[slot], builder)
         case expressions.Binary():
             expression = id_comparison(expression, builder.statement.id_aliases) or expression
     if len(set(map(id, operands := list(expression.parts())))) < len(operands):

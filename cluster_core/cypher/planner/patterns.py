@@ -15,6 +15,7 @@ from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition, Pattern
+from cluster_core.cypher.planner.demand import is_volatile
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
@@ -37,9 +38,10 @@ from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.operators import expand, scans
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE, HopSpec
 from cluster_core.cypher.runtime.operators.rows import Filter, PatternFilter
+from cluster_core.cypher.runtime.paths.reach import Reach, RepeatReach
 from cluster_core.cypher.runtime.paths.repeat import Repeat
 from cluster_core.cypher.runtime.paths.shortest_path import Shortest
-from cluster_core.cypher.runtime.paths.var_length import Reach, Trails
+from cluster_core.cypher.runtime.paths.var_length import Trails
 from cluster_core.cypher.store import Index, Of
 from cluster_core.scan.plan import OrderBy
 
@@ -47,6 +49,8 @@ __all__ = ["Supply", "plan_graph"]
 
 _PUSHED_MAX: Final = 16
 _FIRST_PAGE_MIN: Final = 16
+_PRUNED_STEPS_MIN: Final = 3
+"""A search after an enumerated prefix pays only if the bounds differ by so many steps."""
 _STORE_ROWS_MIN: Final = 64
 _STORE_ROWS_SHARE: Final = 200
 """A lookup in the store takes as long as scanning this many cached rows with a closure."""
@@ -82,6 +86,8 @@ class _GraphPlanner:
         self.formatter = builder.statement.formatter
         self.pattern = Pattern(graph)
         self.unbound = set(graph.declares)
+        for slot in graph.declares:  # a subquery in a condition may be planned twice
+            builder.statement.lengths.pop(slot, None)
         self.pending = self.pattern.conditions
         each = replace(graph, links=self.pattern.links).link_conditions
         self.needed_by_links = set().union(*map(slots_of, each))
@@ -122,25 +128,36 @@ class _GraphPlanner:
 
     # Slot liveness
 
+    def _is_consumed(self, slot: int) -> bool:
+        """Return True if a later clause needs more of the slot than its least length."""
+        if (slots := self.demand.slots) is None:
+            return self.builder.statement.uses[slot] > 0
+        return slot in slots or slot in self.demand.minimized
+
     def _is_demanded(self, slot: int) -> bool:
-        slots = self.demand.slots
-        return self.builder.statement.uses[slot] > 0 if slots is None else slot in slots
+        return self._is_consumed(slot) or slot in self.demand.measured
 
     def _is_wanted(self, slot: int) -> bool:
+        return self._is_read(slot) or slot in self.demand.measured
+
+    def _is_read(self, slot: int) -> bool:
         return (
-            self._is_demanded(slot)
+            self._is_consumed(slot)
             or slot in self.needed_by_links
             or any(slot in it.needs for it in self.pending)
         )
 
     def _needs_relationships(self, link: Link) -> bool:
         """Return True if the link's relationships are needed, if only for uniqueness checks."""
-        later = (it for it in self.pattern.links if it is not link and it not in self.walked)
         return (
             self._is_wanted(link.slot)
             or any(link.slot in path.links for path in self.paths)
-            or any(_overlap(link, other) for other in later)
+            or self._overlaps_later(link)
         )
+
+    def _overlaps_later(self, link: Link) -> bool:
+        later = (it for it in self.pattern.links if it is not link and it not in self.walked)
+        return any(_overlap(link, other) for other in later)
 
     # Conditions and paths
 
@@ -422,32 +439,95 @@ class _GraphPlanner:
 
     def _trails(self, follow: Follow, last: bool) -> None:
         way = self._hop_spec(follow)
-        by_ends = self.demand.distinct and way.slot is None and not (way.others or way.each)
-        if not by_ends or way.least > 1 or way.most == 0 or any(it.random for it in self.pending):
+        if not self._needs_only_ends(follow.link, way, 1):
             self._add("Trails", follow, self._trail_search(way))
             return
-        unequal = [it for it in self.pending if _says_unequal(it, way.near, way.far)]
-        self._drop(unequal)
-        self._reach(follow, way, excludes_start=bool(unequal), last=last)
+        prefix, way = self._split(way, 1)
+        if prefix is not None:
+            self._add_prefix("Trails", follow, prefix, self._trail_search(prefix))
+        self._reach(follow, way, *self._reach_options(follow.link, way, prefix), last=last)
 
     def _repeat(self, follow: Follow, body: Graph) -> None:
-        graph = self.pattern.graph
-        body, deferred = split_body(follow.link, body, self.unbound, self.builder)
+        graph, link = self.pattern.graph, follow.link
+        body, deferred = split_body(link, body, self.unbound, self.builder)
         for expression in deferred:
             self.pending.append(Condition(expression, slots_of(expression) & graph.declares))
-        groups = (it for it in graph.paths if it.group and it.links == [follow.link.slot])
+        groups = (it for it in graph.paths if it.group and it.links == [link.slot])
         self.paths += [it for it in groups if it not in self.paths and self._is_wanted(it.slot)]
         step = plan_step(body, follow.backwards, self.builder, plan_graph)
-        self._add("Repeat", follow, partial(Repeat, self._hop_spec(follow), step))
+        way = self._hop_spec(follow)
+        if not (_has_simple_walks(body) and self._needs_only_ends(link, way, len(body.links))):
+            self._add("Repeat", follow, partial(Repeat, way, step))
+            return
+        prefix, way = self._split(way, len(body.links))
+        if prefix is not None:
+            self._add_prefix("Repeat", follow, prefix, partial(Repeat, prefix, step))
+            step = plan_step(body, follow.backwards, self.builder, plan_graph)
+        options = self._reach_options(link, way, prefix)
+        self._add("RepeatReach", follow, partial(RepeatReach, way, *options, step))
 
     def _trail_search(self, way: HopSpec) -> partial[Any]:
         return partial(Trails, way)
 
-    def _reach(self, follow: Follow, way: HopSpec, *, excludes_start: bool, last: bool) -> None:
+    # Reachability
+
+    def _needs_only_ends(self, link: Link, way: HopSpec, step: int) -> bool:
+        """Return True if one shortest trail to each end may stand for all trails to it."""
+        spread_min = 0 if way.least <= step else _PRUNED_STEPS_MIN * step
+        if not self.demand.distinct or self._overlaps_later(link):
+            return False
+        if way.most is not None and way.most < max(way.least + spread_min, 1):
+            return False
+        each = Graph(links=[link]).link_conditions
+        if any(map(is_volatile, (*each, *(it.expression for it in self.pending)))):
+            return False
+        paths = [path for path in self.paths if link.slot in path.links]
+        varying = {it.slot for it in self.pattern.links if it.length and it is not link}
+        if any(path.group or not varying.isdisjoint(path.links) for path in paths):
+            return False
+        return not any(map(self._is_read, (link.slot, *(path.slot for path in paths))))
+
+    def _split(self, way: HopSpec, step: int) -> tuple[HopSpec | None, HopSpec]:
+        """Split a link into a prefix of fixed length, if it needs one, and a search from there.
+
+        A search is exact only for a minimum of one step, so the steps before are enumerated.
+        """
+        if (length := way.least - step) <= 0:
+            return None, replace(way, slot=None)
+        middle, used = self.builder.statement.slot(), self.builder.statement.slot()
+        prefix = replace(way, far=middle, slot=used, closes=False, least=length, most=length)
+        most = None if way.most is None else way.most - length
+        others = (*way.others, used)
+        return prefix, replace(way, near=middle, slot=None, others=others, least=step, most=most)
+
+    def _add_prefix(self, name: str, follow: Follow, prefix: HopSpec, stage: partial[Any]) -> None:
+        details = self.formatter.link(follow.link, backwards=follow.backwards)
+        self.builder.add(name, f"the first {prefix.least} of {details}", stage)
+
+    def _reach_options(
+        self, link: Link, way: HopSpec, prefix: HopSpec | None
+    ) -> tuple[bool, int | None]:
+        """Return whether the search excludes its start, and the slot for its depth if needed."""
+        unequal = [it for it in self.pending if _says_unequal(it, way.near, way.far)]
+        self._drop(unequal)
+        others = {link.slot: 0} if link.slot in self.demand.measured else {}
+        others |= {it.slot: len(it.links) - 1 for it in self.paths if link.slot in it.links}
+        self.paths = [path for path in self.paths if path.slot not in others]
+        if not others:
+            return bool(unequal), None
+        depth = Slot(self.builder.statement.slot())
+        for slot, count in others.items():
+            rest = tree.Constant(count + (0 if prefix is None else prefix.least))
+            self.builder.statement.lengths[slot] = tree.Binary("+", depth, rest)
+        return bool(unequal), depth.index
+
+    def _reach(
+        self, follow: Follow, way: HopSpec, excludes_start: bool, length: int | None, *, last: bool
+    ) -> None:
         as_set = self.demand.counted_node == way.far and last and self._is_unreferenced(way)
         self.supply = self.supply._replace(as_set=as_set and not way.closes)
         name = "CountReach" if self.supply.as_set else "Reach"
-        self._add(name, follow, partial(Reach, way, excludes_start, self.supply.as_set))
+        self._add(name, follow, partial(Reach, way, excludes_start, length, self.supply.as_set))
 
     def _shortest(self, follow: Follow) -> None:
         """Conditions on the path are part of the search, except the post-filters of a selector."""
@@ -573,11 +653,11 @@ class _CachedGraphPlanner(_GraphPlanner):
     def _trail_search(self, way: HopSpec) -> partial[Any]:
         return partial(CachedTrails, way, self._first_hops, self._order_tag())
 
-    def _reach(self, follow: Follow, way: HopSpec, *, excludes_start: bool, last: bool) -> None:
-        in_order = self.builder.statement.has_order
-        self._add(
-            "Reach", follow, partial(CachedReach, way, excludes_start, self._first_hops, in_order)
-        )
+    def _reach(
+        self, follow: Follow, way: HopSpec, excludes_start: bool, length: int | None, *, last: bool
+    ) -> None:
+        options = excludes_start, length, self._first_hops, self._order_tag()
+        self._add("Reach", follow, partial(CachedReach, way, *options))
 
 
 def _of(find: Find) -> Of:
@@ -588,6 +668,18 @@ def _overlap(one: Link, other: Link) -> bool:
     if one.clause != other.clause:
         return False
     return one.types is None or other.types is None or not {*one.types}.isdisjoint(other.types)
+
+
+def _has_simple_walks(body: Graph) -> bool:
+    """Return True if repetitions between distinct nodes never share a relationship.
+
+    With two directed steps of different types, sharing the first one means sharing the start, and
+    sharing the second means sharing the end.
+    """
+    match body.links:
+        case [first, second]:
+            return "both" not in (first.direction, second.direction) and not _overlap(first, second)
+    return len(body.links) == 1
 
 
 def _is_any_of_its_type(link: Link, graph: Graph) -> bool:

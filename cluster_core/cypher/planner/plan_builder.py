@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final, cast
 
 from cluster_core.cypher.binder.bound_tree import Link, Nested
+from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.planner.cardinality import Estimates
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
@@ -38,6 +39,8 @@ class Statement:
     dependencies: Dependencies
     id_aliases: set[int] = field(default_factory=set)
     """The slots that hold a result of ``id()``."""
+    lengths: dict[int, Expression] = field(default_factory=dict)
+    """The length of each path or list that is only measured, and so is never built."""
     properties: dict[str, None] = field(default_factory=dict)
     """The names of the properties that expressions read."""
     cost: float = 0.0
@@ -78,6 +81,16 @@ class Demand:
     """The approximate number of rows needed."""
     order: tuple[int, OrderBy] | None = None
     """The rows are sorted by a property of this slot before the ``first`` are taken."""
+    minimized: frozenset[int] = frozenset()
+    """With ``distinct``: slots of which only the least value matters, unless also in ``slots``."""
+    measured: frozenset[int] = frozenset()
+    """Likewise, the paths and lists of which only the least length matters."""
+
+    def of_set(self) -> Demand:
+        """Return the part that also holds through other operators: duplicates do not matter."""
+        if not self.distinct:
+            return Demand()
+        return Demand(self.slots, True, minimized=self.minimized, measured=self.measured)
 
 
 @dataclass(slots=True)

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
-from cluster_core.cypher.binder.expressions import is_random, slots_of
+from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.functions import AGGREGATES
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
+from cluster_core.cypher.planner.demand import is_volatile
 from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
@@ -23,15 +25,16 @@ __all__ = ["amount_of", "demand_of", "plan_filter", "plan_projection"]
 _LIMIT_UNKNOWN: Final = 100
 
 
-def demand_of(projection: Projection, graph: Graph) -> Demand:
+def demand_of(projection: Projection, graph: Graph, general: Demand) -> Demand:
+    """Add to the ``general`` demand what only the pattern right before ``projection`` can use."""
     keys = [value for _, value in projection.values]
     calls = [call for _, call in projection.aggregates]
-    if any(map(is_random, keys)):
+    if any(map(is_volatile, keys)):
         return Demand()
     first = None if calls or projection.order else _rows_wanted(projection)
     if not calls and not projection.distinct:
         order = _first_order(projection)
-        return Demand(first=_rows_wanted(projection) if order else first, order=order)
+        return replace(general, first=_rows_wanted(projection) if order else first, order=order)
     slots = frozenset().union(*map(slots_of, keys))
     counted = [_counted_slot(call, graph) for call in calls]
     if calls and None not in counted:
@@ -39,8 +42,7 @@ def demand_of(projection: Projection, graph: Graph) -> Demand:
             return Demand(slots, counted=True)
         if len(calls) == 1 and counted[0] in graph.nodes:
             return Demand(slots, distinct=True, counted_node=counted[0])
-    distinct = all(call.distinct or call.name in ("min", "max") for call in calls)
-    return Demand(slots.union(*map(slots_of, calls)), distinct=distinct, first=first)
+    return replace(general, first=first)
 
 
 def _first_order(projection: Projection) -> tuple[int, OrderBy] | None:

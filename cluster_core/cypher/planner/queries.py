@@ -13,6 +13,7 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf, MapOf, Slot
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
+from cluster_core.cypher.planner.demand import demands_on
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
@@ -36,9 +37,10 @@ from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
-from cluster_core.cypher.runtime.paths import var_length
+from cluster_core.cypher.runtime.paths.reach import Reach, RepeatReach
 from cluster_core.cypher.runtime.paths.repeat import Repeat
 from cluster_core.cypher.runtime.paths.select_paths import SelectPaths
+from cluster_core.cypher.runtime.paths.var_length import Trails
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.store import GraphStatistics
 
@@ -48,9 +50,9 @@ _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
 """The estimate for a CSV file, which planning does not open."""
 _UNBOUNDED: Final = (
-    *(scans.Scan, var_length.Trails, var_length.Reach),
+    *(scans.Scan, Trails, Reach),
     *(CachedScan, CachedTrails, CachedReach),
-    *(Repeat, SelectPaths),
+    *(Repeat, RepeatReach, SelectPaths),
     LoadCsv,
 )
 """Stages that may produce far more than the one row that ``EXISTS`` needs."""
@@ -86,21 +88,26 @@ def plan_statement(
             width,
             _nested,
             Dependencies(query, info),
-        )
+        ),
     )
-    _query(query, builder)
+    _query(query, builder, _demand_at_end(query))
     statement = builder.statement
     return Plan(builder.operators, statement.width, statement.cost, tuple(statement.properties))
 
 
-def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand | None = None) -> Supply:
-    """``demand`` applies to the last clause if that is a pattern."""
+def _demand_at_end(query: bound_tree.Query) -> Demand:
+    return Demand() if query.columns else Demand(frozenset(), distinct=True)
+
+
+def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Supply:
     if len(query.branches) == 1:
         return _clauses(query.branches[0], builder, demand)
+    if query.distinct and query.columns:
+        demand = Demand(frozenset(query.columns.values()), distinct=True)
     branches = [builder.branch() for _ in query.branches]
     for clauses, branch in zip(query.branches, branches, strict=True):
         branch.order_slot = builder.order_slot
-        _clauses(clauses, branch)
+        _clauses(clauses, branch, demand.of_set())
     builder.rows = sum(branch.rows for branch in branches)
     stage = partial(calls.Union, [branch.operators for branch in branches])
     builder.add("Union", "", stage, binds=query.columns.values())
@@ -110,23 +117,24 @@ def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand | None 
     return Supply()
 
 
-def _clauses(
-    clauses: list[bound_tree.Clause], builder: PlanBuilder, last: Demand | None = None
-) -> Supply:
+def _clauses(clauses: list[bound_tree.Clause], builder: PlanBuilder, last: Demand) -> Supply:
     supply, clauses = Supply(), joined(clauses)
-    for clause, following in zip(clauses, [*clauses[1:], None], strict=False):
+    demands = demands_on(clauses, last, builder.statement.dependencies)
+    for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
         supplied, supply = supply, Supply()
         if isinstance(clause, bound_tree.Projection):
             plan_projection(clause, builder, supplied)
+        elif isinstance(clause, bound_tree.CallSubquery):
+            _subquery(clause, builder, demand.of_set())
         elif not isinstance(clause, bound_tree.Match):
             _clause(clause, builder)
         elif clause.optional:
-            plan_graph(clause.graph, inner := builder.branch(), Demand())
+            plan_graph(clause.graph, inner := builder.branch(), demand.of_set())
             _apply("Optional", inner, builder, optional=True)
         elif isinstance(following, bound_tree.Projection):
-            supply = plan_graph(clause.graph, builder, demand_of(following, clause.graph))
+            supply = plan_graph(clause.graph, builder, demand_of(following, clause.graph, demand))
         else:
-            supply = plan_graph(clause.graph, builder, last if last and not following else Demand())
+            supply = plan_graph(clause.graph, builder, demand)
         builder.rows = min(builder.rows, ROWS_MAX)
     return supply
 
@@ -156,8 +164,6 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
             _merge(clause, builder)
         case bound_tree.Foreach():
             _foreach(clause, builder)
-        case bound_tree.CallSubquery():
-            _subquery(clause, builder)
         case bound_tree.CallProcedure():
             _procedure(clause, builder)
 
@@ -286,17 +292,17 @@ def _foreach(foreach: bound_tree.Foreach, builder: PlanBuilder) -> None:
     outer = builder.branch(batched=dependencies.has_stable_list(foreach))
     _unwind(foreach.source, foreach.slot, outer)
     if len(foreach.clauses) == 1 or dependencies.commute(foreach.clauses):
-        _clauses(foreach.clauses, outer)
+        _clauses(foreach.clauses, outer, Demand())
     else:
-        _clauses(foreach.clauses, body := outer.branch())
+        _clauses(foreach.clauses, body := outer.branch(), Demand())
         outer.add("Apply", "", partial(calls.ApplyWrites, _writing(body)))
     builder.add("Foreach", "", partial(calls.ApplyWrites, _writing(outer)))
 
 
-def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder) -> None:
+def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Demand) -> None:
     batched = call.query.writes and builder.statement.dependencies.is_batchable(call.query)
-    _query(call.query, inner := builder.branch(batched=batched))
-    returns = bool(call.query.columns)
+    inner, returns = builder.branch(batched=batched), bool(call.query.columns)
+    _query(call.query, inner, demand if returns else _demand_at_end(call.query))
     if call.batching is None and not call.query.writes:
         _apply("Apply", inner, builder, optional=call.optional, returns=returns)
         return
@@ -341,7 +347,7 @@ def _nested(nested: bound_tree.Nested, builder: PlanBuilder) -> Evaluator:
         supply = _query(query, inner, Demand(frozenset(), counted=True))
         return evaluators.Count(inner.subplan(), supply.times)
     if nested.kind != "EXISTS":
-        _query(query, inner)
+        _query(query, inner, Demand())
         (slot,) = query.columns.values()
         return evaluators.Collect(inner.subplan(), slot, nested.kind == "FIRST")
     _query(query, inner, Demand(frozenset(), distinct=True, first=1))

@@ -45,7 +45,7 @@ def _arrow(hop, inside):
     return arrow.replace("[]", f"[{inside.replace('#', f':{kind}' if kind else '')}]")
 
 
-def _segment(random, i, last):
+def _segment(random, i, last, for_search):
     def hop():
         return random.choice(["-[]->", "<-[]-", "-[]-", "-[]-"]), random.choice([None, None, "T"])
 
@@ -54,6 +54,8 @@ def _segment(random, i, last):
     least, most = random.choice(
         [(0, None), (1, None), (1, None), (0, 2), (1, 2), (2, 3), (2, None)]
     )
+    if for_search:
+        least, most = random.choice([(least, most)] * 3 + [(1, 3), (1, 4), (2, 5), (3, None)])
     quantifier = f"{{{least},{most or ''}}}"
     conditions = [
         None,
@@ -78,6 +80,9 @@ def _segment(random, i, last):
     text = f"({a}){_arrow(hops[0], f'{r}#')}({b})"
     if form == "two":
         hops.append(hop())
+        if for_search and random.random() < 0.7:
+            hops = [(random.choice(["-[]->", "<-[]-"]), kind) for kind in random.sample("TU", 2)]
+            text = f"({a}){_arrow(hops[0], f'{r}#')}({b})"
         names += [s, random.choice([c, c, a])]
         text += f"{_arrow(hops[1], f'{s}#')}({names[-1]})"
     text = f" ({text}{f' WHERE {condition.text}' if condition else ''}){quantifier} "
@@ -87,14 +92,15 @@ def _segment(random, i, last):
 class Pattern:
     """A path pattern from ``n0``, with conditions before and after an optional selector."""
 
-    def __init__(self, random, edges, *, selects):
+    def __init__(self, random, edges, *, selects, for_search=False):
+        """``for_search`` favours the forms that a breadth-first search can serve."""
         self.edges = edges
         self.outer = random.randrange(EDGES)
-        count = random.choice([1, 1, 2, 2, 3])
+        count = random.choice([1, 1, 1, 2] if for_search else [1, 1, 2, 2, 3])
         self.nodes = [f"n{i}" for i in range(count + 1)]
         if random.random() < 0.25:
             self.nodes[random.randrange(1, count + 1)] = "n0"
-        self.segments = [_segment(random, i, self.nodes[-1]) for i in range(count)]
+        self.segments = [_segment(random, i, self.nodes[-1], for_search) for i in range(count)]
         self.pinned = {name: random.randrange(NODES) for name in random.choices(self.nodes, k=2)}
         self.bound = [name for name in self.pinned if random.random() < 0.3]
         self.count, self.groups = random.choice([1, 1, 2, 5]), random.random() < 0.5

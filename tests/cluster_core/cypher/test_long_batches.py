@@ -161,5 +161,5 @@ async def test_an_aggregation_is_freed_without_the_garbage_collector(node, monke
 
 async def test_an_undirected_search_for_another_node_seeks_no_cycle(node, monkeypatch):
     statement = "MATCH (a:N), (b:Hub) WITH a, b LIMIT 1000 WHERE (a)-[*1..2]-(b) RETURN count(*)"
-    monkeypatch.setattr(var_length, "is_on_cycle", None)
+    monkeypatch.setattr(var_length, "shortest_cycle", None)
     assert await value_of(node, statement) == COUNT // 2

@@ -15,12 +15,13 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
+from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.input_order import in_input_order
-from cluster_core.cypher.runtime.paths.var_length import is_on_cycle
+from cluster_core.cypher.runtime.paths.reach import shortest_cycle
 from cluster_core.cypher.runtime.pipeline import Batches
-from cluster_core.cypher.runtime.vectors import Nodes, RelationshipLists, Relationships
+from cluster_core.cypher.runtime.vectors import Nodes, Numbers, RelationshipLists, Relationships
 
 __all__ = ["CachedReach", "CachedTrails"]
 
@@ -45,6 +46,20 @@ class _Trails(NamedTuple):
     @property
     def size_bytes(self) -> int:
         return self.edges.nbytes + 80 * len(self.owners)
+
+
+async def _restrict(
+    mask: Array, stage: HopStage, rows: ColumnBatch, owners: Array, edges: Array
+) -> None:
+    """Clear ``mask`` for the edges that their rows have used, or that fail a predicate."""
+    view, way = stage.run.graph, stage.way
+    if way.others and len(mask):
+        mask &= is_untraversed(view, rows.take(owners), way.others, edges)
+    for slot, condition in way.each:
+        if len(some := mask.nonzero()[0]):
+            steps = rows.take(owners.take(some))
+            steps.set(slot, Relationships(edges.take(some), view))
+            mask[some] = await satisfying(stage.run, condition, steps)
 
 
 @dataclass
@@ -102,16 +117,9 @@ class CachedTrails(HopStage):
             self.keep(trails.size_bytes)
 
     async def _longer(self, rows: ColumnBatch, trails: _Trails, hops: Hops) -> _Trails:
-        view, way = self.run.graph, self.way
         owners, before = trails.owners.take(hops.owners), trails.edges.take(hops.owners, axis=0)
         mask = (before != hops.edges[:, None]).all(axis=1)
-        if way.others and len(mask):
-            mask &= is_untraversed(view, rows.take(owners), way.others, hops.edges)
-        for slot, condition in way.each:
-            if len(some := mask.nonzero()[0]):
-                steps = rows.take(owners.take(some))
-                steps.set(slot, Relationships(hops.edges.take(some), view))
-                mask[some] = await satisfying(self.run, condition, steps)
+        await _restrict(mask, self, rows, owners, hops.edges)
         await self.run.spend(30 + (before.size + len(mask)) // 30)
         longer = _Trails(owners, hops.fars, np.column_stack([before, hops.edges]))
         return longer if mask.all() else _Trails(*(it[mask] for it in longer))
@@ -129,68 +137,102 @@ class CachedTrails(HopStage):
 
 @dataclass
 class CachedReach(HopStage):
-    """Finds each reachable node once per row, as :class:`~..var_length.Reach` does."""
+    """Finds each reachable node once per row, as :class:`~..reach.Reach` does."""
 
     excludes_start: bool
+    length: int | None
     first: int | None
-    in_order: bool
+    order_tag: int | None
 
-    async def accept(self, batch: Batch) -> Batches:
+    def accept(self, batch: Batch) -> Batches:
+        return in_input_order(self.run, batch.columnar(), self.order_tag, self._search)
+
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
         rows, nears, traversal = await self.prepared(batch)
-        targets = self.numbers(rows, self.way.far) if self.way.closes else None
         begin, count = 0, 1
         while begin < len(rows):
-            group, visited = slice(begin, begin + count), DenseIds()
-            is_open = np.ones(len(nears[group]), np.bool_)
-            may_return = is_open.copy() if targets is None else targets[group] == nears[group]
-            search = self._reached(nears[group], may_return, traversal, visited)
-            async with aclosing(search) as found:
-                async for owners, nodes in found:
-                    output = rows.take(owners + begin)
-                    if targets is None:
-                        output.set(self.way.far, Nodes(nodes, self.run.graph))
+            group, visited = rows.slice(begin, begin + count), DenseIds()
+            starts = nears[begin : begin + count]
+            try:
+                async with aclosing(self._matches(group, starts, traversal, visited)) as outputs:
+                    async for output in outputs:
                         yield output
-                        continue
-                    is_target = nodes == targets[group].take(owners)
-                    is_open[owners[is_target]] = False
-                    yield output.where(is_target)
-                    if not is_open.any():
-                        break
-            self.release()
+            finally:
+                self.release()
             begin += count
-            is_small = _GROUP_GROWTH * visited.count < _VISITED_PER_GROUP and not self.in_order
+            is_small = _GROUP_GROWTH * visited.count < _VISITED_PER_GROUP
             count = count * _GROUP_GROWTH if is_small else max(count // 2, 1)
 
+    async def _matches(
+        self, rows: ColumnBatch, starts: Array, traversal: Traversal, visited: DenseIds
+    ) -> AsyncGenerator[Batch, None]:
+        targets = self.numbers(rows, self.way.far) if self.way.closes else None
+        is_open = np.ones(len(rows), np.bool_)
+        may_return = is_open.copy() if targets is None else targets == starts
+        async with aclosing(self._reached(rows, starts, may_return, traversal, visited)) as found:
+            async for owners, nodes, lengths in found:
+                output = rows.take(owners)
+                if self.length is not None:
+                    output.set(self.length, Numbers(np.full(len(owners), lengths, np.int64)))
+                if targets is None:
+                    output.set(self.way.far, Nodes(nodes, self.run.graph))
+                    yield output
+                    continue
+                is_target = nodes == targets.take(owners)
+                is_open[owners[is_target]] = False
+                yield output.where(is_target)
+                if not is_open.any():
+                    return
+
     async def _reached(
-        self, starts: Array, may_return: Array, traversal: Traversal, visited: DenseIds
-    ) -> AsyncGenerator[tuple[Array, Array], None]:
-        """Yield new pairs of the index of a start and a node, level by level.
+        self,
+        rows: ColumnBatch,
+        starts: Array,
+        may_return: Array,
+        traversal: Traversal,
+        visited: DenseIds,
+    ) -> AsyncGenerator[tuple[Array, Array, Array | int], None]:
+        """Yield new pairs of the index of a row and a node, with their depth, level by level.
 
         An undirected cycle takes a search of its own, so it is sought only where ``may_return``.
         """
-        view, way, owners = self.run.graph, self.way, np.arange(len(starts))
+        way, owners = self.way, np.arange(len(starts))
         if way.least == 0 or self.excludes_start or way.direction == "both":
             # Otherwise a cycle reaches the start like any node.
             await visited.assign_growing(self.run, pair_keys(owners, starts), self.keep)
         if way.least == 0 and not self.excludes_start:
-            yield owners, starts
-        frontier, depth, sizes = [(owners, starts)], 0, view.sizes(self.first)
+            yield owners, starts, 0
+        frontier, depth, sizes = [(owners, starts)], 0, self.run.graph.sizes(self.first)
+        with_edges = bool(way.others or way.each)
         while frontier and depth != way.most:
             level, frontier, depth = frontier, [], depth + 1
             for some, nodes in level:
-                for hops in traversal.expand(nodes, sizes):
+                for hops in traversal.expand(nodes, sizes, with_edges=with_edges):
                     await self.run.spend(30 + len(hops.fars) // 20)
-                    if not len(hops.fars):
+                    of_hops, fars = some.take(hops.owners), hops.fars
+                    if with_edges:
+                        mask = np.ones(len(fars), np.bool_)
+                        await _restrict(mask, self, rows, of_hops, hops.edges)
+                        of_hops, fars = of_hops[mask], fars[mask]
+                    if not len(fars):
                         continue
-                    of_hops = some.take(hops.owners)
-                    pairs = pair_keys(of_hops, hops.fars)
+                    pairs = pair_keys(of_hops, fars)
                     _, new = await visited.assign_growing(self.run, pairs, self.keep)
                     if len(new):
                         self.keep(_FRONTIER_BYTES * len(new))
-                        frontier.append((of_hops.take(new), hops.fars.take(new)))
-                        yield frontier[-1]
+                        frontier.append((of_hops.take(new), fars.take(new)))
+                        yield *frontier[-1], depth
         if way.least and way.direction == "both" and not self.excludes_start:
-            owners, starts = owners[may_return], starts[may_return]
-            ids = view.vertices.ids(starts)
-            cycles = np.array([await is_on_cycle(self, way, it) for it in ids], np.bool_)
-            yield owners[cycles], starts[cycles]
+            owners = owners[may_return]
+            lengths = await self._cycles(rows.take(owners))
+            owners = owners[lengths > 0]
+            yield owners, starts.take(owners), lengths[lengths > 0]
+
+    async def _cycles(self, rows: ColumnBatch) -> Array:
+        lengths, is_exact = [], self.length is not None
+        for part in rows.slices(BATCH):
+            for row in part.rows():
+                kept_bytes = self.kept_bytes
+                lengths.append(await shortest_cycle(self, self.way, row, is_exact=is_exact))
+                self.keep(kept_bytes - self.kept_bytes)
+        return np.array(lengths, np.int64)

@@ -8,12 +8,14 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
 from cluster_core.common.types import EntityId
+from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.hops import HopSpec
-from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, Stage, flow
+from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, flow
 from cluster_core.cypher.values import Relationship
 
-__all__ = ["EDGE_BYTES", "Edge", "Repeat", "Step", "relationships_of"]
+__all__ = ["EDGE_BYTES", "Edge", "Repeat", "Step", "barred_edges", "relationships_of"]
 
 Edge: TypeAlias = tuple[EntityId, str, EntityId, EntityId]
 """A relationship's id, type, source and target. Unlike an element, it never holds a record."""
@@ -31,6 +33,12 @@ def relationships_of(run: ExecutionContext, edges: Iterable[Edge]) -> list[Relat
 
 def _edge_of(relationship: Relationship) -> Edge:
     return relationship.id, relationship.type, relationship.source.id, relationship.target.id
+
+
+def barred_edges(way: HopSpec, row: Row) -> Iterator[Edge]:
+    """Yield the relationships that the other links of the pattern have used."""
+    for slot in way.others:
+        yield from map(_edge_of, row[slot] if type(row[slot]) is list else [row[slot]])
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +88,17 @@ class _Trail(NamedTuple):
 
 
 @dataclass
-class Repeat(Stage):
+class Repeat(InterleavingStage):
     """Enumerates trails depth first, in batches that bound memory and share their reads."""
 
     way: HopSpec
     step: Step
 
+    def size_of(self, output: Batch) -> int:
+        return self.way.size_of(output.rows())
+
     async def feed(self, rows: Rows) -> Batches:
+        self.release()  # the trails of an abandoned attempt
         way, trail_bytes = self.way, EDGE_BYTES * len(self.step.relationships)
         waiting = [_Trail(row, row[way.near].id) for row in reversed(way.rows_with_ends(rows))]
         self.keep(trail_bytes * len(waiting))
@@ -109,7 +121,7 @@ class Repeat(Stage):
                 before, owner, used = len(longer), None, set[Edge]()
                 for index, far, edges in sorted(matches, key=lambda it: it[0]):
                     if (trail := trails[index]) is not owner:
-                        owner, used = trail, {*trail.edges(), *self._others(trail.row)}
+                        owner, used = trail, {*trail.edges(), *barred_edges(self.way, trail.row)}
                         await self.run.spend(2 + len(used) // 4)
                     if used.isdisjoint(edges):
                         longer.append(
@@ -117,10 +129,6 @@ class Repeat(Stage):
                         )
                 self.keep(trail_bytes * (len(longer) - before))
         return longer
-
-    def _others(self, row: Row) -> Iterator[Edge]:
-        for slot in self.way.others:
-            yield from map(_edge_of, row[slot] if type(row[slot]) is list else [row[slot]])
 
     async def _rows_of(self, trails: list[_Trail]) -> Rows:
         run, way, rows = self.run, self.way, []

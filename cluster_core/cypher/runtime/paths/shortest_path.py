@@ -21,7 +21,7 @@ from cluster_core.common.types import EntityId
 from cluster_core.cypher.runtime.context import BATCH, PAUSE_AFTER, READ_WORK, Row, Rows
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE, Hop, key_of, relationship_of
 from cluster_core.cypher.runtime.operators.scans import paired
-from cluster_core.cypher.runtime.paths.var_length import TrailSearch
+from cluster_core.cypher.runtime.paths.var_length import TrailSearch, allowed
 from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, batched, flow
 from cluster_core.cypher.values import Relationship
 from cluster_core.scan.breadth_first import ReadBatch, Side, meet
@@ -104,20 +104,21 @@ class _Tree:
         self.work += READ_WORK + len(nodes) + edges
         self.side.reach((), edges)
         for some in batched(steps):
-            allowed = await self._allowed(some)
+            taken = await self._allowed(some)
             if stage.takes_any:
-                allowed = list({it[1][0]: it for it in allowed if it[1][0] not in ways_in}.values())
-            self.hold(_STEP_BYTES * len(allowed))
-            for step in allowed:
+                taken = list({it[1][0]: it for it in taken if it[1][0] not in ways_in}.values())
+            self.hold(_STEP_BYTES * len(taken))
+            for step in taken:
                 ways_in.setdefault(step[1][0], []).append(step)
-            self.side.reach([hop[0] for _, hop in allowed], 0)
+            self.side.reach([hop[0] for _, hop in taken], 0)
             await run.spend(len(some) // 2)
 
     async def _allowed(self, steps: list[_Step]) -> list[_Step]:
         stage = self._stage
         if not stage.way.each:
             return steps
-        verdicts = await stage.allowed([(self.row, stage.relationship(*it)) for it in steps])
+        candidates = [(self.row, stage.relationship(*it)) for it in steps]
+        verdicts = await allowed(stage.run, stage.way, candidates)
         return [step for step, holds in zip(steps, verdicts, strict=True) if holds]
 
     def paths_to(self, node: EntityId) -> Iterator[list[Relationship]]:
@@ -355,7 +356,10 @@ class Shortest(TrailSearch):
         for hop in self.known[way.direction, start]:
             first, passing = self.relationship(start, hop), self.run.passing_bytes
             await self.run.spend(5)
-            if key_of(first) in walked or not (await self.allowed([(row, first)]))[0]:
+            if (
+                key_of(first) in walked
+                or not (await allowed(self.run, self.way, [(row, first)]))[0]
+            ):
                 continue
             rest = None if most is None else most - 1
             back = await self._meet(row, hop[0], rest, walked | {key_of(first)})

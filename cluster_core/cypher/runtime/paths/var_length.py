@@ -1,4 +1,4 @@
-"""Variable-length expansion: enumerates trails, or finds only the reachable nodes.
+"""Variable-length expansion: enumerates trails.
 
 A *trail* may revisit a node, but never repeats a relationship.
 """
@@ -8,19 +8,18 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, field
-from itertools import chain, repeat
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import EntityId
-from cluster_core.cypher.runtime.context import PAUSE_AFTER, READ_WORK, Row, Rows
+from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.runtime.context import PAUSE_AFTER, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.hops import (
-    ID_BYTES_IN_SET,
     Hop,
     HopSpec,
     hops_of,
     relationship_of,
 )
-from cluster_core.cypher.runtime.operators.scans import paired
 from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
 from cluster_core.cypher.values import Node, Relationship
 from cluster_core.scan.plan import Direction
@@ -46,6 +45,21 @@ class Trail(NamedTuple):
             found.append(trail.last)
             trail = trail.before
         return found
+
+
+async def allowed(
+    run: ExecutionContext, way: HopSpec, steps: list[tuple[Row, Relationship]]
+) -> list[bool]:
+    """For each relationship, return whether it satisfies the per-relationship predicates."""
+    verdicts = [True] * len(steps)
+    for slot, condition in way.each:
+        for indexes in batched([index for index, holds in enumerate(verdicts) if holds]):
+            rows = [steps[index][0].copy() for index in indexes]
+            for row, index in zip(rows, indexes, strict=True):
+                row[slot] = steps[index][1]
+            for index, it in zip(indexes, await condition.truths(run, rows), strict=True):
+                verdicts[index] = it is True
+    return verdicts
 
 
 @dataclass
@@ -78,18 +92,6 @@ class TrailSearch(Stage):
     def _remember(self, count: int) -> None:
         self.known_hops += count
         self.keep(_HOP_BYTES * count)
-
-    async def allowed(self, steps: list[tuple[Row, Relationship]]) -> list[bool]:
-        """For each relationship, return whether it satisfies the per-relationship predicates."""
-        verdicts = [True] * len(steps)
-        for slot, condition in self.way.each:
-            for indexes in batched([index for index, holds in enumerate(verdicts) if holds]):
-                rows = [steps[index][0].copy() for index in indexes]
-                for row, index in zip(rows, indexes, strict=True):
-                    row[slot] = steps[index][1]
-                for index, it in zip(indexes, await condition.truths(self.run, rows), strict=True):
-                    verdicts[index] = it is True
-        return verdicts
 
     async def trails(
         self, rows: Rows, least: int, most: int | None
@@ -128,7 +130,7 @@ class TrailSearch(Stage):
                 if run.work > PAUSE_AFTER:
                     await run.pause()
         if way.each:
-            verdicts = await self.allowed([(it.row, it.last) for it in longer if it.last])
+            verdicts = await allowed(run, way, [(it.row, it.last) for it in longer if it.last])
             longer = [trail for trail, holds in zip(longer, verdicts, strict=True) if holds]
         run.passing_bytes = passing
         return longer
@@ -148,7 +150,10 @@ class TrailSearch(Stage):
 
 
 @dataclass
-class Trails(TrailSearch):
+class Trails(TrailSearch, InterleavingStage):
+    def size_of(self, output: Batch) -> int:
+        return self.way.size_of(output.rows())
+
     async def feed(self, rows: Rows) -> Batches:
         way = self.way
         if way.most is not None and way.most < way.least:
@@ -156,101 +161,3 @@ class Trails(TrailSearch):
         async with aclosing(self.trails(way.rows_with_ends(rows), way.least, way.most)) as found:
             async for trails in found:
                 yield await self.rows_of(trails)
-
-
-@dataclass
-class Reach(Stage):
-    """Finds each reachable node once by breadth-first search, when duplicates do not matter.
-
-    This is correct only if the minimum length is 0 or 1, because then the shortest path to a node
-    is a matching trail. The start node is reachable if a cycle leads back to it.
-    """
-
-    way: HopSpec
-    excludes_start: bool
-    as_set: bool
-    """Produce one row, with the set of all reachable ids in the far slot."""
-
-    async def feed(self, rows: Rows) -> Batches:
-        way, node_of = self.way, self.run.store.node
-        for row in way.rows_with_ends(rows):
-            ends: set[EntityId] = set()
-            async with aclosing(self._levels(row[way.near].id, ends)) as levels:
-                async for level in levels:
-                    if way.closes and row[way.far].id in level:
-                        yield [row]
-                        break
-                    if not way.closes and not self.as_set:
-                        for batch in paired(way.far, [(row, map(node_of, level))]):
-                            yield batch
-            self.release()
-            if self.as_set and ends:
-                row[way.far] = ends
-                yield [row]
-
-    async def _levels(
-        self, beginning: EntityId, seen: set[EntityId]
-    ) -> AsyncGenerator[list[EntityId], None]:
-        """Yield newly reached nodes in chunks. Afterwards ``seen`` holds all of them.
-
-        The last hop of a count, usually the largest, runs no Python code per node.
-        """
-        way, store = self.way, self.run.store
-        seen.add(beginning)
-        returns = way.least == 0
-        frontier, depth = [beginning], 0
-        while frontier and depth != way.most:
-            depth += 1
-            await self.run.spend(READ_WORK)
-            following: list[EntityId] = []
-            async with aclosing(store.expand(frontier, way.direction, way.types)) as pieces:
-                async for links in pieces:
-                    before = len(seen)
-                    if not (returns or self.excludes_start or way.direction == "both"):
-                        returns = beginning in links.fars
-                    if self.as_set and depth == way.most:
-                        seen.update(links.fars)
-                    else:
-                        new = [far for far in dict.fromkeys(links.fars) if far not in seen]
-                        seen.update(new)
-                        following += new
-                        yield new
-                    self.keep(ID_BYTES_IN_SET * (len(seen) - before))
-                    await self.run.spend(len(links.fars) // 10)
-            frontier = following
-        if not self.excludes_start and (
-            returns or (way.direction == "both" and await is_on_cycle(self, way, beginning))
-        ):
-            yield [beginning]
-        else:
-            seen.discard(beginning)
-
-
-async def is_on_cycle(stage: Stage, way: HopSpec, beginning: EntityId) -> bool:
-    """Detect an undirected cycle: two paths meet that start with different relationships."""
-    store = stage.run.store
-    branches: dict[EntityId, tuple[bytes, int]] = {}
-    frontier, depth = [beginning], 0
-    while frontier and (way.most is None or 2 * depth < way.most):
-        following = []
-        await stage.run.spend(READ_WORK)
-        async with aclosing(store.expand(frontier, "both", way.types)) as pieces:
-            async for links in pieces:
-                nears = chain.from_iterable(map(repeat, links.nodes, links.counts))
-                for near, far, edge in zip(nears, links.fars, links.edges, strict=True):
-                    if far == beginning:
-                        if depth == 0:
-                            return True
-                        continue  # seen from the other side at depth 0
-                    branch = branches[near][0] if depth else edge + far
-                    if far not in branches:
-                        branches[far] = branch, depth + 1
-                        following.append(far)
-                    elif branches[far][0] != branch and (
-                        way.most is None or depth + 1 + branches[far][1] <= way.most
-                    ):
-                        return True
-                stage.keep(2 * ID_BYTES_IN_SET * len(links.fars))
-                await stage.run.spend(len(links.fars))
-        frontier, depth = following, depth + 1
-    return False
