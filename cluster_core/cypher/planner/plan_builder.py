@@ -14,6 +14,7 @@ from cluster_core.cypher.planner.cardinality import Estimates
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.updates import OrderedStage
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.scan.plan import OrderBy
@@ -103,6 +104,8 @@ class PlanBuilder:
     """The subplans of the operator that is added next."""
     order_slot: int | None = None
     """The tag of the :class:`BatchedSubplan` that this pipeline belongs to."""
+    feeds_writes: bool = False
+    """The rows may reach a write, where the last one wins, so patterns keep their order."""
 
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
@@ -111,6 +114,8 @@ class PlanBuilder:
         kind = cast("type[Stage]", stage.func)
         if issubclass(kind, OrderedStage):
             stage = partial(stage, order_slot=self.order_slot)
+        if issubclass(kind, InterleavingStage) and self.feeds_writes and self.statement.has_order:
+            stage = partial(stage, order_tag=self.statement.slot())
         self.operators.append(
             Operator(name, details, kind, stage, self.rows, variables, self.inner)
         )

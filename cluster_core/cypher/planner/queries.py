@@ -89,6 +89,7 @@ def plan_statement(
             _nested,
             Dependencies(query, info),
         ),
+        feeds_writes=query.writes,
     )
     _query(query, builder, _demand_at_end(query))
     statement = builder.statement
@@ -106,7 +107,7 @@ def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Sup
         demand = Demand(frozenset(query.columns.values()), distinct=True)
     branches = [builder.branch() for _ in query.branches]
     for clauses, branch in zip(query.branches, branches, strict=True):
-        branch.order_slot = builder.order_slot
+        branch.order_slot, branch.feeds_writes = builder.order_slot, builder.feeds_writes
         _clauses(clauses, branch, demand.of_set())
     builder.rows = sum(branch.rows for branch in branches)
     stage = partial(calls.Union, [branch.operators for branch in branches])
@@ -302,6 +303,7 @@ def _foreach(foreach: bound_tree.Foreach, builder: PlanBuilder) -> None:
 def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Demand) -> None:
     batched = call.query.writes and builder.statement.dependencies.is_batchable(call.query)
     inner, returns = builder.branch(batched=batched), bool(call.query.columns)
+    inner.feeds_writes = builder.feeds_writes
     _query(call.query, inner, demand if returns else _demand_at_end(call.query))
     if call.batching is None and not call.query.writes:
         _apply("Apply", inner, builder, optional=call.optional, returns=returns)
