@@ -74,7 +74,7 @@ class Signature:
 @dataclass(frozen=True, kw_only=True)
 class Function(Signature):
     body: Callable[..., Datum]
-    """The implementation. It receives only the accepted types: numbers are converted to them."""
+    """The implementation. It receives only the accepted types. An INTEGER or FLOAT is converted."""
     takes_null: bool = False
     """If False, the result is null when any argument is null."""
     needs_context: bool = False
@@ -101,7 +101,8 @@ class Function(Signature):
                 if value is None and not takes_null:
                     return None
                 if type(value) not in types[index]:
-                    number = coerced(value, self.takes[index] & Kind.NUMBER)
+                    wanted = self.takes[index]
+                    number = coerced(value, wanted) if wanted in Kind.NUMBER else value
                     if number is value:
                         raise self.refusal(index, value)
                     arguments = (

@@ -49,6 +49,7 @@ async def test_a_float_is_truncated_for_an_integer(node, expression, number, exp
         ("left('kotoba', 2.0), $n", 1),
         ("left('kotoba', $n)", math.nan),
         ("round(1.5, $n)", math.nan),
+        ("toBoolean($n)", 1.0),
         ("left('kotoba', $n)", True),
     ],
 )
