@@ -1,4 +1,8 @@
-"""Atomic output files: each is written under a temporary name, synced, and then renamed."""
+"""Atomic output files: each is written under a temporary name, synced, and then renamed.
+
+No file system renames several files at once. So all old files of a group are moved aside before the
+first new one takes its name: after a crash some may be missing, but old and new are never mixed.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +11,12 @@ import secrets
 import signal
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from cluster_core.common.data_format import sync_folder
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["STDOUT", "Renames", "is_special", "renaming", "replacing", "write_errors"]
@@ -29,13 +34,63 @@ def renaming() -> Iterator[Renames]:
     with _exiting_on_sigterm():
         try:
             yield renames
-            for part, path in renames.items():
-                with write_errors(str(path)):
-                    part.replace(path)
+            if len(renames) > 1:
+                _replace_group(renames)
+            else:
+                _rename(renames)
         finally:
             for part in renames:
                 with suppress(OSError):  # the error of the write says more
                     part.unlink()
+
+
+def _rename(renames: Renames) -> None:
+    for part, path in renames.items():
+        with write_errors(str(path)):
+            part.replace(path)
+
+
+def _replace_group(renames: Renames) -> None:
+    """Replace all files, or else put the old ones back. Raises CommandFailed."""
+    backups = {part.with_suffix(".old"): path for part, path in renames.items() if path.is_file()}
+    try:
+        for backup, path in backups.items():
+            with write_errors(str(path)):
+                path.replace(backup)
+        _sync_folders(backups)
+        _rename(renames)
+    except BaseException as error:
+        try:
+            _roll_back(renames, backups)
+        except OSError:
+            kept = ", ".join(str(backup) for backup in backups if backup.exists())
+            why = str(error) if isinstance(error, CommandFailed) else "interrupted"
+            where = f", and the earlier files are kept as {kept}" if kept else ""
+            raise CommandFailed(f"{why}; the export is incomplete{where}") from None
+        raise
+    _sync_folders(renames)
+    for backup in backups:
+        with suppress(OSError):  # the export is complete
+            backup.unlink()
+
+
+def _roll_back(renames: Renames, backups: Renames) -> None:
+    """Remove every new file, and only then restore the old ones."""
+    for part, path in renames.items():
+        is_replaced = part.with_suffix(".old").exists() or path not in backups.values()
+        if is_replaced and not part.exists():
+            path.unlink(missing_ok=True)
+    _sync_folders(renames)
+    for backup, path in backups.items():
+        if backup.exists():
+            backup.replace(path)
+
+
+def _sync_folders(paths: Iterable[Path]) -> None:
+    """Make the renames so far durable, so that a power cut cannot reorder them with later ones."""
+    for folder in {path.parent for path in paths}:
+        with suppress(OSError):  # not every file system can sync a folder
+            sync_folder(folder)
 
 
 @contextmanager
