@@ -106,17 +106,15 @@ def test_only_appended_rows_are_imported(s):
     [
         ({"knows": KNOWS.replace("\n", "\r\n")}, FILES),
         ({"knows": KNOWS.replace("202", "199")}, FILES),
-        ({"knows": KNOWS + "1,2,2020\n"}, FILES),
         ({"people": PEOPLE.replace("Ada", "Eve")}, FILES),
-        ({"copy": KNOWS + "3,1,2000\n"}, FILES.replace("knows.csv", "copy.csv")),
         ({}, f"{FILES} --map since=since:int"),
         ({}, f"{FILES} --state lost"),
-        ({"people": "id:ID,name\n1,X\n2,Y\n3,Z\n"}, f"{FILES} --state lost"),
+        ({"people": PEOPLE.replace("Ada", "Eve")}, f"{FILES} --state lost"),
         ({"people": ":ID,name,age\n1,Ada,1\n2,Ben,2\n"}, f"{FILES} --state lost"),
         ({"people": ":ID,id:int\n1,1\n2,2\n"}, f"{FILES} --state lost"),
     ],
 )
-def test_rows_that_the_graph_has_stop_the_import(s, files, options):
+def test_a_repetition_of_an_import_is_stopped(s, files, options):
     assert s.load(FILES) == 0
     write(**files)
     for _ in range(2):
@@ -124,24 +122,104 @@ def test_rows_that_the_graph_has_stop_the_import(s, files, options):
         assert all(text in s.said for text in ("already has", "--update", "--again"))
 
 
-def test_one_known_edge_in_a_large_file_stops_the_import(s):
+@pytest.mark.parametrize(
+    ("files", "options", "counts"),
+    [
+        ({"knows": KNOWS + "1,2,2020\n"}, FILES, (3, 3)),
+        ({"knows": ":START_ID,:END_ID\n1,2\n3,1\n"}, FILES, (3, 4)),
+        ({"copy": KNOWS + "3,1,2000\n"}, FILES.replace("knows.csv", "copy.csv"), (3, 5)),
+        ({"f": ":START_ID,:END_ID\n1,2\n2,3\n"}, f"--edges KNOWS=f.csv --state {STATE}", (3, 4)),
+        ({"people": "id:ID,name\n1,X\n2,Y\n3,Z\n"}, f"{FILES} --state lost", (6, 4)),
+        ({"more": "name\nAda\nBen\nDi\n"}, "--nodes Person=more.csv", (6, 2)),
+        ({"more": "name\nAda\n"}, "--nodes Person=more.csv", (4, 2)),
+        ({"more": "id,name\n1,X\n2,Y\n"}, "--nodes Person=more.csv", (5, 2)),
+        ({"more": "id,item\n1,X\n2,Y\n"}, f"--nodes Sale=more.csv --state {STATE}", (5, 2)),
+    ],
+)
+def test_another_file_that_overlaps_the_graph_is_imported_with_a_warning(s, files, options, counts):
+    assert s.load(FILES) == 0
+    write(**files)
+    assert (s.load(options), s.counts()) == (0, counts)
+    assert "warning:" in s.said
+    assert (s.load(options), s.counts()) == (0, counts)
+
+
+@pytest.mark.parametrize("name", ["day", "later"])
+def test_plain_ids_may_restart_in_one_state_despite_interruptions(s, monkeypatch, name):
+    write(day="id,name\n1,X\n2,Y\n3,Z\n")
+    assert s.load("--nodes Person=day.csv --state s") == 0
+    write(**{name: PEOPLE.replace(":ID", "")})
+    options = f"--nodes Person={name}.csv --edges KNOWS=knows.csv --state s --chunk 1"
+    for _ in range(2):
+        assert interrupted(s, f"{options} --connections 1", monkeypatch, after=1) == 1
+    assert (s.load(options), s.counts()) == (0, (6, 2))
+    assert s.rows("MATCH (a)-->(b) RETURN a.name, b.name") == [("Ada", "Ben"), ("Ben", "Cy")]
+
+
+def test_an_edited_file_with_plain_ids_is_stopped(s):
+    write(people=PEOPLE.replace(":ID", ""))
+    assert s.load(FILES) == 0
+    write(people=PEOPLE.replace(":ID", "").replace("Ada", "Eve"))
+    assert (s.load(FILES), s.counts()) == (2, (3, 2))
+
+
+LOG = "--nodes Person:Log=log.csv"
+
+
+@pytest.mark.parametrize("ids", ["12", "77", "11"])
+@pytest.mark.parametrize(
+    "commands",
+    [
+        [f"{LOG} {FILES}"],
+        [f"{FILES} {LOG}"],
+        [f"{FILES} --nodes Log=log.csv"],
+        [LOG, FILES],
+        ["--nodes Person=people.csv", f"{LOG} --edges KNOWS=knows.csv"],
+        [f"{LOG} --nodes Person=people.csv", "--edges KNOWS=knows.csv"],
+    ],
+)
+def test_a_plain_id_that_no_edge_needs_is_a_property(s, commands, ids):
+    write(log=f"id,item\n{ids[0]},pen\n{ids[1]},ink\n")
+    assert [s.load(f"{command} --state s") for command in commands] == [0] * len(commands)
+    assert s.rows("MATCH (n:Log) RETURN n.item, n.id") == [("ink", ids[1]), ("pen", ids[0])]
+    assert s.rows("MATCH (a)-->(b) RETURN a.name, b.name") == [("Ada", "Ben"), ("Ben", "Cy")]
+
+
+def test_a_bulk_load_keeps_an_unneeded_plain_id_as_a_property(new):
+    write(log="id,item\n1,pen\n2,ink\n")
+    assert (new.load(f"--bulk {LOG} {FILES}"), new.counts()) == (0, (5, 2))
+
+
+def test_a_plain_id_that_an_edge_needs_must_be_unique(s):
+    write(log="id,item\n7,pen\n7,ink\n", knows=KNOWS + "3,7,2022\n")
+    assert (s.load(f"{FILES} {LOG}"), s.counts()) == (3, (4, 3))
+    assert "already has the ID '7'" in s.said
+
+
+def test_plain_ids_that_edges_need_must_be_unique_across_files(s):
+    write(people=PEOPLE.replace(":ID", ""), more="id,name\n2,Di\n")
+    assert (s.load(f"{FILES} --nodes Person=more.csv"), s.counts()) == (3, (3, 2))
+
+
+def test_one_known_edge_in_a_large_file_is_pointed_out(s):
     assert s.load(FILES) == 0
     rows = "".join(f"3,1,{n}\n" for n in range(6_001))
     write(more=f":START_ID,:END_ID,since\n{rows}2,3,2021\n")
-    assert (s.load(f"--edges KNOWS=more.csv --state {STATE}"), s.counts()) == (2, (3, 2))
+    assert (s.load(f"--edges KNOWS=more.csv --state {STATE}"), s.counts()) == (0, (3, 6_004))
     assert "first on line 6003" in s.said
 
 
-def test_edges_that_cannot_be_checked_stop_the_import(s, monkeypatch):
+@pytest.mark.parametrize(("name", "code", "edges"), [("knows", 2, 2), ("more", 0, 4)])
+def test_edges_that_cannot_be_checked_stop_only_an_edited_file(s, monkeypatch, name, code, edges):
     assert s.load(FILES) == 0
-    write(more=KNOWS.replace("202", "199"))
+    write(**{name: KNOWS.replace("202", "199")})
     answer = GraphChecks._answer
 
     async def timing_out(self, path, body):
         return None if path == "/v1/cypher" else await answer(self, path, body)
 
     monkeypatch.setattr(GraphChecks, "_answer", timing_out)
-    assert (s.load(f"--edges KNOWS=more.csv --state {STATE}"), s.counts()) == (2, (3, 2))
+    assert (s.load(f"--edges KNOWS={name}.csv --state {STATE}"), s.counts()) == (code, (3, edges))
     assert "could not check" in s.said
 
 

@@ -171,7 +171,11 @@ class _Run:
         require_ends(self._inputs, ledger.names.has_space)
         is_resuming = ledger.files.has_unfinished()
         loader = self._loader()
-        reports = await loader.load(self._identified)
+        try:
+            reports = await loader.load(self._identified)
+        finally:
+            for warning in loader.warnings:
+                self._meter.note(warning)
         ledger.finish_again()
         if is_resuming:
             await self._reruns.after_resuming()

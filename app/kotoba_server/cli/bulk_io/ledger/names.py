@@ -66,6 +66,18 @@ class NodeNames:
         found = self._db.execute("SELECT file, line FROM nodes WHERE key = ?", (text,)).fetchone()
         return bool(found == (file, line))
 
+    def mark_optional(self, file: int, *, is_optional: bool) -> None:
+        """Record whether the names of a file are plain ids that later files may use again."""
+        self._db.set_fact(f"optional_ids:{file}", "yes" if is_optional else "")
+
+    def is_optional(self, file: int) -> bool:
+        return bool(self._db.fact(f"optional_ids:{file}"))
+
+    def release(self, key: Key) -> None:
+        """Free a name. Its node stays in the graph."""
+        self._db.execute("DELETE FROM nodes WHERE key = ?", (_text(key),))
+        self._recent[key[0]].pop(key[1], None)
+
     def claim_new(self, lines: Mapping[Key, int], file: int) -> set[Key]:
         """Claim the names that no row has claimed, and return those that these lines hold."""
         texts = {_text(key): key for key in lines}

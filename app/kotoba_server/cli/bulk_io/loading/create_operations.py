@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
+
+import msgspec
 
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
@@ -22,6 +25,8 @@ class Creations:
         self._names = ledger.names
         self.known_before = 0
         """Number of rows whose node an earlier import created."""
+        self.warnings: dict[tuple[int, int], str] = {}
+        """One for each pair of files that share ids."""
 
     def operation(self, file: int, row: Row) -> dict[str, Any] | RowError:
         if isinstance(row, EdgeRow):
@@ -31,6 +36,28 @@ class Creations:
             return refused
         assert isinstance(row, NodeRow)
         return {"op": "create_node", "labels": row.labels, "properties": row.properties}
+
+    def with_free_name(self, file: int, row: Row, command_files: Collection[int]) -> Row:
+        """Settle a node's name that an earlier command wrote, if either id is optional.
+
+        An optional id yields to a declared one, and to a later optional one.
+        """
+        names = self._names
+        if not isinstance(row, NodeRow) or row.key is None or names.digest(row.key) is None:
+            return row
+        holder = names.holder(row.key)
+        is_released = names.is_optional(holder.file)
+        if holder.file in command_files or not (is_released or names.is_optional(file)):
+            return row
+        if (file, holder.file) not in self.warnings:
+            self.warnings[file, holder.file] = (
+                f"warning: IDs of {holder.name} were used again, such as {row.key[1][:80]!r}; "
+                f"edges get the {'new' if is_released else 'earlier'} nodes"
+            )
+        if not is_released:
+            return msgspec.structs.replace(row, key=None)
+        names.release(row.key)
+        return row
 
     def edges(self, rows: ColumnBatch) -> list[dict[str, Any]] | None:
         """Batched :meth:`operation`, or None unless all ends are nodes of the ledger."""

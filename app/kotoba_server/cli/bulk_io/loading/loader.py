@@ -215,6 +215,10 @@ class Loader:
         """Number of rows that failed because an earlier import created their nodes."""
         return self._creations.known_before
 
+    @property
+    def warnings(self) -> list[str]:
+        return list(self._creations.warnings.values())
+
     async def load(self, inputs: Sequence[Identified]) -> list[FileReport]:
         """Load the inputs in order."""
         identities = [one.identity for one in inputs]
@@ -238,6 +242,9 @@ class Loader:
         name = str(file_of(source).path)
         progress = self._ledger.files.open(one.identity, name, chunk_rows, retries=retries)
         self._numbers[id(source)] = progress.file
+        if source.kind == "nodes":
+            is_optional = source is file_of(source) and file_of(source).has_optional_ids
+            self._ledger.names.mark_optional(progress.file, is_optional=is_optional)
         self._watcher.began(source, one.size)
         if progress.done:
             counts = self._ledger.chunks.counts(progress.file)
@@ -391,9 +398,11 @@ class Loader:
             if edges is not None:
                 return zip(rows.lines, repeat(None), edges)
         convert = self._writing.operation
+        settle, files = self._creations.with_free_name, set(self._numbers.values())
+        settled = rows if self._update else (settle(file, row, files) for row in rows)
         return (
             (row.line, row.key if isinstance(row, NodeRow) else None, convert(file, row))
-            for row in rows
+            for row in settled
         )
 
 

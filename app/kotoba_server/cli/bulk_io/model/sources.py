@@ -81,6 +81,8 @@ class Source:
     """Planned columns, by position (``#1``) or JSON key. They override ``columns``."""
     id_space: str | None = None
     """The ID space of a node file whose id column planning found."""
+    has_optional_ids: bool = False
+    """If true, the ids come from a plain column, and a row whose id is taken is still written."""
     notes: tuple[str, ...] = ()
     """Detected settings, as phrases for the user."""
     hints: tuple[str, ...] = ()

@@ -50,7 +50,8 @@ def sources_of(options: ImportOptions) -> list[Source]:
             replace(source, notes=tuple(sample.notes))
             for source, sample in zip(sources, samples, strict=True)
         ]
-        return with_shared_types(with_roles(sources, samples), samples)
+        sources = with_roles(sources, samples, has_foreign_keys=bool(options.foreign_keys))
+        return with_shared_types(sources, samples)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 

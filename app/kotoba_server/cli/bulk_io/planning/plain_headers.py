@@ -3,15 +3,19 @@
 A plain id column stays a property. Plain ids share one ID space, like ``:ID``. A file gets the
 space of its label instead if an edge column names that label (``Person.id``), or if the ids of two
 files overlap. The choice depends only on the files and options, so a resumed import repeats it.
+
+Plain ids that are not unique, and that no edge needs, are mere properties.
 """
 
 from __future__ import annotations
 
 import re
 import sqlite3
-from collections.abc import Collection, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Final, NamedTuple
 
 from kotoba_server.cli.bulk_io.model.columns import Column, Role
@@ -110,8 +114,17 @@ class _End(NamedTuple):
     nodes: list[_File]
     """The files that it refers to, if the header names them."""
 
+    @property
+    def is_declared(self) -> bool:
+        return self.plain.column.role == self.role
 
-def with_roles(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Source]:
+    def may_refer_to(self, file: _File) -> bool:
+        return any(file is other for other in self.nodes) if self.nodes else not self.space
+
+
+def with_roles(
+    sources: Sequence[Source], samples: Sequence[Sample], *, has_foreign_keys: bool = False
+) -> list[Source]:
     """Add the roles that plain headers imply. Raises BadSource."""
     files = [_file(source, sample) for source, sample in zip(sources, samples, strict=True)]
     nodes = [file for file in files if file.source.kind == "nodes"]
@@ -124,6 +137,10 @@ def with_roles(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Sou
     nodes = [file for file in nodes if file.id is not None]
     ends = [end for file in edges for end in _ends(file, nodes)]
     _assign_spaces(nodes, ends)
+    if not has_foreign_keys:
+        _drop_unneeded_ids(nodes, ends)
+        nodes = [file for file in nodes if file.id is not None]
+        ends = [end._replace(nodes=[file for file in end.nodes if file.id]) for end in ends]
     for end in ends:
         _resolve(end, nodes)
     for file in edges:
@@ -133,6 +150,9 @@ def with_roles(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Sou
             file.source,
             implied={**file.source.implied, **file.implied},
             id_space=None if file.id is None else file.space,
+            has_optional_ids=file.has_plain_id
+            and not has_foreign_keys
+            and all(end.is_declared for end in ends if end.may_refer_to(file)),
             notes=(*file.source.notes, *file.notes),
         )
         for file in files
@@ -209,10 +229,33 @@ def _drop_repeating_ids(nodes: Sequence[_File]) -> None:
     for space in {file.own_space for file in nodes}:
         files = [file for file in nodes if file.own_space == space and file.has_plain_id]
         for file in files if _has_repeats(files) else ():
-            assert file.id is not None
-            name = file.id.field.text.strip()
-            file.notes.append(f"{name} repeats, so it does not identify the nodes")
-            file.id = None
+            _drop_id(file)
+
+
+def _drop_unneeded_ids(nodes: Sequence[_File], ends: Sequence[_End]) -> None:
+    """Keep a plain id as a mere property if its space has duplicates, and no edge needs it."""
+    declared = [file for file in nodes if not file.has_plain_id]
+    groups: defaultdict[tuple[str, tuple[str, ...]], list[_File]] = defaultdict(list)
+    for file in nodes:
+        if file.has_plain_id:
+            groups[file.space, file.source.labels].append(file)
+    for (space, _), files in groups.items():
+        referring = [end for end in ends if any(map(end.may_refer_to, files))]
+        rivals = [file for file in nodes if file.id is not None and file.space == space]
+        sampled = {name for file in files if file.id for name in file.id.values}
+        is_used = any(not sampled.isdisjoint(end.plain.values) for end in referring)
+        if (is_used or not ends) and not declared:  # The usual import needs no further pass.
+            continue
+        if _has_repeats(rivals) and not _is_needed(files, referring, declared):
+            for file in files:
+                _drop_id(file)
+
+
+def _drop_id(file: _File) -> None:
+    assert file.id is not None
+    file.notes.append(f"{file.id.field.text.strip()} repeats, so it does not identify the nodes")
+    file.implied.pop(file.id.field.key, None)
+    file.id = None
 
 
 def _has_repeats(files: Sequence[_File]) -> bool:
@@ -220,15 +263,37 @@ def _has_repeats(files: Sequence[_File]) -> bool:
     with closing(sqlite3.connect("")) as seen:
         seen.execute("CREATE TABLE ids (id BLOB PRIMARY KEY) WITHOUT ROWID")
         try:
-            for file in files:
-                assert file.id is not None
-                cells = cells_of(file.source, file.id.field.key)
-                texts = (str(cell).strip() for cell in cells if cell is not None)
-                ids = (text.encode(errors="replace") for text in texts if text)
-                seen.executemany("INSERT INTO ids VALUES (?)", zip(ids))
+            seen.executemany("INSERT INTO ids VALUES (?)", zip(_all_ids(files)))
         except sqlite3.IntegrityError:
             return True
     return False
+
+
+def _is_needed(files: Sequence[_File], ends: Sequence[_End], declared: Sequence[_File]) -> bool:
+    """Return whether any edge has an end that ``files`` define, and no declared id does."""
+    for space in {end.space for end in ends}:
+        with closing(sqlite3.connect("")) as ids:
+            ids.execute("CREATE TABLE ids (id BLOB PRIMARY KEY) WITHOUT ROWID")
+            ids.executemany("INSERT OR IGNORE INTO ids VALUES (?)", zip(_all_ids(files)))
+            taken = _all_ids([file for file in declared if file.space == space])
+            ids.executemany("DELETE FROM ids WHERE id = ?", zip(taken))
+            columns = (_all_names(end.file, end.plain) for end in ends if end.space == space)
+            for name in chain.from_iterable(columns):
+                if ids.execute("SELECT 1 FROM ids WHERE id = ?", (name,)).fetchone():
+                    return True
+    return False
+
+
+def _all_ids(files: Sequence[_File]) -> Iterator[bytes]:
+    return chain.from_iterable(_all_names(file, file.id) for file in files if file.id)
+
+
+def _all_names(file: _File, column: _Plain) -> Iterator[bytes]:
+    """Yield the node names in all rows of a column."""
+    for cell in cells_of(file.source, column.field.key):
+        is_whole = isinstance(cell, float) and cell.is_integer()
+        if cell is not None and (text := str(int(cell) if is_whole else cell).strip()):
+            yield text.encode(errors="replace")
 
 
 def _assign_spaces(nodes: Sequence[_File], ends: Sequence[_End]) -> None:
@@ -318,7 +383,7 @@ def _called(noun: str, nodes: Sequence[_File]) -> list[_File]:
 def _resolve(end: _End, nodes: Sequence[_File]) -> None:
     """Give an end the space of the nodes that it refers to."""
     column = end.plain.column
-    is_declared = column.role == end.role
+    is_declared = end.is_declared
     candidates = end.nodes or ([] if end.space else nodes)
     spaces = {file.space for file in candidates}
     if is_declared and (
@@ -341,6 +406,8 @@ def _space_with(end: _End, nodes: Sequence[_File], spaces: Collection[str]) -> s
     found = {file.space for file in nodes if file.id and not values.isdisjoint(file.id.values)}
     if len(found) == 1:
         return found.pop()
+    if not found and end.is_declared:  # It may refer to the nodes of an earlier import.
+        return end.space
     path, text = end.file.source.path, end.plain.field.text
     names = sorted(found or spaces)
     raise BadSource(

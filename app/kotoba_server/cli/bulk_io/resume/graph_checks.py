@@ -47,7 +47,7 @@ class Match(NamedTuple):
 
     line: int
     is_equal: bool
-    """False for an edge with the same type and ends but other values."""
+    """False if only a node's ID, or an edge's type and ends, are the same."""
 
 
 class GraphChecks:
@@ -111,8 +111,9 @@ class GraphChecks:
         for row in rows:
             value = _text(None if name is None else row.properties[name])
             is_id = row.key is not None and value == _text(row.key[1])
-            if any(is_id or _are_same(row.properties, one) for one in by_value[value]):
-                matches.append(Match(row.line, is_equal=True))
+            is_equal = any(_are_same(row.properties, one) for one in by_value[value])
+            if is_equal or (is_id and by_value[value]):
+                matches.append(Match(row.line, is_equal))
         return matches
 
     async def matching_edges(self, rows: Sequence[tuple[EdgeRow, str, str]]) -> list[Match] | None:

@@ -7,8 +7,9 @@ may be lost. So the graph is asked:
 An imported file's rows are gone  The ledger forgets the file, which is imported again.
 Only some of them are gone        The import stops.
 Rows were appended to a file      Only those are imported.
-A new file has rows of the graph  The import stops. This covers an edited file, other options and
+A file repeats an earlier import  The import stops. This covers an edited file, other options and
                                   a lost state file.
+Another file overlaps the graph   It is imported, with a warning.
 The graph has a failed edge       The edge is not retried.
 ================================  ================================================================
 
@@ -21,6 +22,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -56,6 +58,28 @@ class _Survey(NamedTuple):
     labels: set[str | None]
     """The first label of each row, until there are more than ``_LABELS_MAX``."""
     rows: int
+
+
+@dataclass(slots=True)
+class _Overlap:
+    """How many of a file's checked rows resemble entities of the graph."""
+
+    checked: int = 0
+    similar: int = 0
+    equal: int = 0
+    first_line: int = 0
+
+    def add(self, checked: int, matches: Sequence[Match]) -> None:
+        self.checked += checked
+        self.similar += len({match.line for match in matches})
+        self.equal += len({match.line for match in matches if match.is_equal})
+        self.first_line = self.first_line or min((match.line for match in matches), default=0)
+
+    def is_majority(self, rows: int) -> bool:
+        return 2 * rows > self.checked
+
+    def counts(self, rows: int) -> str:
+        return f"{rows:,} of {self.checked:,} rows checked, first on line {self.first_line}"
 
 
 class Reruns:
@@ -242,7 +266,9 @@ class Reruns:
     # Duplicates
 
     async def _check_overlap(self, one: Identified, record: FileRecord | None) -> None:
-        """Raise CommandFailed if the graph has rows that this run would write."""
+        """Warn if the graph has rows that this run would write. Raises CommandFailed if the file
+        repeats an earlier import.
+        """
         ledger = self._ledger
         is_new = not ledger.files.is_admitted(one.identity)
         if record is not None and record.done and not ledger.chunks.counts(record.file).written:
@@ -252,32 +278,78 @@ class Reruns:
         if not is_new:
             return
         after_line = 0 if record is None else record.last_line
-        is_edited = record is None and self._has_known_name(one)
+        is_edited = record is None and self._is_edited(one)
         if one.input.kind == "edges":
-            await self._require_new_edges(one, after_line, is_edited=is_edited)
+            await self._check_edges(one, after_line, is_edited=is_edited)
         else:
-            await self._require_new_nodes(one, after_line, is_edited=is_edited)
+            await self._check_nodes(one, after_line, is_edited=is_edited)
+
+    def _is_edited(self, one: Identified) -> bool:
+        """Return whether the input seems to be another version or format of an imported file."""
+        path = file_of(one.input).path
+        records = self._ledger.files.records()
+        earlier = (Path(r.name) for r in records if r.identity not in self._identities)
+        return any(
+            other.stem == path.stem and (not other.exists() or other.parent.samefile(path.parent))
+            for other in earlier
+        )
+
+    def _judge(self, one: Identified, overlap: _Overlap, *, is_edited: bool) -> None:
+        """Stop a repetition of an import, and warn of any other overlap.
+
+        The state file recognizes a repetition by the file's name, if most rows are in the graph.
+        Without a state, all rows must be, and more than one.
+        """
+        title, kind = title_of(one.input), one.input.kind
+        rows = overlap.similar if is_edited and kind == "edges" else overlap.equal
+        is_whole = overlap.similar == overlap.checked > 1 and not self._ledger.files.records()
+        found = f"{title}: the graph already has {kind} of this file ({overlap.counts(rows)})"
+        if overlap.is_majority(rows) and (is_edited or is_whole):
+            raise self._repetition(found, is_edited=is_edited)
+        if rows:
+            self._note(f"warning: {found}; they are added again. --update merges rows instead")
+        elif overlap.similar and kind == "nodes":
+            self._note(
+                f"warning: {title}: the graph has nodes with the same IDs and other values "
+                f"({overlap.counts(overlap.similar)}); these rows become further nodes. "
+                "--update merges rows instead"
+            )
+
+    def _repetition(self, found: str, *, is_edited: bool) -> CommandFailed:
+        cause = f"{self._ledger.path} has no record of an earlier import"
+        if is_edited:
+            cause = "the file or its options changed since its import"
+        return _refused(
+            f"{found}; {cause}. Nothing was written. {_UPDATE}, --allow-duplicates to add these "
+            f"rows anyway, or {_AGAIN}"
+        )
 
     async def _drop_settled_retries(self, one: Identified, file: int) -> None:
         """Keep a failed edge from being retried if it was added in another way."""
         for rows in self._checked_chunks(one, 0):
             failed = self._ledger.chunks.failed_lines(file, rows[0].line, rows[-1].line)
             matches = await self._matching_edges(one, (r for r in rows if r.line in failed))
+            if matches is None:
+                raise _unchecked(one)
             self._ledger.chunks.cancel_retries(
                 file, [match.line for match in matches if match.is_equal]
             )
 
-    async def _require_new_edges(
-        self, one: Identified, after_line: int, *, is_edited: bool
-    ) -> None:
+    async def _check_edges(self, one: Identified, after_line: int, *, is_edited: bool) -> None:
         if not await self._graph.has_any("edges"):
             return
-        checked = 0
+        overlap = _Overlap()
         for rows in self._checked_chunks(one, after_line):
-            checked += len(rows)
             matches = await self._matching_edges(one, rows)
-            if lines := [match.line for match in matches if match.is_equal or is_edited]:
-                raise self._overlap(one, lines, checked, is_edited=is_edited)
+            if matches is None and is_edited:
+                raise _unchecked(one)
+            if matches is None:
+                title = title_of(one.input)
+                self._note(f"could not check whether the graph already has the edges of {title}")
+                return
+            counted = [match for match in matches if match.is_equal or is_edited]
+            overlap.add(sum(isinstance(row, EdgeRow) for row in rows), counted)
+        self._judge(one, overlap, is_edited=is_edited)
 
     def _checked_chunks(self, one: Identified, after_line: int) -> Iterator[list[Row]]:
         self._meter.begin(f"checking {title_of(one.input)}", float(one.size))
@@ -286,8 +358,8 @@ class Reruns:
                 yield rows
             self._meter.advance(float(position), len(rows))
 
-    async def _matching_edges(self, one: Identified, rows: Iterable[Row]) -> list[Match]:
-        """Raises CommandFailed if the cluster cannot answer."""
+    async def _matching_edges(self, one: Identified, rows: Iterable[Row]) -> list[Match] | None:
+        """Return None if the cluster cannot answer."""
         ledger = self._ledger
         await asyncio.sleep(0)  # Keeps Ctrl-C responsive.
         edges = [row for row in rows if isinstance(row, EdgeRow)]
@@ -295,28 +367,28 @@ class Reruns:
             return []
         ends = [(ledger.names.cid_of(e.source), ledger.names.cid_of(e.target)) for e in edges]
         known = [(edge, a, b) for edge, (a, b) in zip(edges, ends, strict=True) if a and b]
-        if (matches := await self._graph.matching_edges(known)) is None:
-            raise _refused(
-                f"{title_of(one.input)}: could not check whether the graph already has these "
-                "edges. Nothing was written. Run the command again, or add --allow-duplicates"
-            )
-        return matches
+        return await self._graph.matching_edges(known)
 
-    async def _require_new_nodes(
-        self, one: Identified, after_line: int, *, is_edited: bool
-    ) -> None:
+    async def _check_nodes(self, one: Identified, after_line: int, *, is_edited: bool) -> None:
         title = title_of(one.input)
         first = [row for row in first_rows(one.input) if isinstance(row, NodeRow)]
         if not await self._has_any(one, set(map(_label_of, first))):
             await self._warn_if_relabelled(one, first)
             return
         sample, _, rows = await self._survey(one, after_line)
-        matches = await self._matching_nodes(one, sample, is_edited=is_edited)
+        nodes = [row for row in sample if isinstance(row, NodeRow)]
+        failing = {row.line for row in nodes if self._has_taken_id(one, row)}
+        if failing and is_edited and one.input is file_of(one.input):
+            counts = _Overlap(len(nodes), first_line=min(failing)).counts(len(failing))
+            found = f"{title}: the graph already has nodes of this file ({counts})"
+            raise self._repetition(found, is_edited=True)
+        matches = await self._graph.matching_nodes([r for r in nodes if r.line not in failing])
         if matches is None:
             self._note(f"could not check whether the graph already has the nodes of {title}")
         elif matches:
-            lines = [match.line for match in matches]
-            raise self._overlap(one, lines, len(sample), is_edited=is_edited)
+            overlap = _Overlap()
+            overlap.add(len(nodes), matches)
+            self._judge(one, overlap, is_edited=is_edited)
         elif len(sample) < rows:
             self._note(
                 f"{title}: only {len(sample):,} of {rows:,} rows were compared with the graph's "
@@ -335,29 +407,14 @@ class Reruns:
                 "labels; this import adds a second copy of them, with its own edges"
             )
 
-    def _overlap(
-        self, one: Identified, lines: Sequence[int], checked: int, *, is_edited: bool
-    ) -> CommandFailed:
-        cause = "; the file or its options changed since its import" if is_edited else ""
-        if not self._ledger.files.records():
-            cause = f"; {self._ledger.path} has no record of an earlier import"
-        return _refused(
-            f"{title_of(one.input)}: the graph already has {one.input.kind} of this file "
-            f"({len(set(lines)):,} of {checked:,} rows checked, first on line {min(lines)})"
-            f"{cause}. Nothing was written. {_UPDATE}, --allow-duplicates to add these rows "
-            f"anyway, or {_AGAIN}"
-        )
-
-    async def _matching_nodes(
-        self, one: Identified, sample: Sequence[Row], *, is_edited: bool
-    ) -> list[Match] | None:
-        ledger = self._ledger
-        nodes = [row for row in sample if isinstance(row, NodeRow)]
-        taken = {row.line for row in nodes if row.key and ledger.names.digest(row.key)}
-        if taken and is_edited and one.input is file_of(one.input):
-            return [Match(line, is_equal=True) for line in taken]
-        # A row with a known ID never becomes a second node.
-        return await self._graph.matching_nodes([row for row in nodes if row.line not in taken])
+    def _has_taken_id(self, one: Identified, row: NodeRow) -> bool:
+        """Return whether the row cannot become a second node, because its ID is known."""
+        names, file = self._ledger.names, file_of(one.input)
+        if row.key is None or not names.digest(row.key):
+            return False
+        if one.input is not file:
+            return True
+        return not (file.has_optional_ids or names.is_optional(names.holder(row.key).file))
 
     async def _has_any(self, one: Identified, labels: set[str | None]) -> bool:
         for label in labels if len(labels) <= _LABELS_MAX else {None}:
@@ -410,6 +467,13 @@ def _is_line_end(path: Path, offset: int) -> bool:
     with path.open("rb") as stream:
         stream.seek(max(offset - 1, 0))
         return not set(stream.read(2)).isdisjoint(b"\r\n")
+
+
+def _unchecked(one: Identified) -> CommandFailed:
+    return _refused(
+        f"{title_of(one.input)}: could not check whether the graph already has these edges. "
+        "Nothing was written. Run the command again, or add --allow-duplicates"
+    )
 
 
 def _refused(message: str) -> CommandFailed:
