@@ -181,6 +181,14 @@ class CypherTransaction(Protocol):
     error or a timeout ends it. Calls must not overlap, also with those of its streamed results.
     """
 
+    @property
+    def id(self) -> str:
+        """Its id in ``SHOW TRANSACTIONS``."""
+        ...
+
+    @property
+    def is_open(self) -> bool: ...
+
     async def run(
         self, statement: str, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:

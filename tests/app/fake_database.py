@@ -138,6 +138,9 @@ class FakeSubscription:
 
 
 class FakeTransaction:
+    id = "neo4j-transaction-1"
+    is_open = True
+
     def __init__(self, database: FakeDatabase) -> None:
         self._database = database
 

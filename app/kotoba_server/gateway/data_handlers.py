@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import ExitStack, closing
 from functools import lru_cache, partial
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
@@ -31,6 +31,7 @@ from kotoba_server.gateway.entity_reads import (
     reject_standby,
     timeout_of,
 )
+from kotoba_server.gateway.open_transactions import OpenTransactions
 from kotoba_server.gateway.parsing.batch import (
     Batch,
     read_json_batch,
@@ -86,6 +87,10 @@ from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from kotoba_server.gateway.schemas.reads import NodeParameters
 from kotoba_server.gateway.schemas.search import SearchRequest
 
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import CypherResult
+    from cluster_core.cypher.values import Datum
+
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
 
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
@@ -109,6 +114,7 @@ class DataHandlers:
         self._access = access
         self._bodies = bodies
         self._limits = database.config.limits
+        self.transactions: Final = OpenTransactions(database)
         self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)
         self._forward_default = forward_default
 
@@ -238,16 +244,40 @@ class DataHandlers:
     ) -> HttpResponse | StreamedResponse:
         headers = headers_of(scope)
         request, parameters = await read_cypher_request(self._bodies, scope, receive, claim)
+        accepted, time_slice = headers.get(b"accept", b""), self._bodies.time_slice()
+        as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
+        if request.transaction is None:
+            streams = as_lines or as_arrow
+            result = await self._auto_commit(scope, receive, request, parameters, streams=streams)
+        else:
+            result = await self._in_transaction(scope, receive, request, parameters)
+        most = self._limits.cypher_response_bytes_max
+        if result.rest is not None:
+            encoder = (ArrowEncoder if as_arrow else NdjsonEncoder)(time_slice, most)
+            return StreamedResponse(result, time_slice, encoder, partial(self._access.check, scope))
+        if as_arrow:
+            body = await ArrowEncoder(time_slice, most).encode(result)
+            return complete_response(result, ARROW, body)
+        return await cypher_response(result, time_slice, most, as_lines=as_lines)
+
+    async def _auto_commit(
+        self,
+        scope: Scope,
+        receive: Receive,
+        request: CypherRequest,
+        parameters: dict[str, Datum],
+        *,
+        streams: bool,
+    ) -> CypherResult:
+        headers = headers_of(scope)
         times = times_of(request, headers, self._limits)
-        idempotency_key, time_slice = idempotency_key_of(headers), self._bodies.time_slice()
+        idempotency_key = idempotency_key_of(headers)
         kind = await self._database.cypher_access(request.statement)
         only_reads = kind in ("read", "load")
         if only_reads:  # clients cannot tell, so they send a key with every statement
             idempotency_key = None
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
-        accepted = headers.get(b"accept", b"")
-        as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
         client = client_of(scope)
         client.wants_notifications = True
         with self._access.authorizing_statement(scope, kind):
@@ -261,7 +291,7 @@ class DataHandlers:
                 idempotency_key=idempotency_key,
                 principal=self._access.principal(scope, idempotency_key),
                 timeout_ms=times.timeout_ms,
-                stream=as_lines or as_arrow,
+                stream=streams,
                 client=client,
             )
             result = await while_connected(receive, running, None if only_reads else client.leave)
@@ -272,14 +302,24 @@ class DataHandlers:
                 if result.rest is not None:
                     result.rest.close()
                 raise
-        most = self._limits.cypher_response_bytes_max
-        if result.rest is not None:
-            encoder = (ArrowEncoder if as_arrow else NdjsonEncoder)(time_slice, most)
-            return StreamedResponse(result, time_slice, encoder, partial(self._access.check, scope))
-        if as_arrow:
-            body = await ArrowEncoder(time_slice, most).encode(result)
-            return complete_response(result, ARROW, body)
-        return await cypher_response(result, time_slice, most, as_lines=as_lines)
+        return result
+
+    async def _in_transaction(
+        self, scope: Scope, receive: Receive, request: CypherRequest, parameters: dict[str, Datum]
+    ) -> CypherResult:
+        assert request.transaction is not None
+        client = client_of(scope)
+        with self.transactions.using(request.transaction, client) as transaction:
+            for name in ("as_of", "session", "max_staleness_ms", "timeout_ms"):
+                if getattr(request, name) is not None:
+                    raise invalid(name, "does not apply inside a transaction")
+            if idempotency_key_of(headers_of(scope)) is not None:
+                raise invalid("header.idempotency-key", "does not apply inside a transaction")
+            kind = await self._database.cypher_access(request.statement)
+            with self._access.authorizing_statement(scope, kind):
+                running = transaction.run(request.statement, parameters)
+                # A schema command commits at once, so it must not be cancelled.
+                return await (running if kind == "schema" else while_connected(receive, running))
 
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:
         query_string = scope["query_string"]

@@ -194,6 +194,7 @@ def create_api() -> FastAPI:
         queries.router,
         search.router,
         cypher.router,
+        cypher.transactions_router,
         indexes.router,
         restore.router,
         standby.router,

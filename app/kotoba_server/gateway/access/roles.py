@@ -96,6 +96,8 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/search"): READ,
     ("POST", "/v1/cypher"): READ,  # the statement may require more
     ("GET", "/v1/cypher/transactions"): READ,  # only an admin reaches those of other keys
+    ("POST", "/v1/cypher/transactions"): READ,
+    ("POST", "/v1/cypher/transactions/{id}/commit"): READ,  # its statements were authorized
     ("DELETE", "/v1/cypher/transactions/{id}"): READ,
     ("GET", "/v1/indexes"): READ,
     (WEBSOCKET, "/v1/events"): READ,

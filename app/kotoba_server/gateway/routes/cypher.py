@@ -1,19 +1,29 @@
-"""Cypher endpoint: ``POST /v1/cypher``."""
+"""Cypher endpoints: ``POST /v1/cypher``, and the begin and commit of explicit transactions."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Depends, Header, Request, Response
+from fastapi import APIRouter, Body, Depends, Header, Path, Request, Response
 
+from cluster_core.common.hlc import format_timestamp
+from kotoba_server.gateway.access import client_of
 from kotoba_server.gateway.parsing.requests import ARROW
 from kotoba_server.gateway.paths import CYPHER_PATH
-from kotoba_server.gateway.rendering.responses import to_fastapi
-from kotoba_server.gateway.routes.dependencies import handlers_of
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import handlers_of, no_parameters
 from kotoba_server.gateway.routes.operations import IdempotencyKey
-from kotoba_server.gateway.routes.route_classes import RawRoute
-from kotoba_server.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
+from kotoba_server.gateway.routes.route_classes import RawRoute, json_route
+from kotoba_server.gateway.schemas.cypher import (
+    EXAMPLES,
+    BeginRequest,
+    BegunTransaction,
+    CommitRequest,
+    CommittedTransaction,
+    CypherAnswer,
+    CypherRequest,
+)
 from kotoba_server.gateway.schemas.problems import (
     BAD_BODY,
     NO_HISTORY,
@@ -23,9 +33,16 @@ from kotoba_server.gateway.schemas.problems import (
 )
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
-__all__ = ["router"]
+__all__ = ["router", "transactions_router"]
+
+_OPTIONS_BYTES_MAX: Final = 1 << 10
 
 router: Final = APIRouter(route_class=RawRoute, tags=["cypher"])
+transactions_router: Final = APIRouter(
+    route_class=json_route(_OPTIONS_BYTES_MAX),
+    tags=["cypher"],
+    dependencies=[Depends(no_parameters)],
+)
 _BINARY: Final = {"schema": {"type": "string", "format": "binary"}}
 
 
@@ -79,3 +96,44 @@ async def execute_cypher(request: Request) -> Response:
     """
     response = await handlers_of(request).cypher(request.scope, request.receive)
     return response if isinstance(response, Response) else to_fastapi(response)
+
+
+@transactions_router.post(
+    "/v1/cypher/transactions",
+    summary="Begin an explicit Cypher transaction",
+    response_model=BegunTransaction,
+    responses=problems(*BAD_BODY, *UNAVAILABLE),
+)
+async def begin_transaction(request: Request, body: BeginRequest) -> Response:
+    """Pass the id as `transaction` to `POST /v1/cypher`. Then commit the transaction, or terminate
+    it to roll it back. Its requests must reach this server one at a time, with the same API key.
+    """
+    begun = handlers_of(request).transactions.begin(client_of(request.scope), body.timeout_ms)
+    return to_fastapi(json_response({"id": begun}))
+
+
+@transactions_router.post(
+    "/v1/cypher/transactions/{id}/commit",
+    summary="Commit an explicit Cypher transaction",
+    response_model=CommittedTransaction,
+    responses=problems(
+        *BAD_BODY,
+        "not_found",
+        "already_exists",
+        "constraint_violated",
+        "has_edges",
+        "conflict",
+        "terminated",
+        *UNAVAILABLE,
+        *NOT_WRITABLE,
+    ),
+)
+async def commit_transaction(
+    id: Annotated[str, Path(examples=["neo4j-transaction-42"])],
+    request: Request,
+    body: CommitRequest,
+) -> Response:
+    """The transaction ends whatever the outcome. After `conflict`, run it again."""
+    with handlers_of(request).transactions.using(id, client_of(request.scope)) as transaction:
+        timestamp = await transaction.commit()
+    return to_fastapi(json_response({"timestamp": format_timestamp(timestamp)}))

@@ -21,7 +21,18 @@ from kotoba_server.gateway.schemas.values import (
     between,
 )
 
-__all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest", "TimeoutMs"]
+__all__ = [
+    "CYPHER_REQUEST",
+    "DEPTH_MAX",
+    "EXAMPLES",
+    "BeginRequest",
+    "BegunTransaction",
+    "CommitRequest",
+    "CommittedTransaction",
+    "CypherAnswer",
+    "CypherRequest",
+    "TimeoutMs",
+]
 
 DEPTH_MAX: Final = 32
 """Nesting limit for lists and maps in a parameter."""
@@ -52,7 +63,7 @@ CypherValue = TypeAliasType(
 
 
 class CypherRequest(RequestModel):
-    """A Cypher statement, executed as one transaction."""
+    """A Cypher statement, executed as one transaction or as part of an open one."""
 
     statement: str
     parameters: Annotated[
@@ -72,9 +83,41 @@ class CypherRequest(RequestModel):
         StalenessMs | None, Field(description="With `eventual`: the maximum age of the data.")
     ] = None
     timeout_ms: TimeoutMs | None = None
+    transaction: Annotated[
+        str | None,
+        Field(description="The id of an open transaction, in which the statement then runs."),
+    ] = None
 
 
 CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)
+
+
+class BeginRequest(RequestModel):
+    """The options of an explicit transaction."""
+
+    timeout_ms: Annotated[
+        Annotated[int, Field(ge=1, le=COUNT_MAX)] | None,
+        Field(
+            description="After this time the transaction is rolled back. Default: one minute. "
+            "The server's `cypher_timeout_ms_max` caps it."
+        ),
+    ] = None
+
+
+class CommitRequest(RequestModel):
+    """A commit has no options."""
+
+
+class BegunTransaction(ResponseModel):
+    """An open transaction."""
+
+    id: str
+
+
+class CommittedTransaction(ResponseModel):
+    """A transaction that has committed."""
+
+    timestamp: TimestampText
 
 
 class CypherStatistics(ResponseModel):

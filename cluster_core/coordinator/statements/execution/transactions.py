@@ -119,6 +119,14 @@ class OpenTransaction:
         self._store.report_to(self._activity)
         self._activity.on_terminate = self.rollback
 
+    @property
+    def id(self) -> str:
+        return self._activity.id
+
+    @property
+    def is_open(self) -> bool:
+        return self._store is not None
+
     async def run(
         self, statement: str, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:

@@ -1,0 +1,82 @@
+"""Explicit Cypher transactions of HTTP clients, kept between their requests.
+
+A transaction belongs to the server and the API key that began it. No connection holds it, so one
+that its client abandons ends at its timeout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from cluster_core.common.activity import ClientInfo
+from cluster_core.errors import InvalidRequest, NotFound
+from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.problems import RateLimited
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import CypherTransaction
+
+__all__ = ["OpenTransactions"]
+
+
+@dataclass(slots=True)
+class _Entry:
+    transaction: CypherTransaction
+    client: ClientInfo
+    is_busy: bool = False
+
+
+class OpenTransactions:
+    """The transactions of one server by id. Those that have ended are kept for a while, so that
+    the next request learns why.
+    """
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self._limits = database.config.limits
+        self._entries: dict[str, _Entry] = {}
+
+    def begin(self, client: ClientInfo, timeout_ms: int | None) -> str:
+        """Begin a transaction, and return its id. Raises RateLimited or Overloaded."""
+        limits = self._limits
+        live = {key: entry for key, entry in self._entries.items() if entry.transaction.is_open}
+        if len(self._entries) - len(live) > limits.open_transactions_max:
+            self._entries = live
+        own = sum(entry.client.key_id == client.key_id for entry in live.values())
+        if client.key_id and own >= limits.key_reads_max:
+            detail = f"This API key already has {own} open transactions (key_reads_max)"
+            raise RateLimited(detail)
+        client.wants_notifications = True
+        transaction = self._database.begin_cypher(
+            timeout_ms=timeout_ms and min(timeout_ms, limits.cypher_timeout_ms_max),
+            eager_constraints=True,
+            client=client,
+        )
+        self._entries[transaction.id] = _Entry(transaction, client)
+        return transaction.id
+
+    @contextmanager
+    def using(self, id: str, client: ClientInfo) -> Iterator[CypherTransaction]:
+        """Lend a transaction to one request, and roll it back if that fails.
+
+        Raises NotFound, or InvalidRequest if another request uses it.
+        """
+        entry = self._entries.get(id)
+        if entry is None or entry.client.key_id != client.key_id:
+            raise NotFound(
+                "This server has no such transaction. All requests of a transaction must reach "
+                "the server that began it"
+            )
+        if entry.is_busy:
+            raise InvalidRequest("This transaction is still running another request")
+        entry.is_busy = True
+        try:
+            yield entry.transaction
+        except BaseException:
+            entry.transaction.rollback()
+            raise
+        finally:
+            entry.is_busy = False

@@ -1,0 +1,96 @@
+"""Tests of explicit Cypher transactions over HTTP."""
+
+from __future__ import annotations
+
+import httpx
+import pytest
+
+from cluster_core.common.activity import ClientInfo
+from cluster_core.common.config import LimitConfig
+from cluster_core.errors import InvalidRequest, NotFound
+from kotoba_server.gateway.access import digest_of
+from kotoba_server.gateway.open_transactions import OpenTransactions
+from kotoba_server.gateway.problems import RateLimited
+from tests.app.fake_database import FakeDatabase
+from tests.fuzz.runs import KEY, serving
+
+PATH = "/v1/cypher/transactions"
+READER = "a-key-that-only-reads"
+
+
+class Session:
+    def __init__(self, http, key=KEY):
+        self.http, self.headers = http, {"Authorization": f"Bearer {key}"}
+
+    async def post(self, path, **body):
+        return await self.http.post(path, json=body, headers=self.headers)
+
+    async def begin(self):
+        return (await self.post(PATH)).json()["id"]
+
+    async def run(self, statement, tx=None, **fields):
+        return await self.post("/v1/cypher", statement=statement, transaction=tx, **fields)
+
+    async def commit(self, tx):
+        return (await self.post(f"{PATH}/{tx}/commit")).status_code
+
+    async def numbers(self, tx=None):
+        return (await self.run("MATCH (a) RETURN a.n", tx)).json()["rows"]
+
+
+@pytest.fixture
+async def admin():
+    async with (
+        serving(keys=True) as (cluster, address),
+        httpx.AsyncClient(base_url=f"http://{address}", timeout=60) as http,
+    ):
+        await cluster.create_key("reader", "reader", digest_of(READER))
+        yield Session(http)
+
+
+@pytest.mark.slow
+async def test_a_transaction_is_isolated_and_loses_no_update(admin):
+    tx = await admin.begin()
+    await admin.run("CREATE ({n: 1})", tx)
+    assert (await admin.numbers(tx), await admin.numbers()) == ([[1]], [])
+    assert (await admin.commit(tx), await admin.numbers()) == (200, [[1]])
+    assert await admin.commit(tx) == 422
+    first, second = await admin.begin(), await admin.begin()
+    for tx in (first, second):
+        await admin.run("MATCH (a) SET a.n = a.n + 1 RETURN a.n", tx)
+    assert (await admin.commit(first), await admin.commit(second)) == (200, 409)
+    assert await admin.numbers() == [[2]]
+
+
+@pytest.mark.slow
+async def test_a_failure_or_a_termination_rolls_back(admin):
+    for end in (
+        lambda tx: admin.run("no Cypher", tx),
+        lambda tx: admin.run("RETURN 1", tx, timeout_ms=5),
+        lambda tx: admin.http.delete(f"{PATH}/{tx}", headers=admin.headers),
+    ):
+        tx = await admin.begin()
+        await admin.run("CREATE ({n: 1})", tx)
+        await end(tx)
+        assert await admin.commit(tx) != 200
+        assert await admin.numbers() == []
+
+
+@pytest.mark.slow
+async def test_a_transaction_keeps_to_its_key_and_role(admin):
+    reader, tx = Session(admin.http, READER), await admin.begin()
+    assert ((await reader.run("RETURN 1", tx)).status_code, await reader.commit(tx)) == (404, 404)
+    assert await admin.commit(tx) == 200
+    assert (await reader.run("CREATE ()", await reader.begin())).status_code == 403
+
+
+def test_requests_do_not_overlap_and_a_key_has_a_limit():
+    transactions = OpenTransactions(FakeDatabase(LimitConfig(key_reads_max=1)))
+    client = ClientInfo("shop", "1")
+    tx = transactions.begin(client, None)
+    with pytest.raises(RateLimited):
+        transactions.begin(client, None)
+    with transactions.using(tx, client), pytest.raises(InvalidRequest):
+        transactions.using(tx, client).__enter__()
+    with pytest.raises(NotFound):
+        transactions.using("another", client).__enter__()
