@@ -68,8 +68,9 @@ def cypher(
       kotoba cypher @movies.cypher
       kotoba cypher "MATCH (p:Person) RETURN p.name, p.age" --output people.csv
 
-    Each statement is a transaction; execution stops at the first failure. Without statements, a
-    prompt opens, with history and Tab completion of labels, types and properties.
+    Each statement is a transaction, except between :begin and :commit; execution stops at the first
+    failure. Without statements, a prompt opens, with history and Tab completion of labels, types
+    and properties. :help lists the commands.
     """
     from kotoba_server.cli.exports.targets import STDOUT, TABLE_FORMATS, target_of
     from kotoba_server.cli.shell.session import run

@@ -19,7 +19,7 @@ from prompt_toolkit.lexers import PygmentsLexer
 from pygments.lexers.graph import CypherLexer
 
 from kotoba_client import KotobaError
-from kotoba_server.cli.shell.formatting import literal, quoted_name
+from kotoba_server.cli.shell.formatting import quoted_name
 from kotoba_server.cli.shell.runner import Runner
 from kotoba_server.cli.shell.scripts import is_open
 from kotoba_server.command_errors import Misused
@@ -28,15 +28,6 @@ __all__ = ["HISTORY", "Names", "converse"]
 
 HISTORY: Final = ".kotoba_history"
 """Name of the history file in the home folder."""
-
-_HELP: Final = """\
-A semicolon ends a statement, and so does an empty line. Tab completes, Ctrl-R searches what you
-typed before, Ctrl-C drops a statement, Ctrl-D leaves.
-
-  :param name=value   set $name to JSON, or else a string
-  :params             show them
-  :exit
-"""
 
 _WORDS: Final = """
     MATCH OPTIONAL WHERE RETURN DISTINCT ORDER BY DESC SKIP LIMIT WITH UNWIND AS UNION CREATE MERGE
@@ -52,7 +43,7 @@ def converse(runner: Runner, url: str) -> int:
     """Run the prompt until the user leaves, and return the exit code."""
     names = Names(runner)
     session: PromptSession[str] = PromptSession(
-        "kotoba> ",
+        lambda: "kotoba# " if runner.transaction.is_open else "kotoba> ",
         multiline=True,
         prompt_continuation="        ",
         key_bindings=_keys(),
@@ -63,34 +54,28 @@ def converse(runner: Runner, url: str) -> int:
         lexer=PygmentsLexer(CypherLexer),
     )
     print(f"Cypher at {url}. A semicolon ends a statement; :help says more.")
-    while True:
+    while not runner.has_exited:
         try:
             typed = session.prompt()
         except KeyboardInterrupt:
             continue
         except EOFError:
             return 0
-        if typed.strip().rstrip(";") in (":exit", ":quit", "exit", "quit"):
+        if typed.strip().rstrip(";") in ("exit", "quit"):
             return 0
         _execute(runner, typed)
         names.forget()
+    return 0
 
 
 def _execute(runner: Runner, typed: str) -> None:
-    command, _, rest = typed.strip().rstrip(";").partition(" ")
     try:
-        if command == ":param":
-            runner.set(rest)
-        elif command == ":params":
-            print(literal(runner.parameters))
-        elif command.startswith(":"):
-            print(_HELP)
-        else:
-            runner.run(typed)
+        runner.run(typed)
     except Misused as error:
         print(f"kotoba: {error}", file=sys.stderr)
     except KeyboardInterrupt:
         print("\nkotoba: given up; a statement that writes may still do so", file=sys.stderr)
+        runner.transaction.abort()
 
 
 def _keys() -> KeyBindings:
@@ -100,8 +85,7 @@ def _keys() -> KeyBindings:
     def enter(event: KeyPressEvent) -> None:
         buffer = event.current_buffer
         text = buffer.text
-        is_command = text.strip() in ("exit", "quit") or text.lstrip().startswith(":")
-        if is_command or text.endswith("\n") or not is_open(text):
+        if text.strip() in ("exit", "quit") or text.endswith("\n") or not is_open(text):
             buffer.validate_and_handle()
         else:
             buffer.newline(copy_margin=False)

@@ -1,11 +1,13 @@
-"""Statement runner of the Cypher shell: sends statements, and prints or saves the results."""
+"""Runner of the Cypher shell: runs statements and commands, and prints or saves results."""
 
 from __future__ import annotations
 
+import re
 import sys
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Any, BinaryIO, Final
 
 import httpx
@@ -23,11 +25,16 @@ from kotoba_client import (
     cypher_lines,
 )
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.json_input import BadJson, read_json
 from kotoba_server.cli.connection.single_request import failure_line
 from kotoba_server.cli.exports.targets import STDOUT, Target
-from kotoba_server.cli.shell.formatting import pointer, print_answer
+from kotoba_server.cli.shell.formatting import literal, pointer, print_answer
+from kotoba_server.cli.shell.parameters import (
+    is_expression,
+    parameters_of_expression,
+    parameters_of_text,
+)
 from kotoba_server.cli.shell.scripts import Statement, statements_in
+from kotoba_server.cli.shell.transactions import Transaction
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import write_privately
 
@@ -36,6 +43,28 @@ __all__ = ["Runner"]
 _NOT_KNOWN: Final = (
     "; if the statement writes, check whether it took effect before you run it again"
 )
+_COMMAND: Final = re.compile(r":\s*(?P<name>\w*)\s*(?P<argument>.*)", re.DOTALL)
+_SPACED_ARROW: Final = re.compile(r"\s*\{|[^=]*\s=>")
+"""In ``--param``, ``name=>text`` is a string that starts with ``>``."""
+_SCHEMA: Final = {
+    "Labels": "CALL db.labels()",
+    "Relationship types": "CALL db.relationshipTypes()",
+    "Property keys": "CALL db.propertyKeys()",
+    "Indexes": "SHOW INDEXES YIELD name, type, labelsOrTypes, properties, state",
+    "Constraints": "SHOW CONSTRAINTS YIELD name, type, labelsOrTypes, properties",
+}
+_HELP: Final = """\
+A semicolon ends a statement, and so does an empty line. Tab completes, Ctrl-R searches what you
+typed before, Ctrl-C drops a statement, Ctrl-D leaves.
+
+  :begin, :commit, :rollback   run the statements between them as one transaction
+  :param name => expression    set $name
+  :param {name: expression}    set several parameters
+  :param name=value            set $name to JSON, or else a string
+  :params, :params clear       show or remove all parameters
+  :schema                      show labels, types, properties, indexes and constraints
+  :exit
+"""
 _BATCH_ROWS: Final = 4_096
 _BATCH_BYTES: Final = 1 << 20
 
@@ -45,63 +74,154 @@ class Runner:
 
     def __init__(self, node: Client, settings: Mapping[str, Any], *, as_json: bool) -> None:
         self.parameters: dict[str, Any] = {}
+        self.transaction: Final = Transaction(node, settings)
+        self.has_exited = False
         self._node = node
         self._settings = settings
         self._as_json = as_json
+        self._is_saving = False
+        self._current = Statement("", 1)
+        """The statement to which an error belongs."""
 
     def set(self, assignment: str) -> None:
-        """Set a parameter from ``name=value``. Raises Misused."""
-        name, equals, value = (part.strip() for part in assignment.partition("="))
-        if not (name and equals):
-            raise Misused("a parameter is NAME=VALUE")
+        """Set the parameters of ``--param``. Raises Misused or CommandFailed."""
+        if not (_SPACED_ARROW.match(assignment) and is_expression(assignment)):
+            self.parameters |= parameters_of_text(assignment)
+            if assignment.partition("=")[2].startswith(">"):
+                note = "the value starts with >; for an expression, put a space before =>"
+                print(_printable(f"kotoba: --param {assignment}: {note}"), file=sys.stderr)
+            return
         try:
-            self.parameters[name] = read_json(value)
-        except BadJson as error:
-            if value.startswith(("[", "{", '"')) or not str(error).startswith("no JSON"):
-                raise Misused(f"the parameter {name} cannot be sent: {error}") from None
-            self.parameters[name] = value
+            self.parameters |= parameters_of_expression(assignment, self._evaluate)
+        except KotobaError as error:
+            why = f"--param {assignment}: {failure_line(error)}"
+            raise CommandFailed(_printable(why), exit_code=_exit_code(error)) from None
 
     def run(self, script: str) -> int:
-        """Run statements until one fails, and return the exit code."""
-        for statement in statements_in(script):
-            try:
-                answer = self.ask(statement.text)
-            except KotobaError as error:
-                return _report(error, statement)
-            if self._as_json:
-                print_json(answer)
-            else:
-                _show(console(), answer, statement)
+        """Run statements until one fails, and return the exit code. Raises Misused."""
+        try:
+            self._execute_all(statements_in(script))
+        except KotobaError as error:
+            return self._fail(error)
         return 0
 
     def save(self, script: str, target: Target) -> int:
         """Like :meth:`run`, but write the last result to ``target``, and all else to stderr."""
-        *earlier, last = statements_in(script)
-        output, statement = console(stderr=True), last
+        statements = list(takewhile(lambda step: not _is_exit(step), statements_in(script)))
+        last = max((n for n, step in enumerate(statements) if not step.is_command), default=None)
+        if last is None:
+            raise Misused("--output and --format need a statement")
+        self._is_saving = True
         write_privately()
         try:
             with target.open() as stream:  # first, so that a bad name stops the script unrun
-                for statement in earlier:
-                    _show(output, self.ask(statement.text), statement)
-                statement = last
-                with closing(self._lines(last.text)) as lines:
+                self._execute_all(statements[:last])
+                self._current = statements[last]
+                fields = self.transaction.request_fields()
+                with closing(self._lines(statements[last].text, fields)) as lines:
                     saved = _save_result(lines, target, stream)
+                self._execute_all(statements[last + 1 :])
+                self.require_no_transaction()
         except KotobaError as error:
-            return _report(error, statement)
+            return self._fail(error)
         except KeyboardInterrupt:
             raise CommandFailed(f"interrupted{_NOT_KNOWN}", exit_code=130) from None
-        _show(output, saved.answer, last, saved.row_count)
+        _show(console(stderr=True), saved.answer, statements[last], saved.row_count)
         for note in saved.notes:
             print(_printable(f"kotoba: {note}"), file=sys.stderr)
         return 0
 
-    def ask(self, statement: str) -> dict[str, Any]:
-        """Send one statement and return the response. Raises KotobaError."""
-        columns, *rows, summary = self._lines(statement)
+    def require_no_transaction(self) -> None:
+        if self.transaction.is_open:
+            raise Misused("the script ends inside a transaction; add :commit or :rollback")
+
+    def ask(self, statement: str, fields: Mapping[str, Any] | None = None) -> dict[str, Any]:
+        """Send one statement, by default outside of the transaction. Raises KotobaError."""
+        columns, *rows, summary = self._lines(statement, fields or self._settings)
         return {**columns, "rows": rows, **summary}
 
-    def _lines(self, statement: str) -> Generator[Any, None]:
-        body = {"statement": statement, "parameters": self.parameters, **self._settings}
+    def _execute_all(self, statements: Iterable[Statement]) -> None:
+        for statement in statements:
+            if _is_exit(statement):
+                self.has_exited = True
+                return
+            if statement.is_command:
+                self._current = statement
+                self._command(statement)
+            else:
+                self._print_result(statement)
+
+    def _result(self, statement: Statement) -> dict[str, Any]:
+        self._current = statement
+        answer = self.ask(statement.text, self.transaction.request_fields())
+        self.transaction.observe(answer)
+        return answer
+
+    def _print_result(self, statement: Statement) -> None:
+        answer = self._result(statement)
+        if self._as_json:
+            print_json(answer)
+        else:
+            _show(console(stderr=self._is_saving), answer, statement)
+
+    def _fail(self, error: KotobaError) -> int:
+        """Print the error, end the transaction, and return the exit code."""
+        print(_complaint(error, self._current), file=sys.stderr)
+        self.transaction.abort()
+        return _exit_code(error)
+
+    # Commands
+
+    def _command(self, command: Statement) -> None:
+        parts = _COMMAND.fullmatch(command.text)
+        assert parts is not None
+        name, argument = parts["name"].lower(), parts["argument"]
+        actions: dict[str, Callable[[], None]] = {
+            "begin": self.transaction.begin,
+            "commit": self.transaction.commit,
+            "rollback": self.transaction.rollback,
+            "schema": self._print_schema,
+            "help": lambda: self._print(_HELP),
+        }
+        try:
+            if name in ("param", "params"):
+                self._param(argument)
+            elif name not in actions:
+                known = ", :".join(sorted([*actions, "param", "params", "exit"]))
+                raise Misused(f"unknown command {command.text[:40]}; the commands are :{known}")
+            elif argument and name != "help":
+                raise Misused(f":{name} takes no argument")
+            else:
+                actions[name]()
+        except Misused as error:
+            raise Misused(_printable(f"{error} (line {command.line})")) from None
+
+    def _param(self, argument: str) -> None:
+        if not argument:
+            self._print(literal(self.parameters))
+        elif "".join(argument.split()) in ("clear", "{}"):
+            self.parameters.clear()
+        elif is_expression(argument):
+            self.parameters |= parameters_of_expression(argument, self._evaluate)
+        else:
+            self.parameters |= parameters_of_text(argument)
+
+    def _evaluate(self, expression: str) -> Any:
+        answer = self._result(Statement(f"RETURN ({expression}\n) AS value", self._current.line))
+        if len(answer["rows"]) != 1:
+            raise Misused("the value of the parameter is too large")
+        return answer["rows"][0][0]
+
+    def _print_schema(self) -> None:
+        for title, text in _SCHEMA.items():
+            self._print(f"\n{title}")
+            self._print_result(Statement(text, self._current.line))
+
+    def _print(self, text: str) -> None:
+        print(text, file=sys.stderr if self._is_saving or self._as_json else sys.stdout)
+
+    def _lines(self, statement: str, fields: Mapping[str, Any]) -> Generator[Any, None]:
+        body = {"statement": statement, "parameters": self.parameters, **fields}
         try:
             content = orjson.dumps(body)
         except orjson.JSONEncodeError as error:
@@ -125,9 +245,11 @@ def _show(
         print(_notice(notification, statement), file=sys.stderr)
 
 
-def _report(error: KotobaError, statement: Statement) -> int:
-    """Print the error, and return the exit code."""
-    print(_complaint(error, statement), file=sys.stderr)
+def _is_exit(statement: Statement) -> bool:
+    return statement.is_command and statement.text.lower() in (":exit", ":quit")
+
+
+def _exit_code(error: KotobaError) -> int:
     return 2 if isinstance(error, InvalidRequest) else 1
 
 

@@ -1,4 +1,7 @@
-"""Statement splitter for Cypher scripts. It lexes only the tokens that can hide a semicolon."""
+"""Statement splitter for Cypher scripts. It lexes only the tokens that can hide a semicolon.
+
+A shell command starts with a colon, and also ends with its line unless a bracket is open.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +18,11 @@ _TOKEN: Final = re.compile(
     | \w+ | .""",
     re.VERBOSE | re.DOTALL,
 )
+_TEXT_PARAMETER: Final = re.compile(r""":param[ \t]+[^\s=:{`]+[ \t]*=(?!>|[ \t]*[\[{"]).*""")
+"""``:param name=text``, in which quotes and slashes have no meaning."""
+_BARE_COMMAND: Final = re.compile(r"(?im)(begin|commit|rollback|schema await)[ \t;\r]*$")
+"""The commands of neo4j-shell, which older dumps contain."""
+_DEPTHS: Final = dict.fromkeys("([{", 1) | dict.fromkeys(")]}", -1)
 
 
 class Statement(NamedTuple):
@@ -22,22 +30,63 @@ class Statement(NamedTuple):
     line: int
     """The line of the script on which the statement begins, from 1."""
 
+    @property
+    def is_command(self) -> bool:
+        return self.text.startswith(":")
+
+
+class _Span(NamedTuple):
+    text: str
+    start: int
+    end: int
+    is_open: bool = False
+
 
 def statements_in(script: str) -> Iterator[Statement]:
-    """Yield the statements, without semicolons and leading comments."""
-    start, line, counted = None, 1, 0
-    for token in _TOKEN.finditer(script):
-        if start is None and token[0] != ";" and token.lastgroup != "blank":
-            start = token.start()
-            line, counted = line + script.count("\n", counted, start), start
-        if start is not None and token[0] == ";":
-            yield Statement(script[start : token.start()], line)
-            start = None
-    if start is not None:
-        yield Statement(script[start:].rstrip(), line)
+    """Yield the statements and commands, without semicolons and leading comments."""
+    line, counted = 1, 0
+    for span in _spans(script):
+        line, counted = line + script.count("\n", counted, span.start), span.start
+        yield Statement(span.text, line)
 
 
 def is_open(typed: str) -> bool:
-    """Return whether the text ends in a statement that has no semicolon yet."""
-    tokens = [token[0] for token in _TOKEN.finditer(typed) if token.lastgroup != "blank"]
-    return bool(tokens) and tokens[-1] != ";"
+    """Return whether the text ends in an incomplete statement or command."""
+    return any(span.is_open for span in _spans(typed))
+
+
+def _spans(script: str) -> Iterator[_Span]:
+    position = 0
+    while token := _TOKEN.match(script, position):
+        if token[0] == ";" or token.lastgroup == "blank":
+            position = token.end()
+            continue
+        span = _command(script, position) or _statement(script, position)
+        yield span
+        position = span.end
+
+
+def _statement(script: str, start: int) -> _Span:
+    for token in _TOKEN.finditer(script, start):
+        if token[0] == ";":
+            return _Span(script[start : token.start()], start, token.end())
+    return _Span(script[start:].rstrip(), start, len(script), is_open=True)
+
+
+def _command(script: str, start: int) -> _Span | None:
+    if bare := _BARE_COMMAND.match(script, start):
+        name = bare[1].lower()
+        text = "CALL db.awaitIndexes()" if name == "schema await" else f":{name}"
+        return _Span(text, start, bare.end())
+    if whole_line := _TEXT_PARAMETER.match(script, start):
+        return _Span(whole_line[0].rstrip().rstrip(";"), start, whole_line.end())
+    if script[start] != ":":
+        return None
+    depth, end = 0, start
+    for token in _TOKEN.finditer(script, start):
+        is_blank = token.lastgroup == "blank"
+        if token[0] == ";" or (is_blank and depth <= 0 and "\n" in token[0]):
+            return _Span(script[start:end], start, token.end())
+        if not is_blank:
+            depth, end = depth + _DEPTHS.get(token[0], 0), token.end()
+    return _Span(script[start:end], start, len(script), is_open=depth > 0)

@@ -32,13 +32,23 @@ def run(
         runner = Runner(node, settings, as_json=as_json)
         for parameter in parameters:
             runner.set(parameter)
-        if text is None and sys.stdin.isatty():
-            if target is not None:
-                raise Misused("--output and --format need a statement")
-            from kotoba_server.cli.shell.prompt import converse
+        try:
+            return _session(runner, url, text, target)
+        finally:
+            runner.transaction.abort()
 
-            return converse(runner, url)
-        script = read_argument("-" if text is None else text)
-        if not any(statements_in(script)):
-            raise Misused("there is no statement")
-        return runner.run(script) if target is None else runner.save(script, target)
+
+def _session(runner: Runner, url: str, text: str | None, target: Target | None) -> int:
+    if text is None and sys.stdin.isatty():
+        if target is not None:
+            raise Misused("--output and --format need a statement")
+        from kotoba_server.cli.shell.prompt import converse
+
+        return converse(runner, url)
+    script = read_argument("-" if text is None else text).removeprefix("\ufeff")
+    if not any(statements_in(script)):
+        raise Misused("there is no statement")
+    code = runner.run(script) if target is None else runner.save(script, target)
+    if not code:
+        runner.require_no_transaction()
+    return code
