@@ -46,8 +46,8 @@ def import_(url: str, options: ImportOptions) -> None:
     are kept. --node-key declares a unique index, and is not needed after that.
 
     To resume an interrupted import, run the same command again; nothing is written twice. The
-    same command also imports rows that were appended. It stops before writing if the graph already
-    has rows of a new or edited file.
+    same command also imports rows that were appended. It stops before writing if a file repeats
+    an earlier import, and warns of other rows that the graph already has.
 
     Exit code 3: done, but some rows failed; they are listed in the errors file.
     See docs/use/import-export.md.

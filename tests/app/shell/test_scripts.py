@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
 from kotoba_server.cli.shell.scripts import is_open, statements_in
 
 
@@ -26,3 +28,29 @@ def test_a_semicolon_ends_a_statement_unless_it_is_quoted_or_in_a_comment() -> N
 def test_the_prompt_waits_for_a_complete_statement(typed: str) -> None:
     assert is_open(typed)
     assert not is_open(f"{typed} */ '' ; // done".replace("'a;", "'a;'"))
+
+
+@pytest.mark.parametrize(
+    ("script", "texts"),
+    [
+        (":begin\r\nRETURN 1;\r\n:commit\r\n", [":begin", "RETURN 1", ":commit"]),
+        (":begin; RETURN 1; :commit // done", [":begin", "RETURN 1", ":commit"]),
+        ("MATCH (n\n:begin) RETURN n", ["MATCH (n\n:begin) RETURN n"]),
+        (":param a => ['x;\n]',\n 2]\nRETURN 1", [":param a => ['x;\n]',\n 2]", "RETURN 1"]),
+        (":param a=it's; http://b;\nRETURN 1", [":param a=it's; http://b", "RETURN 1"]),
+        ("BEGIN\nCOMMIT\nSCHEMA AWAIT\n", [":begin", ":commit", "CALL db.awaitIndexes()"]),
+    ],
+)
+def test_a_command_ends_with_its_line(script, texts):
+    assert [statement.text for statement in statements_in(script)] == texts
+
+
+def test_the_prompt_waits_only_for_the_brackets_of_a_command():
+    assert is_open(":param {a: 1,")
+    assert not is_open(":param {a: 1}")
+
+
+@pytest.mark.parametrize("option", [[], ["--nodes"]])
+def test_the_importer_names_the_command_for_a_script(option, capsys):
+    assert run(client_app, "kotoba", ["import", *option, "my dump.cypher"]) == 2
+    assert "run: kotoba cypher '@my dump.cypher'" in capsys.readouterr().err

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated
 
-from typer import Option
+from typer import Argument, Option
 
 __all__ = ["ImportOptions"]
 
@@ -15,6 +15,8 @@ __all__ = ["ImportOptions"]
 class ImportOptions:
     """The options as typed. Those with the name of a field of ``ReadOptions`` become that field."""
 
+    misplaced: Annotated[str | None, Argument(hidden=True)] = None
+    """A file that was named without an option. It is refused with the command to use."""
     nodes: Annotated[
         list[str],
         Option(help="A file of nodes; may be given several times.", metavar="[LABELS=]FILE"),

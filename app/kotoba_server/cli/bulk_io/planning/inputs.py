@@ -11,6 +11,7 @@ import codecs
 import csv
 import io
 import re
+import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields, replace
@@ -32,6 +33,7 @@ from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["sources_of"]
 
+_SCRIPT_SUFFIXES: Final = (".cypher", ".cql", ".cyp")
 _NAMES_MAX: Final = 1_000
 """Column names that are kept to suggest one."""
 
@@ -58,6 +60,10 @@ def sources_of(options: ImportOptions) -> list[Source]:
 
 def _check_spelling(options: ImportOptions) -> None:
     """Refuse options that are wrong whatever the files contain."""
+    if options.misplaced is not None:
+        _refuse_script(Path(options.misplaced))
+        name = shlex.quote(options.misplaced)
+        raise Misused(f"say what the file holds: --nodes {name} or --edges {name}")
     if options.format is not None and options.format not in FORMATS:
         raise CommandFailed(f"--format: one of {', '.join(FORMATS)}", exit_code=2)
     if not options.list_delimiter:
@@ -67,6 +73,12 @@ def _check_spelling(options: ImportOptions) -> None:
             _split_mapping(text)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
+
+
+def _refuse_script(path: Path) -> None:
+    if path.suffix.lower() in _SCRIPT_SUFFIXES:
+        command = f"kotoba cypher {shlex.quote(f'@{path}')}"
+        raise CommandFailed(f"{path} is a Cypher script; run: {command}", exit_code=2)
 
 
 def _other_kinds(sources: Sequence[Source]) -> list[Source]:
@@ -118,6 +130,8 @@ def _source(
     kind: Kind, text: str, labels: tuple[str, ...], path: Path, options: ImportOptions
 ) -> Source:
     path, part = _path_and_part(path)
+    if options.format is None:
+        _refuse_script(path)
     if path.exists() and not path.is_file():
         why = "not a regular file; it has to be read more than once"
         raise CommandFailed(f"cannot read {path}: {why}", exit_code=2)
