@@ -42,6 +42,7 @@ BEYOND_SCHEMAS: Final = (
     "is unknown; use the name of a property",  # a count by another name with an @
     "needs either label=<label> or all=true",
     "applies only to read-only statements",
+    "does not apply inside a transaction",
     "needs exactly one of text, query and vector",
     "requires every_s",
     "cannot be combined with full or every_s",
@@ -49,6 +50,7 @@ BEYOND_SCHEMAS: Final = (
     "sent with the same upto",  # a cursor of pages
     # Conditions on the current state.
     "a pin only moves forward",
+    "this transaction has ended",
     "is the last admin key that does not expire",
     "has no vote in this partition",
     " would be left: start ",  # a server leaves, and too few others remain
