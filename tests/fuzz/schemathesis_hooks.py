@@ -50,7 +50,6 @@ BEYOND_SCHEMAS: Final = (
     "sent with the same upto",  # a cursor of pages
     # Conditions on the current state.
     "a pin only moves forward",
-    "this transaction has ended",
     "is the last admin key that does not expire",
     "has no vote in this partition",
     " would be left: start ",  # a server leaves, and too few others remain
@@ -117,6 +116,8 @@ def filter_failure(
     if "cypher" in problem:  # not every string is a statement
         return False
     if case.path.startswith("/v1/follow") and problem["detail"].startswith(OF_FOLLOWING):
+        return False
+    if problem["detail"] == "this transaction has ended":  # a second commit
         return False
     if case.path == "/v1/search" and _is_refused_by_the_index(problem):
         return False
