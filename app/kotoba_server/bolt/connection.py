@@ -202,7 +202,7 @@ class BoltConnection(asyncio.Protocol):
             if not self.transport.is_closing():
                 self._claim.resize(self._unparsed() + sum(map(len, self._waiting)))
         except KotobaError as error:
-            self._refused = error
+            self._refused = error.with_traceback(None)  # its frames hold the input
             self._chunks = Chunks()
             self._claim.close()
         self._resume_reading()

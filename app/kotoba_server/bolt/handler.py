@@ -135,6 +135,7 @@ class BoltHandler:
             error = presentable(exception, doing=f"answering {name} of Bolt")
             self._fail(error, is_ignored=was_ignoring)
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
+            del error  # a cycle with this frame would keep all of the statement's memory
         if self.session.is_authenticated:
             self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
         self._claim.close()
